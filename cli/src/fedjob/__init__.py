@@ -5,6 +5,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from contextvars import ContextVar
+from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
@@ -86,3 +87,12 @@ class CommandError(click.ClickException):
     def format_message(self) -> str:
         """Return the text to print."""
         return f"fedjob: {self.message}"
+
+
+@contextmanager
+def file_errors(path: Path, *, exit_code: int = EXIT_FAILED) -> Iterator[None]:
+    """Convert an `OSError` in the block to a `CommandError` that names its file, or otherwise ``path``."""
+    try:
+        yield
+    except OSError as error:
+        raise CommandError(f"{error.filename or path}: {error.strerror or error}", exit_code=exit_code) from error

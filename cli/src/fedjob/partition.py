@@ -1,15 +1,16 @@
 """``fedjob partition``: show how a job's data are divided among its clients, before anything is trained."""
 
-import colorsys
 from collections.abc import Sequence
+from itertools import cycle
 from pathlib import Path
 from statistics import median
 from typing import Final
 
+import numpy as np
 from pydantic import ValidationError
 from rich.table import Table
 
-from fedjob import EXIT_USAGE, CommandError, answer
+from fedjob import EXIT_USAGE, CommandError, answer, file_errors
 from fedjob.child import run_module
 from fedjob.manifest import load_manifest, with_layout
 from fedjob.show import table_of
@@ -21,12 +22,8 @@ from fedjob_protocol.client_api import ClientShare, Survey, SurveyedClient, Surv
 MAX_COLUMNS: Final = 20
 """Limit of the classes with a column in the table, and with an entry in the legend of the chart."""
 MAX_BARS: Final = 1000
-BAR, GAP, WIDTH, MARGIN, LEGEND = 16, 6, 800, 16, 28
-"""Sizes in the chart, in pixels."""
-FONT_SIZE: Final = 13
-INK, PAPER, GREY = (32, 32, 32), (255, 255, 255), (120, 120, 120)
-GOLDEN: Final = 0.618033988749895
-"""Steps of the hue by the golden ratio: neighbours differ for any number of classes."""
+ROW_INCHES: Final = 0.22
+"""Height of a client's row in the chart."""
 
 
 def show_partition(file: Path, overrides: Sequence[str], *, plot: Path | None) -> None:
@@ -117,46 +114,28 @@ def draw(survey: Survey, file: Path, *, title: str) -> None:
     """Write a bar chart as PNG: a bar for each client, divided into its classes.
 
     Raises:
-        CommandError: If Pillow is not installed, there are too many clients, or the file cannot be written.
+        CommandError: If Matplotlib is not installed, there are too many clients, or the file cannot be written.
     """
     try:
-        from PIL import Image, ImageDraw, ImageFont  # noqa: PLC0415 - optional
+        from matplotlib import color_sequences  # noqa: PLC0415 - optional
+        from matplotlib.figure import Figure  # noqa: PLC0415 - optional
     except ImportError:
-        raise CommandError("--plot needs Pillow: pip install pillow", exit_code=EXIT_USAGE) from None
+        raise CommandError("--plot needs Matplotlib: pip install matplotlib", exit_code=EXIT_USAGE) from None
     shares = survey.clients
     if len(shares) > MAX_BARS:
         raise CommandError(f"--plot shows at most {MAX_BARS} clients, the job has {len(shares)}", exit_code=EXIT_USAGE)
-    font = ImageFont.load_default(FONT_SIZE)
     classes = _classes(shares)
-    legend = classes if classes <= MAX_COLUMNS else 0
-    left = MARGIN + max(int(font.getlength(share.name)) for share in shares) + 8
-    top = MARGIN + LEGEND * (2 if legend else 1)
-    picture = Image.new("RGB", (left + WIDTH + 80, top + len(shares) * (BAR + GAP) + MARGIN), PAPER)
-    canvas = ImageDraw.Draw(picture)
-    total = sum(share.examples for share in shares)
-    canvas.text((MARGIN, MARGIN), f"{title}: {len(shares)} clients, {total} examples", fill=INK, font=font)
-    for label in range(legend):
-        x, y = MARGIN + label * 44, MARGIN + LEGEND
-        canvas.rectangle((x, y, x + 12, y + 12), fill=colour(label))
-        canvas.text((x + 16, y - 2), str(label), fill=INK, font=font)
-    scale = WIDTH / max(share.examples for share in shares)
-    for row, share in enumerate(shares):
-        y = top + row * (BAR + GAP)
-        canvas.text((MARGIN, y), share.name, fill=INK, font=font)
-        done = 0
-        for label, count in enumerate(share.labels or (share.examples,)):
-            begin, end = left + round(done * scale), left + round((done + count) * scale)
-            if end > begin:
-                canvas.rectangle((begin, y, end - 1, y + BAR - 1), fill=colour(label))
-            done += count
-        canvas.text((left + share.examples * scale + 6, y), str(share.examples), fill=GREY, font=font)
-    try:
-        picture.save(file, format="PNG")
-    except OSError as error:
-        raise CommandError(f"{file}: {error.strerror or error}", exit_code=EXIT_USAGE) from error
-
-
-def colour(label: int) -> tuple[int, int, int]:
-    """Return the colour of a class."""
-    red, green, blue = colorsys.hls_to_rgb(label * GOLDEN % 1, 0.45 + 0.15 * (label % 2), 0.65)
-    return round(red * 255), round(green * 255), round(blue * 255)
+    counts = np.array([_padded(share, classes) for share in shares])
+    sizes, names = [share.examples for share in shares], [share.name for share in shares]
+    figure = Figure(figsize=(10, 1.8 + ROW_INCHES * len(shares)), layout="constrained")
+    axes = figure.add_subplot(title=f"{title}: {len(shares)} clients, {sum(sizes)} examples", xlabel="examples")
+    axes.bar_label(axes.barh(names, sizes, color="grey"), fmt="%d", padding=4)  # the classes cover these bars
+    colours = cycle(color_sequences["tab10" if classes <= 10 else "tab20"])
+    for label, (widths, ends) in enumerate(zip(counts.T, counts.cumsum(axis=1).T, strict=True)):
+        rows = np.flatnonzero(widths)
+        axes.barh(rows, widths[rows], left=(ends - widths)[rows], color=next(colours), label=label if rows.size else "")
+    axes.set(xlim=(0, 1.08 * max(sizes)), ylim=(len(shares) - 0.5, -0.5))
+    if 0 < classes <= MAX_COLUMNS:
+        figure.legend(title="class", loc="outside lower center", ncols=10)
+    with file_errors(file, exit_code=EXIT_USAGE):
+        figure.savefig(file, format="png")

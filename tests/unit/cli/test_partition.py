@@ -5,7 +5,7 @@ from PIL import Image
 
 from fedjob import CommandError
 from fedjob.manifest import load_manifest
-from fedjob.partition import BAR, colour, draw, label_distance, survey_request
+from fedjob.partition import draw, label_distance, survey_request
 from fedjob_protocol.client_api import ClientShare, Survey
 from tests.support.runs import manifest, write_manifest
 
@@ -57,14 +57,14 @@ def test_the_skew_of_labels_is_their_mean_distance_from_the_whole(shares, distan
 
 def test_the_picture_has_a_bar_for_each_client_with_its_classes_in_proportion(tmp_path):
     file = tmp_path / "out.png"
-    draw(Survey(clients=(a_share(0, 300, 100), a_share(1, 0, 200))), file, title="job")
+    draw(Survey(clients=(a_share(0, 300, 100), a_share(1, 0, 50))), file, title="job")
     with Image.open(file) as picture:
         assert picture.format == "PNG"
         pixels = picture.convert("RGB")
-    counts = [sum(count for count, value in pixels.getcolors(1 << 20) if value == colour(label)) for label in (0, 1)]
-    legend = 13 * 13
-    assert counts[0] == pytest.approx(600 * BAR + legend, rel=0.01)
-    assert counts[1] == pytest.approx((200 + 400) * BAR + legend, rel=0.01)
+    areas = {colour: count for count, colour in pixels.getcolors(1 << 20)}
+    blue, orange = areas[31, 119, 180], areas[255, 127, 14]
+    assert orange > 10_000
+    assert blue / orange == pytest.approx(300 / (100 + 50), rel=0.02)
 
 
 def test_a_picture_that_cannot_be_drawn_is_one_line(tmp_path):
