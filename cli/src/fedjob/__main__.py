@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import click
 from typing_extensions import override
 
-from fedjob import CommandError, answer, answers_in_json
+from fedjob import EXIT_INTERRUPTED, CommandError, answer, answers_in_json
 
 if TYPE_CHECKING:
     from fedjob.kubectl import Kubectl
@@ -132,6 +132,14 @@ class Command(click.Command):
                 f"--set {field}={value[1] if value else 'VALUE'}",
                 ctx,
             ) from None
+
+    @override
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command; Ctrl-C ends it with the usual exit code."""
+        try:
+            return super().invoke(ctx)
+        except KeyboardInterrupt:
+            sys.exit(EXIT_INTERRUPTED)
 
 
 class Commands(click.Group):
@@ -281,7 +289,7 @@ def try_command(file: Path, overrides: tuple[str, ...], index: int) -> None:
 @cli.command("partition")
 @MANIFEST
 @OVERRIDES
-@click.option("--plot", type=FILE, metavar="FILE.png", help="Also draw a bar chart. Requires pillow.")
+@click.option("--plot", type=FILE, metavar="FILE.png", help="Also draw a bar chart. Requires matplotlib.")
 def partition_command(file: Path, overrides: tuple[str, ...], plot: Path | None) -> None:
     """Show how many examples of each class every client has."""
     from fedjob.partition import show_partition
@@ -402,7 +410,7 @@ def model_pull_command(target: str, kubectl: "Kubectl | None", **options: Any) -
     help="Input size of the model, such as 28x28 or 32x32x3.  [default: that of the job's data set]",
 )
 @click.option(
-    "--invert", "is_inverted", is_flag=True, help="Invert the images. For handwritten digits, this is found out."
+    "--invert", "is_inverted", is_flag=True, help="Invert the images. This is detected for handwritten digits."
 )
 @click.option(
     "--samples",
@@ -446,16 +454,15 @@ def submit_command(file: Path, overrides: tuple[str, ...], watch_it: bool, kubec
 @ON_CLUSTER
 def list_command(everywhere: bool, kubectl: "Kubectl | None") -> None:
     """List local runs. With -n or -A, or if there are none: list the jobs on a cluster."""
-    from fedjob.cluster import show_jobs
     from fedjob.folder import all_runs
-    from fedjob.kubectl import Kubectl
+    from fedjob.kubectl import RESOURCE, Kubectl
     from fedjob.show import show_runs
 
     if kubectl is None and not everywhere and (runs := all_runs()):
         show_runs(runs)
         return
     try:
-        show_jobs(kubectl or Kubectl(), everywhere=everywhere)
+        (kubectl or Kubectl()).show("get", RESOURCE, *(["--all-namespaces"] if everywhere else []), "--output=wide")
     except CommandError as failure:
         if kubectl is None and not everywhere:
             raise CommandError(f"there are no runs in runs/, and {failure}", exit_code=failure.exit_code) from failure
@@ -549,16 +556,14 @@ def completion_command(shell: str) -> None:
     "--tail", default=100, show_default=True, type=click.IntRange(-1), help="Lines of each log; -1 for all lines."
 )
 @ON_CLUSTER
-def logs_command(
-    target: str, role: str | None, index: int | None, follow: bool, tail: int, kubectl: "Kubectl | None"
-) -> None:
+def logs_command(target: str, kubectl: "Kubectl | None", follow: bool, tail: int, **programs: Any) -> None:
     """Print the logs of a job's programs.
 
     On a cluster, also print the tracebacks of failed clients.
     """
     from fedjob.logs import ProgramFilter, show_logs, show_run_logs
 
-    which = ProgramFilter(job=target, role=role, index=index)
+    which = ProgramFilter(job=target, **programs)
     if kubectl is None:
         sys.exit(show_run_logs(Path(target), which, follow=follow, tail=tail))
     sys.exit(show_logs(kubectl, which, follow=follow, tail=tail))

@@ -17,6 +17,7 @@ from rich.console import Console
 from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
 from fedjob import EXIT_USAGE, CommandError, answer
+from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE
 from fedjob_protocol.process import Announcement, CannotListenError, listen
 
@@ -156,6 +157,12 @@ class Program:
         raise CommandError(f"{self._module} ended with exit code {code}: {last_line(self._log)}")
 
 
+def start_predictor(config: ClientConfig, *, log: Path, folder: Path) -> Program:
+    """Start a client that answers ``/predict`` with a committed model, on a free port."""
+    environment = {**os.environ, CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True)}
+    return Program("fedjob_client", "--host", HOST, "--port", "0", environment=environment, log=log, folder=folder)
+
+
 def last_line(log: Path) -> str:
     """Return the last line of a program's log, which has the error."""
     text = log.read_text(encoding="utf-8", errors="replace") if log.exists() else ""
@@ -252,7 +259,10 @@ def run_lab(*, clients: int, client_port: int, aggregator_port: int, metrics_por
     if len({port for port, _ in wanted}) < len(wanted) or max(ports[-1], scraped[-1]) > 65535:
         raise CommandError("the ports of the lab must all be different", exit_code=EXIT_USAGE)
     for port, option in wanted:
-        _check_free(port, option)
+        try:
+            listen(HOST, port, option=option).close()  # the programs would name their own options
+        except CannotListenError as error:
+            raise CommandError(str(error)) from error
     stop = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stop.set())
@@ -274,19 +284,6 @@ def run_lab(*, clients: int, client_port: int, aggregator_port: int, metrics_por
             for program in programs:
                 if program.process.poll() is not None:
                     raise CommandError(f"a program of the lab ended with exit code {program.process.returncode}")
-
-
-def _check_free(port: int, option: str) -> None:
-    """Check a port, to name the option of this command in the error.
-
-    Raises:
-        CommandError: If the port is in use.
-    """
-    try:
-        listen(HOST, port).close()
-    except CannotListenError as error:
-        reason = error.__cause__.strerror if isinstance(error.__cause__, OSError) else error
-        raise CommandError(f"cannot listen on {HOST}:{port}: {reason}; choose other ports with {option}") from error
 
 
 def _explain(urls: list[str], metrics: str) -> None:

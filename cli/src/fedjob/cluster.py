@@ -45,11 +45,6 @@ def _create(kubectl: Kubectl, job: FederatedJob) -> None:
     kubectl.show("create", "--filename=-", text=json.dumps(document))
 
 
-def show_jobs(kubectl: Kubectl, *, everywhere: bool) -> None:
-    """Print the jobs of a namespace, or of all."""
-    kubectl.show("get", RESOURCE, *(["--all-namespaces"] if everywhere else []), "--output=wide")
-
-
 def resume(kubectl: Kubectl, name: str, overrides: tuple[str, ...]) -> None:
     """Resume a suspended job, or continue a failed one in a new job.
 

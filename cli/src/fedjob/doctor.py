@@ -1,7 +1,7 @@
 """``fedjob doctor``: check whether a cluster can run jobs, and say what to fix."""
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
@@ -64,39 +64,37 @@ def examine(kubectl: Kubectl) -> int:
         raise CommandError("kubectl has no cluster: see kubectl config view")
     checks = (_resource, _operator, _images, _rights, _storage, _gpus)
     findings = [Finding(check="cluster", found=f"Kubernetes {version['gitVersion']}")]
-    findings += [finding for check in checks for finding in _checked(check, kubectl)]
+    findings += [_checked(check, kubectl) for check in checks]
     answer(findings, *map(str, findings))
     return EXIT_FAILED if any(finding.remedy for finding in findings) else 0
 
 
-def _checked(check: Callable[[Kubectl], Iterator[Finding]], kubectl: Kubectl) -> list[Finding]:
-    """Return the findings of a check, or that you may not do it."""
+def _checked(check: Callable[[Kubectl], Finding], kubectl: Kubectl) -> Finding:
+    """Return the finding of a check, or the reason why it cannot be done."""
     try:
-        return list(check(kubectl))
+        return check(kubectl)
     except CommandError as error:
         found = error.message
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         found = f"kubectl printed something unexpected: {type(error).__name__}: {error}"
-    return [Finding(check=check.__name__.removeprefix("_"), found=f"not checked: {found}")]
+    return Finding(check=check.__name__.removeprefix("_"), found=f"not checked: {found}")
 
 
-def _resource(kubectl: Kubectl) -> Iterator[Finding]:
+def _resource(kubectl: Kubectl) -> Finding:
     """Submit a job without creating it: this tries the CRD, the admission rules and your permission."""
     if RESOURCE not in kubectl.run("api-resources", "--api-group=fedjob.dev", "--output=name").split():
-        yield Finding(check="resource", found=f"there is no {RESOURCE}", remedy=INSTALL)
-        return
+        return Finding(check="resource", found=f"there is no {RESOURCE}", remedy=INSTALL)
     try:
         kubectl.run("create", "--dry-run=server", "--validate=strict", "--filename=-", text=json.dumps(SMALL_JOB))
     except CommandError as error:
         remedy = "If a field is unknown, the CRD is of another release: upgrade the chart with its CRD."
-        yield Finding(check="resource", found=error.message, remedy=remedy)
-    else:
-        yield Finding(check="resource", found=f"a job would be accepted in namespace {kubectl.current_namespace}")
+        return Finding(check="resource", found=error.message, remedy=remedy)
+    return Finding(check="resource", found=f"a job would be accepted in namespace {kubectl.current_namespace}")
 
 
-def _operator(kubectl: Kubectl) -> Iterator[Finding]:
+def _operator(kubectl: Kubectl) -> Finding:
     leases = kubectl.read("get", "leases", "--all-namespaces", f"--field-selector=metadata.name={LEASE}")["items"]
-    yield operator_finding(leases, utc_now())
+    return operator_finding(leases, utc_now())
 
 
 def operator_finding(leases: list[Document], now: datetime) -> Finding:
@@ -119,17 +117,16 @@ def operator_finding(leases: list[Document], now: datetime) -> Finding:
     )
 
 
-def _images(kubectl: Kubectl) -> Iterator[Finding]:
+def _images(kubectl: Kubectl) -> Finding:
     """Check that the images of the operator and of jobs can be pulled."""
     operators = kubectl.read("get", "deployments", "--all-namespaces", "--selector=app.kubernetes.io/part-of=fedjob")
     used = {image for operator in operators["items"] for image in images_of(operator)}
     pods = kubectl.read("get", "pods", "--all-namespaces", "--selector=app.kubernetes.io/part-of=fedjob")["items"]
     missing = sorted({image for pod in pods for image in unavailable_images(pod)})
     if not missing:
-        yield Finding(check="images", found=", ".join(sorted(used)))
-        return
+        return Finding(check="images", found=", ".join(sorted(used)))
     remedy = "Push them to your registry, and set it as the chart's registry. On kind, run `kind load docker-image`."
-    yield Finding(check="images", found=f"cannot be pulled: {', '.join(missing)}", remedy=remedy)
+    return Finding(check="images", found=f"cannot be pulled: {', '.join(missing)}", remedy=remedy)
 
 
 def unavailable_images(pod: Document) -> list[str]:
@@ -146,7 +143,7 @@ def images_of(operator: Document) -> set[str]:
     return {container["image"], *(jobs[program]["image"] for program in ("client", "aggregator") if program in jobs)}
 
 
-def _rights(kubectl: Kubectl) -> Iterator[Finding]:
+def _rights(kubectl: Kubectl) -> Finding:
     """Check what the other commands need."""
     missing = {}
     for (verb, resource), purpose in RIGHTS.items():
@@ -155,28 +152,26 @@ def _rights(kubectl: Kubectl) -> Iterator[Finding]:
         except CommandError:
             missing[f"{verb} {resource}"] = purpose
     if not missing:
-        yield Finding(check="rights", found="you may use all commands")
-        return
+        return Finding(check="rights", found="you may use all commands")
     found = "; ".join(f"you may not {right}, which is needed to {purpose}" for right, purpose in missing.items())
-    yield Finding(check="rights", found=found, remedy="Ask an administrator for a Role with these permissions.")
+    return Finding(check="rights", found=found, remedy="Ask an administrator for a Role with these permissions.")
 
 
-def _storage(kubectl: Kubectl) -> Iterator[Finding]:
+def _storage(kubectl: Kubectl) -> Finding:
     classes = kubectl.read("get", "storageclasses")["items"]
     found = [item["metadata"]["name"] for item in classes if _is_default(item)]
     if found:
-        yield Finding(check="storage", found=f"the default StorageClass is {found[0]}")
-        return
+        return Finding(check="storage", found=f"the default StorageClass is {found[0]}")
     remedy = "Mark one as default, or set spec.aggregator.storage.storageClassName in each job."
-    yield Finding(check="storage", found="there is no default StorageClass", remedy=remedy)
+    return Finding(check="storage", found="there is no default StorageClass", remedy=remedy)
 
 
 def _is_default(storage_class: Document) -> bool:
     return (storage_class["metadata"].get("annotations") or {}).get(DEFAULT_CLASS) == "true"
 
 
-def _gpus(kubectl: Kubectl) -> Iterator[Finding]:
+def _gpus(kubectl: Kubectl) -> Finding:
     nodes = kubectl.read("get", "nodes")["items"]
     total = sum(int(node["status"].get("allocatable", {}).get(GPU, 0)) for node in nodes)
     found = f"{total} on {len(nodes)} nodes" if total else "none: jobs that request gpus wait"
-    yield Finding(check="GPUs", found=found)
+    return Finding(check="GPUs", found=found)

@@ -3,13 +3,14 @@
 import re
 import shlex
 import shutil
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 from filelock import FileLock, Timeout
 from pydantic import BaseModel, ValidationError
 
-from fedjob import EXIT_USAGE, CommandError
+from fedjob import EXIT_USAGE, CommandError, file_errors
 from fedjob_operator.adapters.local import JOB_FILE, JobFile, leader_folder
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import (
@@ -64,19 +65,17 @@ class RunFolder:
             CommandError: If another process holds the lock, or the operating system refuses.
         """
         lock = FileLock(self.path / "lock")
-        try:
+        with file_errors(self.path, exit_code=EXIT_USAGE):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)  # models may reveal their training data
             for name in ("logs", "run", "aggregator"):
                 (self.path / name).mkdir(exist_ok=True)
-            lock.acquire(timeout=LOCK_SECONDS)
+            try:
+                lock.acquire(timeout=LOCK_SECONDS)
+            except Timeout:
+                message = "is in use by another `fedjob run` or `server`; wait for it, or use --dir for another folder"
+                raise CommandError(f"{self.path} {message}", exit_code=EXIT_USAGE) from None
             for stale in (self.path / "run").iterdir():
                 stale.unlink()
-        except Timeout:
-            message = "is in use by another `fedjob run` or `server`; wait for it, or use --dir for another folder"
-            raise CommandError(f"{self.path} {message}", exit_code=EXIT_USAGE) from None
-        except OSError as error:
-            message = f"{error.filename or self.path}: {error.strerror or error}"
-            raise CommandError(message, exit_code=EXIT_USAGE) from error
         return lock
 
     def is_running(self) -> bool:
@@ -127,7 +126,7 @@ class RunFolder:
         """
         self.check_deletable()
         own = [path for path in self.path.iterdir() if _OWN.fullmatch(path.name)]
-        try:
+        with file_errors(self.path):
             for path in own:
                 if path.is_dir() and not path.is_symlink():
                     shutil.rmtree(path)
@@ -135,8 +134,6 @@ class RunFolder:
                     path.unlink()
             if not any(self.path.iterdir()) and not self.path.is_symlink():
                 self.path.rmdir()
-        except OSError as error:
-            raise CommandError(f"{error.filename or self.path}: {error.strerror or error}") from error
 
     def load(self) -> FederatedJob:
         """Read the job.
@@ -180,7 +177,7 @@ class RunFolder:
             number, end = 0, 0
         found: list[Line] = []
         try:
-            with path.open("rb") as file:
+            with file_errors(path), suppress(FileNotFoundError), path.open("rb") as file:
                 file.seek(end)
                 for line in iter(file.readline, b""):
                     if not line.endswith(b"\n") or len(found) == limit:
@@ -188,10 +185,6 @@ class RunFolder:
                     if number >= skipped:
                         found.append(kind.model_validate_json(line))
                     number, end = number + 1, end + len(line)
-        except FileNotFoundError:
-            return []
-        except OSError as error:
-            raise CommandError(f"{path}: {error.strerror or error}") from error
         except ValidationError as error:
             raise CommandError(f"{path} is damaged: {error.error_count()} problems in one line") from error
         self._ends[path] = number, end
@@ -208,10 +201,8 @@ class RunFolder:
             CommandError: If it is not kept, or cannot be read.
         """
         file = self.checkpoint(job, round_number)
-        try:
+        with file_errors(file):
             return file.read_bytes(), str(file)
-        except OSError as error:
-            raise CommandError(f"{file}: {error.strerror or error}") from error
 
     def checkpoint(self, job: FederatedJob, round_number: int) -> Path:
         """Return the file of a round's model.

@@ -12,7 +12,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Final
 
-from fedjob import EXIT_INTERRUPTED, CommandError, answer, say, wants_json
+from fedjob import CommandError, answer, say, wants_json
 from fedjob.folder import RunFolder
 from fedjob.kubectl import ClusterJob, Document, Kubectl
 from fedjob_operator.api.status import FederatedJobStatus
@@ -43,19 +43,16 @@ class ProgramFilter:
 def show_run_logs(path: Path, which: ProgramFilter, *, follow: bool, tail: int) -> int:
     """Print the logs of a run, each line with its program; return the exit code."""
     offsets: dict[Path, int] = {}
-    try:
-        while True:
-            is_over = is_finished(RunFolder(path).load().status)
-            _print(_new_lines(path, which, offsets, tail), follow=follow)
-            if is_over or not follow:
-                if not offsets and which.role:
-                    index = "" if which.index is None else f" {which.index}"
-                    message = f"{path} has no log of {which.role}{index}; clients that someone else started log there"
-                    raise CommandError(message)
-                return 0
-            time.sleep(LOOK_SECONDS)
-    except KeyboardInterrupt:
-        return EXIT_INTERRUPTED
+    while True:
+        is_over = is_finished(RunFolder(path).load().status)
+        _print(_new_lines(path, which, offsets, tail), follow=follow)
+        if is_over or not follow:
+            break
+        time.sleep(LOOK_SECONDS)
+    if not offsets and which.role:
+        index = "" if which.index is None else f" {which.index}"
+        raise CommandError(f"{path} has no log of {which.role}{index}; external clients keep their own logs")
+    return 0
 
 
 def _new_lines(path: Path, which: ProgramFilter, offsets: dict[Path, int], tail: int) -> Iterator[str]:
@@ -153,8 +150,6 @@ def _follow(kubectl: Kubectl, which: ProgramFilter, tail: int) -> int:
             ):
                 return 0
             time.sleep(LOOK_SECONDS)
-    except KeyboardInterrupt:
-        return EXIT_INTERRUPTED
     finally:
         for _, child, printing in children.values():
             child.terminate()

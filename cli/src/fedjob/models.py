@@ -1,13 +1,13 @@
 """The models of a job: show, download and verify them."""
 
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from fedjob import EXIT_USAGE, CommandError, answer
+from fedjob import EXIT_USAGE, CommandError, answer, file_errors
 from fedjob.kubectl import Source
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import dump
@@ -47,11 +47,9 @@ def show_model(source: Source) -> None:
     """
     job = source.load()
     number = choose_round(job, "final")
-    data, path = source.model(job, number)
-    digest, model = sha256_of(data), job.status.model
-    if model and digest != model.digest:
-        raise CommandError(f"{path} is damaged: its digest is {digest}, the status has {model.digest}")
-    header = _header(data, path)
+    assert job.status.model is not None
+    digest = job.status.model.digest
+    _, path, header = _read(source, job, number, digest)
     metadata, tensors = dict(header.metadata), header.schema.tensors
     shapes = [{"name": item.name, "dtype": item.dtype, "shape": list(item.shape)} for item in tensors]
     lines = [
@@ -66,14 +64,17 @@ def show_model(source: Source) -> None:
     answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes}, *lines)
 
 
-def _header(data: bytes, path: str) -> Header:
-    """Return the header of a model's file.
+def _read(source: Source, job: FederatedJob, number: int, digest: str | None) -> tuple[bytes, str, Header]:
+    """Return content, path and header of a round's model; ``digest`` is the committed one, if it is known.
 
     Raises:
-        CommandError: If it cannot be read.
+        CommandError: If it cannot be read, or has another digest.
     """
+    data, path = source.model(job, number)
+    if digest is not None and (found := sha256_of(data)) != digest:
+        raise CommandError(f"{path} is damaged: its digest is {found}, but {digest} was committed")
     try:
-        return read_header(data)
+        return data, path, read_header(data)
     except Refusal as error:
         raise CommandError(f"{path}: {error}") from error
 
@@ -96,22 +97,15 @@ def pull(source: Source, *, which: str, kind: str, file: Path | None, force: boo
     path = file or Path(f"{job.metadata.name}-round-{number}.{kind}")
     if path.exists() and not force:
         raise CommandError(f"{path} exists; give --force to replace it, or --file another name", exit_code=EXIT_USAGE)
-    data, _ = source.model(job, number)
     records = source.rounds(job)
-    digest = sha256_of(data)
-    known = next((record.digest for record in records if record.round == number), digest)
-    if digest != known:
-        raise CommandError(f"the model of round {number} has the digest {digest}, but the round log has {known}")
-    try:
-        arrays = decode(data)[0]
-    except Refusal as refusal:
-        raise CommandError(f"the checkpoint cannot be read: {refusal.detail}") from refusal
+    known = next((record.digest for record in records if record.round == number), None)
+    data, _, _ = _read(source, job, number, known)
+    digest = known or sha256_of(data)
+    arrays = decode(data)[0]
     card = path.with_name(f"{path.name}.json")
-    try:
+    with file_errors(path):
         _write(path, kind, data, arrays)
         card.write_text(json.dumps(model_card(job, number, digest, arrays, records), indent=1) + "\n", encoding="utf-8")
-    except OSError as error:
-        raise CommandError(f"{error.filename or path}: {error.strerror or error}") from error
     answer(
         {"round": number, "digest": digest, "path": str(path), "card": str(card)},
         f"model: {path} (round {number}{': the initial model, not trained yet' if number == 0 else ''}, {kind})",
@@ -183,7 +177,15 @@ def verify(source: Source) -> None:
         CommandError: If something is wrong, with all problems.
     """
     job = source.load()
-    problems, records, kept = _found(source, job)
+    status = job.status
+    # A running job replaces its models.
+    kept = sorted({item.round for item in (status.model, status.best) if item}) if is_finished(status) else []
+    try:
+        records = source.rounds(job)
+        damaged = _damaged(source, job, [record for record in records if record.round in kept])
+        problems = [*broken_links(records), *_wrong_ends(records, status), *damaged]
+    except CommandError as error:
+        records, problems = [], [error.message]
     last = records[-1].digest if records else None
     document = {"job": job.metadata.name, "rounds": len(records) - 1, "digest": last, "problems": problems}
     if problems or not records:
@@ -194,21 +196,6 @@ def verify(source: Source) -> None:
     if kept:
         lines.append(f"models of the rounds {', '.join(map(str, kept))}: their digests are those in the round log")
     answer(document, *lines, f"digest: {last}")
-
-
-def _found(source: Source, job: FederatedJob) -> tuple[list[str], list[RoundRecord], list[int]]:
-    """Return the problems, the rounds, and the numbers of the kept models."""
-    status = job.status
-    # A running job replaces its models.
-    kept = sorted({item.round for item in (status.model, status.best) if item}) if is_finished(status) else []
-    records: list[RoundRecord] = []
-    try:
-        records = source.rounds(job)
-        damaged = _damaged(records, kept, lambda number: source.model(job, number))
-        problems = [*broken_links(records), *_wrong_ends(records, status), *damaged]
-    except CommandError as error:
-        problems = [error.message]
-    return problems, records, kept
 
 
 def broken_links(records: Sequence[RoundRecord]) -> Iterator[str]:
@@ -234,18 +221,12 @@ def _wrong_ends(records: Sequence[RoundRecord], status: FederatedJobStatus) -> I
             yield f"the status has another digest for round {model.round} than the round log"
 
 
-def _damaged(
-    records: Sequence[RoundRecord], kept: Sequence[int], read: Callable[[int], tuple[bytes, str]]
-) -> Iterator[str]:
-    """Yield the kept models with another digest or parent than in the log."""
+def _damaged(source: Source, job: FederatedJob, records: Sequence[RoundRecord]) -> Iterator[str]:
+    """Yield the models with another digest or parent than in their records."""
     for record in records:
-        if record.round not in kept:
-            continue
         try:
-            data, path = read(record.round)
-            if sha256_of(data) != record.digest:
-                yield f"{path} is damaged: its digest is {sha256_of(data)}"
-            elif _header(data, path).metadata.get(PARENT_KEY) != record.parent:
+            _, path, header = _read(source, job, record.round, record.digest)
+            if header.metadata.get(PARENT_KEY) != record.parent:
                 yield f"{path} names another parent than the round log"
         except CommandError as error:
             yield error.message

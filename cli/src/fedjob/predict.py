@@ -4,7 +4,6 @@ import asyncio
 import csv
 import io
 import json
-import os
 import sys
 import tempfile
 import zipfile
@@ -16,14 +15,13 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from fedjob import EXIT_USAGE, CommandError, answer, say
-from fedjob.child import Program, request, waiting
+from fedjob import EXIT_USAGE, CommandError, answer, file_errors, say
+from fedjob.child import request, start_predictor, waiting
 from fedjob.folder import RunFolder
 from fedjob.kubectl import ClusterJob, Kubectl
 from fedjob.models import choose_round
 from fedjob.run import MANIFEST_FOLDER_ANNOTATION
 from fedjob_operator.build.config import server_config
-from fedjob_protocol.config import CONFIG_VARIABLE
 from fedjob_protocol.routes import CLIENT_PORT, PREDICT_PATH
 
 MAX_INPUT_BYTES: Final = 64 << 20
@@ -84,11 +82,8 @@ def read_inputs(path: Path) -> list[Any]:
 
 
 def _read(path: Path) -> bytes:
-    try:
-        with sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
-            raw = file.read(MAX_INPUT_BYTES + 1)
-    except OSError as error:
-        raise _unusable(path, error.strerror or str(error)) from error
+    with file_errors(path, exit_code=EXIT_USAGE), sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
+        raw = file.read(MAX_INPUT_BYTES + 1)
     if len(raw) > MAX_INPUT_BYTES:
         raise _unusable(path, f"has more than {MAX_INPUT_BYTES} bytes; divide it")
     return raw
@@ -169,17 +164,10 @@ def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None
     if config.trainer is not None and trainer_path is None:
         message = f"{path} needs the code of {config.trainer}; set its folder with --trainer-path"
         raise CommandError(message, exit_code=EXIT_USAGE)
+    home = Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, "."))
     with (
         tempfile.TemporaryDirectory(prefix="fedjob-") as scratch,
-        closing(
-            Program(
-                "fedjob_client",
-                *("--host", "127.0.0.1", "--port", "0"),
-                environment={**os.environ, CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True)},
-                log=Path(scratch) / "client.log",
-                folder=Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, ".")),
-            )
-        ) as client,
+        closing(start_predictor(config, log=Path(scratch) / "client.log", folder=home)) as client,
         waiting("loading the model"),
     ):
         raw = asyncio.run(request(client.url() + inputs.path, "the client", **content))

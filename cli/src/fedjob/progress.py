@@ -14,7 +14,7 @@ from typing import Final
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from fedjob import EXIT_FAILED, EXIT_INTERRUPTED, CommandError, answer, say
+from fedjob import EXIT_FAILED, CommandError, answer, say
 from fedjob.engine import utc_now
 from fedjob.folder import RunFolder
 from fedjob.kubectl import RESOURCE, Kubectl, parse_job
@@ -23,11 +23,9 @@ from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_operator.core.context import NOT_LISTED, ORDINARY
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol.reasons import ROUTINE
 from fedjob_protocol.wire import printable
 
-EXPECTED = (None, Reason.STARTING, Reason.ACCEPTED, Reason.ROUND_IN_PROGRESS, Reason.EVALUATING, Reason.PROVISIONING)
-"""Reasons of a running job that need no explanation."""
 NARROW: Final = 100
 """On terminals with fewer columns, the live line has rounds and metrics only."""
 LARGE: Final = 1e6
@@ -50,14 +48,11 @@ def watch(target: str, kubectl: Kubectl | None) -> int:
     """
     job = RunFolder(Path(target)).load() if kubectl is None else kubectl.job(target)
     before = FederatedJobStatus()
-    try:
-        with closing(Display()) as display:
-            for job in _run_versions(RunFolder(Path(target))) if kubectl is None else _versions(kubectl, target):
-                display.update(job, before)
-                answer(job)
-                before = job.status
-    except KeyboardInterrupt:
-        return EXIT_INTERRUPTED
+    with closing(Display()) as display:
+        for job in _run_versions(RunFolder(Path(target))) if kubectl is None else _versions(kubectl, target):
+            display.update(job, before)
+            answer(job)
+            before = job.status
     if job.status.phase not in TERMINAL:
         why = "nothing runs it" if kubectl is None else "it may have been deleted"
         raise CommandError(f"job {job.metadata.name} is not finished, but {why}; see fedjob describe {target}")
@@ -186,7 +181,7 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
         changed |= status.message != before.message and NOT_LISTED not in (status.message or "")
     elif NOT_LISTED in (status.message or ""):
         changed = False
-    if changed and status.phase not in TERMINAL and status.reason not in EXPECTED:
+    if changed and status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE:
         lines.append(f"{status.phase}: {status.message}")
     lines += [
         f"client {index} is lost"

@@ -16,8 +16,8 @@ from typing import Any, Final, NoReturn
 
 from pydantic import ValidationError
 
-from fedjob import EXIT_USAGE, CommandError, answer, say
-from fedjob.child import Program, last_line, request
+from fedjob import EXIT_USAGE, CommandError, answer, file_errors, say
+from fedjob.child import last_line, request, start_predictor
 from fedjob.engine import (
     check_registration,
     execute,
@@ -42,10 +42,9 @@ from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_protocol import routes
-from fedjob_protocol.config import CONFIG_VARIABLE
 from fedjob_protocol.credentials import credential, pod_holder
 from fedjob_protocol.forkserver import ForkServer
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol.reasons import NO_QUORUM
 from fedjob_protocol.registration import (
     MAX_HISTORY,
     SessionOrder,
@@ -352,14 +351,12 @@ class Server:
 
         Before that, load the last model, so that an idle server can predict.
         """
-        with suppress(CommandError, ValueError):
-            await self._report(wait=0)
+        await self._report()
         await self._load_model()
         self._state = SessionState.IDLE
         while True:
-            try:
-                order = await self._report(wait=WAIT_SECONDS)
-            except (CommandError, ValueError):
+            order = await self._report(wait=WAIT_SECONDS)
+            if order is None:
                 await asyncio.sleep(RETRY_SECONDS)
                 continue
             if order.request is None:
@@ -370,12 +367,9 @@ class Server:
                 self._refused = error.errors()[0]["msg"]
             except CommandError as error:
                 self._refused = error.message
-            except OSError as error:
-                self._refused = f"{error.filename or self._folder.path}: {error.strerror or error}"
             else:
                 self._state, self._message = SessionState.CLIENTS_TRAINING, "the session is starting"
-                with suppress(CommandError, ValueError):
-                    await self._report(wait=0)
+                await self._report()
                 return
             say(f"cannot start session {len(self._history) + 1}: {self._refused}", stream=sys.stderr)
 
@@ -387,7 +381,7 @@ class Server:
         if problems := [*spec_problems(job.spec), *training_problems(job.spec)]:
             raise ManifestError(problems)
         folder = self._session(number)
-        with folder.prepare():
+        with folder.prepare(), file_errors(folder.job_file):
             job = created(job, folder, Path(self._settings.trainer_path))
         record = session_record(number, job, self._last_metric())
         self._history.append(record)
@@ -412,15 +406,12 @@ class Server:
         job, file = last
         digest, home = job.status.model.digest if job.status.model else "", self._settings.trainer_path
         config = server_config(job, digest=digest, model_file=str(file), trainer_path=home)
-        environment = {**self._settings.environment, CONFIG_VARIABLE: config.model_dump_json(by_alias=True)}
-        log, address = self._folder.path / "logs" / "server.log", ("--host", "127.0.0.1", "--port", "0")
         try:
             with ExitStack() as starting:
-                program = Program("fedjob_client", *address, environment=environment, log=log, folder=Path(home))
+                program = start_predictor(config, log=self._folder.path / "logs" / "server.log", folder=Path(home))
                 starting.enter_context(closing(program))
                 self._predictor = await asyncio.to_thread(program.url)
-                with suppress(CommandError, ValueError):
-                    await self._report(wait=0)  # before the previous program ends
+                await self._report()  # before the previous program ends
                 await asyncio.to_thread(self._programs.close)
                 self._programs.push(starting.pop_all())
         except (CommandError, OSError) as error:
@@ -456,7 +447,7 @@ class Server:
     def _note(self, record: SessionRecord, status: FederatedJobStatus) -> None:
         self._history[-1] = record
         self._message = f"session {record.number}: {status.phase}: {status.message or ''}"
-        self._is_waiting = status.reason in {Reason.QUORUM_LOST, Reason.WAITING_FOR_CLIENTS}
+        self._is_waiting = status.reason in NO_QUORUM
         self._changed.set()
 
     async def _report_changes(self) -> NoReturn:
@@ -464,21 +455,15 @@ class Server:
         while True:
             self._changed.clear()
             for index in range(self._options.replicas):
-                with suppress(CommandError, ValueError):
-                    if (await self._report(wait=0, index=index)).stops:
-                        self._stopped.set()
+                if (order := await self._report(index=index)) and order.stops:
+                    self._stopped.set()
             with suppress(TimeoutError):
                 async with asyncio.timeout(REPORT_SECONDS):
                     await self._changed.wait()
             await asyncio.sleep(RETRY_SECONDS)  # limits the rate
 
-    async def _report(self, *, wait: float, index: int = 0) -> SessionOrder:
-        """Report to an aggregator, by default the first one, and return the next request.
-
-        Raises:
-            CommandError: If it does not answer.
-            ValueError: If the answer is not valid.
-        """
+    async def _report(self, *, wait: float = 0, index: int = 0) -> SessionOrder | None:
+        """Report to an aggregator, by default the first one; return its order, or ``None`` without a valid answer."""
         report = SessionReport(
             state=self._state,
             session=len(self._history),
@@ -494,9 +479,12 @@ class Server:
         }
         url = f"{[self._url, *self._others][index]}{routes.SESSIONS_PATH}?wait={wait:g}"
         body = report.model_dump(mode="json", by_alias=True)
-        answer = await request(url, "the aggregator", method="PUT", headers=headers, body=body)
-        self._refused = None
-        return SessionOrder.model_validate_json(answer)
+        try:
+            answer = await request(url, "the aggregator", method="PUT", headers=headers, body=body)
+            self._refused = None
+            return SessionOrder.model_validate_json(answer)
+        except (CommandError, ValueError):
+            return None
 
 
 def _check_model(template: FederatedJob, folder: RunFolder) -> None:

@@ -13,7 +13,7 @@ from threading import Event as Flag
 from threading import Thread
 from typing import Any, Final, TypeAlias
 
-from fedjob import EXIT_USAGE, CommandError, say
+from fedjob import EXIT_USAGE, CommandError, file_errors, say
 from fedjob.engine import utc_now
 from fedjob.folder import RunFolder
 from fedjob.show import fields_of
@@ -51,11 +51,9 @@ class EventFile:
         now = utc_now().timestamp()
         # An absolute path: tensorboardX takes "s3:" and "gs:" at the beginning for a bucket.
         self._path = folder.absolute() / f"events.out.tfevents.{int(now)}.{socket.gethostname()}.{os.getpid()}"
-        try:
+        with file_errors(folder, exit_code=EXIT_USAGE):
             folder.mkdir(parents=True, exist_ok=True)
             self._file: Any = RecordWriter(str(self._path))
-        except OSError as error:
-            raise CommandError(f"{folder}: {error.strerror or error}", exit_code=EXIT_USAGE) from error
         self._write([Event(wall_time=now, file_version="brain.Event:2")])
 
     def add(self, records: Sequence[RoundRecord]) -> None:
@@ -170,10 +168,8 @@ def check_trackers(events: Path | None, mlflow: str | None) -> None:
         if value is not None and find_spec(module) is None:
             raise CommandError(f"{option} needs {module}: pip install {module}", exit_code=EXIT_USAGE)
     if events is not None:
-        try:
+        with file_errors(events, exit_code=EXIT_USAGE):
             events.mkdir(parents=True, exist_ok=True)
-        except OSError as error:
-            raise CommandError(f"{events}: {error.strerror or error}", exit_code=EXIT_USAGE) from error
 
 
 def trackers_of(job: FederatedJob, name: str, events: Path | None, mlflow: str | None) -> list[Tracker]:

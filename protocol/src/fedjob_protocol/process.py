@@ -126,9 +126,8 @@ def listen(host: str, port: int, *, option: str = "--port") -> socket.socket:
         opened.listen(BACKLOG)
     except OSError as error:
         opened.close()
-        raise CannotListenError(
-            f"cannot listen on {host}:{port}: {error.strerror}; choose another port with {option}, or 0 for a free one"
-        ) from error
+        message = f"cannot listen on {host}:{port}: {error.strerror}; choose another port with {option}"
+        raise CannotListenError(message) from error
     opened.setblocking(False)
     return opened
 

@@ -8,6 +8,8 @@ class Trait(Flag):
     """Conclusions that the programs draw from a reason."""
 
     NONE = 0
+    ROUTINE = auto()
+    """A step of every running job, which needs no explanation."""
     UNREADY = auto()
     """Programs are not ready yet, for no known reason. Such a reason is not a warning."""
     NO_QUORUM = auto()
@@ -53,10 +55,10 @@ class Reason(StrEnum):
         return member
 
     # Healthy
-    ACCEPTED = "Accepted", "The manifest is valid, and the layout of the job is fixed."
-    STARTING = "Starting", "The aggregator and the clients are starting."
-    ROUND_IN_PROGRESS = "RoundInProgress", "A round is open: clients train and upload."
-    EVALUATING = "Evaluating", "The round is committed and its model is being evaluated."
+    ACCEPTED = "Accepted", "The manifest is valid, and the layout of the job is fixed.", "", Trait.ROUTINE
+    STARTING = "Starting", "The aggregator and the clients are starting.", "", Trait.ROUTINE
+    ROUND_IN_PROGRESS = "RoundInProgress", "A round is open: clients train and upload.", "", Trait.ROUTINE
+    EVALUATING = "Evaluating", "The round is committed and its model is being evaluated.", "", Trait.ROUTINE
     ROUNDS_COMPLETED = "RoundsCompleted", "All rounds are committed."
     TARGET_REACHED = "TargetReached", "The objective reached `stop.target`."
     NO_IMPROVEMENT = "NoImprovement", "The objective did not improve for `stop.patienceRounds` evaluations."
@@ -79,7 +81,7 @@ class Reason(StrEnum):
         ),
         Trait.UNREADY | Trait.NO_QUORUM,
     )
-    PROVISIONING = "Provisioning", "The participants of the round are starting."
+    PROVISIONING = "Provisioning", "The participants of the round are starting.", "", Trait.ROUTINE
     INITIAL_MODEL_PENDING = (
         "InitialModelPending",
         "The job in `model.initFrom` does not exist yet, has not finished, or does not serve its model now.",
@@ -371,12 +373,6 @@ class Reason(StrEnum):
             "`checkpoint: Best`."
         ),
     )
-    INIT_FAILED = (
-        "InitFailed",
-        "The initial model could not be created or was refused.",
-        "See the message, and check `model.maxBytes`.",
-        _PERMANENT | Trait.REPORTED,
-    )
     INITIAL_MODEL_LOST = (
         "InitialModelLost",
         "The checkpoint in `model.initFrom` was deleted or has changed.",
@@ -420,6 +416,7 @@ def _having(trait: Trait) -> frozenset[Reason]:
 
 
 HEALTHY: Final = frozenset(reason for reason in Reason if not reason.remedy)
+ROUTINE: Final = _having(Trait.ROUTINE)
 UNREADY: Final = _having(Trait.UNREADY)
 NO_QUORUM: Final = _having(Trait.NO_QUORUM)
 BEFORE_PODS: Final = _having(Trait.BEFORE_PODS)

@@ -14,10 +14,10 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from importlib.resources import files
 from pathlib import Path
-from threading import Thread
+from threading import Event, Thread
 from types import MappingProxyType
 from typing import Any, Final
-from urllib.parse import parse_qs
+from urllib.parse import parse_qsl
 
 from typing_extensions import override
 
@@ -57,8 +57,6 @@ class PageServer(ThreadingHTTPServer):
         stop: Stops the job, for `fedjob stop`.
     """
 
-    daemon_threads = True
-
     def __init__(self, sources: Sequence[Source], *, stop: Callable[[], None] | None = None) -> None:
         super().__init__((HOST, 0), _Handler)
         self.stop = stop
@@ -67,8 +65,7 @@ class PageServer(ThreadingHTTPServer):
         self.token = secrets.token_urlsafe(16)
         self.hosts = {f"{name}:{self.server_port}" for name in (HOST, "localhost")}
         self.url = f"http://{HOST}:{self.server_port}/{self.token}/"
-        self._thread = Thread(target=self.serve_forever, daemon=True)
-        self._thread.start()
+        Thread(target=self.serve_forever, daemon=True).start()
 
     @override
     def process_request(self, request: Any, client_address: Any) -> None:
@@ -90,10 +87,6 @@ class PageServer(ThreadingHTTPServer):
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Ignore clients that disconnect early or send nonsense: the terminal shows the job."""
 
-    def join(self) -> None:
-        """Wait until another thread calls `close`."""
-        self._thread.join()
-
     def close(self) -> None:
         """Stop serving."""
         self.shutdown()
@@ -105,55 +98,42 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     timeout = 60
 
-    def _path(self) -> str | None:
-        """Return the path after the token; ``None`` if the address is wrong."""
-        token, slash, path = self.path.partition("?")[0].removeprefix("/").partition("/")
+    def _answer(self) -> None:
+        """Answer a request that has the token of the page."""
+        self.close_connection |= self.command == "POST"  # the body is not read
+        path, _, query = self.path.removeprefix("/").partition("?")
+        token, *parts = path.split("/")
         is_ours = secrets.compare_digest(token.encode(), self.server.token.encode())
-        if is_ours and slash and self.headers.get("Host") in self.server.hosts:  # another site's name may lead here
-            return path
-        self._send(HTTPStatus.NOT_FOUND, "text/plain", b"wrong address; it ends with a slash\n")
-        return None
-
-    def do_POST(self) -> None:
-        """Stop the job."""
-        self.close_connection = True  # the body is not read
-        if (path := self._path()) is None:
+        # The name of another site may lead here.
+        if not (is_ours and parts and self.headers.get("Host") in self.server.hosts):
+            self._send(HTTPStatus.NOT_FOUND, "text/plain", b"wrong address; it ends with a slash\n")
             return
-        if path == "stop" and self.server.stop:
-            self._send(HTTPStatus.ACCEPTED, "text/plain", b"")
-            self.server.stop()
-        else:
-            self._send(HTTPStatus.NOT_FOUND, "text/plain", b"there is no such page\n")
-
-    def do_GET(self) -> None:
-        """Answer a request."""
-        if (path := self._path()) is None:
-            return
-        match path.split("/"):
-            case [name] if name in FILES:
-                file, kind = FILES[name]
-                self._send(HTTPStatus.OK, kind, files(__package__).joinpath(file).read_bytes())
-            case ["jobs"]:
-                self._send_json({"jobs": len(self.server.jobs)})
-            case ["jobs", number, *action] if number in self.server.jobs:
-                self._answer(self.server.jobs[number], action)
-            case _:
-                self._send(HTTPStatus.NOT_FOUND, "text/plain", b"there is no such page\n")
-
-    def _answer(self, job: JobPage, action: list[str]) -> None:
         try:
-            match action:
-                case []:
-                    query = parse_qs(self.path.partition("?")[2])
-                    self._send_json(job.data(query.get("uid", [""])[0], int(query.get("since", ["0"])[0])))
-                case ["models", ("best" | "newest") as which]:
-                    name, data = job.model("final" if which == "newest" else which)
-                    disposition = {"Content-Disposition": f'attachment; filename="{name}"'}
-                    self._send(HTTPStatus.OK, "application/octet-stream", data, disposition)
-                case _:
-                    self._send(HTTPStatus.NOT_FOUND, "text/plain", b"there is no such page\n")
+            self._route(parts, dict(parse_qsl(query)))
         except (CommandError, OSError, ValueError) as error:
             self._send_json({"error": str(error)}, HTTPStatus.BAD_GATEWAY)
+
+    do_GET = do_POST = _answer  # noqa: N815 - called by the base class
+
+    def _route(self, path: list[str], query: dict[str, str]) -> None:
+        jobs = self.server.jobs
+        match self.command, *path:
+            case "GET", name if name in FILES:
+                file, kind = FILES[name]
+                self._send(HTTPStatus.OK, kind, files(__package__).joinpath(file).read_bytes())
+            case "GET", "jobs":
+                self._send_json({"jobs": len(jobs)})
+            case "GET", "jobs", number if number in jobs:
+                self._send_json(jobs[number].data(query.get("uid", ""), int(query.get("since", 0))))
+            case "GET", "jobs", number, "models", ("best" | "newest") as which if number in jobs:
+                name, data = jobs[number].model("final" if which == "newest" else which)
+                disposition = {"Content-Disposition": f'attachment; filename="{name}"'}
+                self._send(HTTPStatus.OK, "application/octet-stream", data, disposition)
+            case "POST", "stop" if self.server.stop:
+                self._send(HTTPStatus.ACCEPTED, "text/plain", b"")
+                self.server.stop()
+            case _:
+                self._send(HTTPStatus.NOT_FOUND, "text/plain", b"there is no such page\n")
 
     def _send_json(self, document: Any, status: HTTPStatus = HTTPStatus.OK) -> None:
         self._send(status, "application/json", json.dumps(document).encode())
@@ -228,4 +208,4 @@ def open_page(targets: Sequence[str], kubectl: Kubectl | None, *, has_browser: b
             open_browser(server.url)
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # end kubectl, too
         with suppress(KeyboardInterrupt):
-            server.join()
+            Event().wait()
