@@ -83,6 +83,20 @@ class RegisteredAnswer(BaseModel):
     """Credential for further requests; ``None`` if none is needed."""
 
 
+class ListedClient(BaseModel):
+    """A registered client, in the answer of ``GET /clients``."""
+
+    client_url: str | None
+    host: str
+    """Host that the client connects from."""
+    client: int | None
+    """Its index; ``None`` if it was registered by hand."""
+    state: str
+    """``connected`` or ``lost``."""
+    silent_seconds: float
+    since: str
+
+
 class Poll(Message):
     """Body of ``PUT /v1/clients?wait=``: a member asks for requests, and shows that it is alive."""
 

@@ -29,6 +29,7 @@ from fedjob_protocol.registration import (
     MAX_REQUESTS,
     ExternalGroup,
     ExternalGroups,
+    ListedClient,
     MemberAnswer,
     MemberRequest,
     Poll,
@@ -516,18 +517,18 @@ class Registrations:
             self._counted_at, self._count = now, self.connected()
         return self._count
 
-    def shown(self) -> list[dict[str, object]]:
+    def shown(self) -> list[ListedClient]:
         """Return all clients for the page and its API, without secrets."""
         now = self._clock()
         return [
-            {
-                "client_url": entry.url,
-                "host": entry.peer,
-                "client": entry.index,
-                "state": "connected" if entry.is_connected(now) else "lost",
-                "silent_seconds": round(now - entry.heard, 1),
-                "since": entry.since.isoformat(),
-            }
+            ListedClient(
+                client_url=entry.url,
+                host=entry.peer,
+                client=entry.index,
+                state="connected" if entry.is_connected(now) else "lost",
+                silent_seconds=round(now - entry.heard, 1),
+                since=entry.since.isoformat(),
+            )
             for entry in self._entries.values()
         ]
 

@@ -6,17 +6,16 @@ The page loads nothing from other servers and runs no scripts; it reloads itself
 from collections.abc import Sequence
 from fractions import Fraction
 from functools import lru_cache
-from html import escape
 from types import MappingProxyType
-from typing import Annotated, Final
+from typing import Annotated, Final, TypeAlias
 from urllib.parse import parse_qsl
 
 from fastapi import APIRouter
+from jinja2 import Environment, PackageLoader, StrictUndefined
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, RedirectResponse, Response
 
-from fedjob_aggregator.registrations import Registrations
 from fedjob_aggregator.service import Service
 from fedjob_aggregator.sessions import TrainingDesk
 from fedjob_protocol import routes
@@ -34,7 +33,14 @@ from fedjob_protocol.http_application import (
     wait_seconds,
 )
 from fedjob_protocol.http_server import check_reader, check_same_origin
-from fedjob_protocol.registration import SessionOrder, SessionRecord, SessionReport, SessionState, TrainingRequest
+from fedjob_protocol.registration import (
+    ListedClient,
+    SessionOrder,
+    SessionRecord,
+    SessionReport,
+    SessionState,
+    TrainingRequest,
+)
 
 MAX_ENTRIES: Final = 10_000
 MAX_FORM_BYTES: Final = 16 << 10
@@ -69,20 +75,6 @@ class AggregateAnswer(_Simple):
 
     global_w: float
     global_b: float
-
-
-class ListedClient(_Simple):
-    """A registered client."""
-
-    client_url: str | None
-    host: str
-    """Host that the client connects from."""
-    client: int | None
-    """Its index; ``None`` if it was registered by hand."""
-    state: str
-    """``connected`` or ``lost``."""
-    silent_seconds: float
-    since: str
 
 
 class ListedClients(_Simple):
@@ -140,7 +132,6 @@ def _mean(values: Sequence[float], weights: Sequence[int]) -> float:
 # Pages
 
 SHOWN_ROUNDS: Final = 50
-REFRESH_SECONDS: Final = 5
 PAGE_HEADERS: Final = MappingProxyType(
     {
         "Content-Security-Policy": (
@@ -150,37 +141,14 @@ PAGE_HEADERS: Final = MappingProxyType(
         "Referrer-Policy": "same-origin",
     }
 )
+_TEMPLATES: Final = Environment(loader=PackageLoader(__package__), autoescape=True, undefined=StrictUndefined)
 
-_STYLE: Final = """
-:root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif; }
-body { max-width: 60rem; margin: 2rem auto; padding: 0 1rem; }
-dl { display: grid; grid-template-columns: max-content auto; gap: .25rem 1.5rem; }
-dt { font-weight: 600; } dd { margin: 0; overflow-wrap: anywhere; }
-table { border-collapse: collapse; width: 100%; font-variant-numeric: tabular-nums; }
-th, td { text-align: left; padding: .3rem .6rem; border-bottom: 1px solid #8884; }
-code { font-size: .85em; }
-form { display: grid; grid-template-columns: max-content 12rem; gap: .5rem 1.5rem; margin: 1rem 0; }
-form button { grid-column: 1 / 3; justify-self: start; padding: .3rem 1rem; font: inherit; }
-.problem { border-left: .3rem solid #c33; padding-left: .6rem; }
-"""
+Cells: TypeAlias = tuple[object, ...]
 
 
-def _document(title: str, body: str, *, refresh: bool) -> str:
-    again = f'<meta http-equiv="refresh" content="{REFRESH_SECONDS}">' if refresh else ""
-    return (
-        f'<!DOCTYPE html><html lang="en"><head><meta charset="utf-8"><title>{title}</title>'
-        f'<meta name="viewport" content="width=device-width, initial-scale=1">{again}<style>{_STYLE}</style></head>'
-        f"<body><h1>{title}</h1>{body}</body></html>\n"
-    )
-
-
-def _table(names: Sequence[str], rows: Sequence[str]) -> str:
-    head = "".join(f"<th>{name}</th>" for name in names)
-    return f"<table><thead><tr>{head}</tr></thead><tbody>{''.join(rows)}</tbody></table>"
-
-
-def _row(*values: object) -> str:
-    return "<tr>" + "".join(f"<td>{'' if value is None else escape(str(value))}</td>" for value in values) + "</tr>"
+def _render(template: str, status: int = 200, **values: object) -> HTMLResponse:
+    """Return a page from the folder ``templates``, with all values escaped."""
+    return HTMLResponse(_TEMPLATES.get_template(template).render(routes=routes, **values), status, PAGE_HEADERS)
 
 
 def status_line(state: AggregatorState) -> str:
@@ -188,27 +156,6 @@ def status_line(state: AggregatorState) -> str:
     committed = "no round committed" if state.committed is None else f"round {state.committed.round} committed"
     current = "" if state.current is None or state.current.record is not None else f", {_now(state)}"
     return f"fedjob-aggregator {state.version}: job {state.job_uid or 'none'}, {committed}{current}\n"
-
-
-def sessions_line(state: SessionState) -> str:
-    """Return the state of a server of training sessions in one line."""
-    return f"Federated Learning server running. Status: {state}"
-
-
-def html_page(state: AggregatorState, rows: Sequence[str], sessions: str) -> str:
-    """Return the page of a server of training sessions from the table rows of rounds and `sessions_part`."""
-    facts = {
-        "Committed": "nothing yet" if state.committed is None else f"round {state.committed.round}",
-        "Model": "none" if state.committed is None else state.committed.digest,
-        "Now": _now(state),
-        "Best": "none marked" if state.best is None else f"round {state.best.round}",
-        "Version": state.version,
-    }
-    listed = "".join(f"<dt>{escape(name)}</dt><dd>{escape(value)}</dd>" for name, value in facts.items())
-    names = ("Round", "Clients", "Examples", "Refused", "Seconds", "Metrics")
-    table = _table(names, rows) if rows else "<p>No round is committed yet.</p>"
-    body = f'{sessions}<dl>{listed}</dl><h2>Rounds</h2>{table}<p><a href="/openapi.json">OpenAPI</a></p>'
-    return _document("Federated Learning server", body, refresh=True)
 
 
 def _now(state: AggregatorState) -> str:
@@ -222,10 +169,10 @@ def _now(state: AggregatorState) -> str:
     return f"round {view.round} {view.state}, {len(view.reported)} reports, attempt {view.attempt}{left}{storage}"
 
 
-def round_row(record: RoundRecord) -> str:
+def round_row(record: RoundRecord) -> Cells:
     """Return the table row of a round."""
     metrics = ", ".join(f"{name} {value:.4g}" for name, value in sorted((record.metrics or {}).items()))
-    return _row(
+    return (
         f"{record.round}{' ★' if record.best else ''}",
         f"{len(record.contributors)}/{len(record.participants)}",
         record.examples,
@@ -235,47 +182,19 @@ def round_row(record: RoundRecord) -> str:
     )
 
 
-def sessions_part(desk: TrainingDesk, registrations: Registrations) -> str:
-    """Return the part of the status page about training sessions."""
-    button = (
-        f'<form method="post" action="{routes.TRAINING_PATH}"><button>Start training</button></form>'
-        f'<p><a href="{routes.TRAINING_PATH}">Start with other settings</a></p>'
-        if desk.state is SessionState.IDLE
-        else f'<form method="post" action="{routes.STOP_PATH}"><button>Stop training</button></form>'
-    )
-    clients = [
-        _row(client["client_url"] or client["host"], client["client"], client["state"], client["since"])
-        for client in registrations.shown()
-    ]
-    history = [_session_row(record) for record in reversed(desk.report.history)]
-    return (
-        f"<p>{escape(sessions_line(desk.state))}</p><p>{escape(desk.report.message)}</p>{button}"
-        f"<h2>Clients</h2>{_table(('Address', 'Index', 'State', 'Since'), clients)}"
-        f"<h2>Sessions</h2>{_table(('Session', 'State', 'Clients', 'Rounds', 'Metric', 'Settings'), history)}"
-        "<h2>Model</h2>"
-    )
-
-
-def _session_row(record: SessionRecord) -> str:
+def _session_row(record: SessionRecord) -> Cells:
     metric = ""
     if record.metric is not None and record.after is not None:
         before = "" if record.before is None else f"{record.before:.4g} → "
         metric = f"{record.metric} {before}{record.after:.4g}"
     settings = f"learning rate {record.learning_rate:g}, {record.epochs} epochs, batches of {record.batch_size}"
-    return _row(record.number, record.state, record.clients, record.rounds, metric, settings)
+    return record.number, record.state, record.clients, record.rounds, metric, settings
 
 
-def training_page(state: SessionState, *, problem: str | None = None) -> HTMLResponse:
-    """Return the page with the form that starts a session; ``problem``: why the last one was refused."""
-    fields = "".join(
-        f'<label for="{name}">{escape(name.replace("_", " "))}</label>'
-        f'<input id="{name}" name="{name}" inputmode="decimal" placeholder="server default" maxlength="20">'
-        for name in TrainingRequest.model_fields
-    )
-    shown = "" if problem is None else f'<p class="problem">{escape(problem)}</p>'
-    form = f'<form method="post" action="{routes.TRAINING_PATH}">{fields}<button>Start training</button></form>'
-    page = _document("Training", f'{shown}<p>Status: {state}</p>{form}<p><a href="/">Back</a></p>', refresh=False)
-    return HTMLResponse(page, headers=PAGE_HEADERS)
+def training_page(state: SessionState, refusal: Refusal | None = None) -> HTMLResponse:
+    """Return the page with the form that starts a session, and the refusal of the last request."""
+    status, detail = (200, None) if refusal is None else (refusal.code.status, refusal.detail)
+    return _render("training.html", status, state=state, fields=TrainingRequest.model_fields, problem=detail)
 
 
 # Routes
@@ -303,11 +222,11 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
     router, registrations = APIRouter(tags=["simple"]), service.registrations
 
     @lru_cache(2 * SHOWN_ROUNDS)
-    def logged_row(number: int) -> str:
+    def logged_row(number: int) -> Cells:
         record = service.store.log.record(number)
-        return "" if record is None else round_row(record)
+        return () if record is None else round_row(record)
 
-    def newest_rows() -> list[str]:
+    def newest_rows() -> list[Cells]:
         last = service.state.last
         logged = service.store.log.last_round  # read once: another thread appends to the log
         newer = [] if last is None or last.record.round <= logged else [round_row(last.record)]
@@ -322,15 +241,26 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             return PlainTextResponse(status_line(state))
         await desk.first_report()
         accepted = request.headers.get("Accept", "")
+        summary = f"Federated Learning server running. Status: {desk.state}"
         if "text/plain" in accepted and "text/html" not in accepted:
-            return PlainTextResponse(sessions_line(desk.state))
-        return HTMLResponse(html_page(state, newest_rows(), sessions_part(desk, registrations)), headers=PAGE_HEADERS)
+            return PlainTextResponse(summary)
+        listed = registrations.shown()
+        return _render(
+            "status.html",
+            summary=summary,
+            desk=desk,
+            state=state,
+            now=_now(state),
+            clients=[(item.client_url or item.host, item.client, item.state, item.since) for item in listed],
+            sessions=map(_session_row, reversed(desk.report.history)),
+            rounds=newest_rows(),
+        )
 
     @router.get(routes.REGISTER_PATH, **described(ListedClients))
     async def clients(request: Request) -> Response:
         """Return the registered clients, oldest first."""
         check_reader(request.headers)
-        return JSONResponse({"clients": registrations.shown()})
+        return answer(ListedClients(clients=registrations.shown()))
 
     @router.post("/aggregate", **described(AggregateAnswer, takes=AggregateRequest))
     async def aggregate(request: Request) -> Response:
@@ -378,11 +308,7 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
             check_same_origin(request.headers)
             order = await desk.ask(_training_request(body, request.headers.get("Content-Type", "")))
         except Refusal as refusal:
-            if not is_browser:
-                return problem(refusal)
-            page = training_page(desk.state, problem=refusal.detail)
-            page.status_code = refusal.code.status
-            return page
+            return training_page(desk.state, refusal) if is_browser else problem(refusal)
         if is_browser:
             return RedirectResponse("/", 303)
         return JSONResponse({"session": order.session, "status": desk.state, "clients": order.clients}, 202)
