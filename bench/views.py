@@ -86,7 +86,6 @@ def _log_pages(run: RunFolder) -> tuple[float, ...]:
         b",".join(lines)
         seconds.append(time.process_time() - began)
         since += len(lines)
-    log.close()
     return tuple(seconds)
 
 

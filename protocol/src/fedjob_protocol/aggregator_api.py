@@ -2,7 +2,7 @@
 
 from datetime import datetime
 from enum import StrEnum
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final
 
 from pydantic import Field, model_validator
 
@@ -209,8 +209,6 @@ class RoundSpec(Message):
     """Fewest reports to commit with, at the deadline or when no participant is left."""
     deadline_seconds: float = Field(gt=0, le=31_536_000)
     """Seconds from the opening of this attempt."""
-    encoding: Literal["f32"] = "f32"
-    """Updates are deltas in float32, whatever the model's own dtypes are."""
     scale_bits: int = Field(default=SCALE_BITS, ge=0, le=52)
     weighting: Weighting = Weighting.EXAMPLES
     max_weight: int | None = Field(default=None, ge=1, le=MAX_EXAMPLES)
@@ -365,10 +363,7 @@ class Spread(Answer):
 
 
 class EvaluationReport(Message):
-    """Body of ``PUT /v1/rounds/{r}/evaluation``: close the record. Idempotent.
-
-    Empty fields that an aggregator of an older release would refuse are left out.
-    """
+    """Body of ``PUT /v1/rounds/{r}/evaluation``: close the record. Idempotent."""
 
     job_uid: Name
     term: int = Field(ge=1)
@@ -379,13 +374,9 @@ class EvaluationReport(Message):
     best: bool = False
     """True if the model is the best so far; its checkpoint is kept."""
     problem: ShortText | None = None
-    clients: tuple[ClientEvaluation, ...] = Field(
-        default=(), max_length=MAX_CLIENT_EVALUATIONS, exclude_if=lambda clients: not clients
-    )
+    clients: tuple[ClientEvaluation, ...] = Field(default=(), max_length=MAX_CLIENT_EVALUATIONS)
     """Results of the first 1,000 clients, if clients evaluate."""
-    spread: dict[Annotated[str, Field(max_length=MAX_METRIC_NAME)], Spread] = Field(
-        default={}, max_length=MAX_METRICS, exclude_if=lambda spread: not spread
-    )
+    spread: dict[Annotated[str, Field(max_length=MAX_METRIC_NAME)], Spread] = Field(default={}, max_length=MAX_METRICS)
     """Distribution over the clients, by metric."""
 
 

@@ -389,7 +389,6 @@ def test_a_line_that_cannot_be_written_leaves_the_log_as_it_was(folder, tmp_path
     log.append(record)
     log.append(record)
     assert log.last_round == 3
-    log.close()
 
 
 def test_the_log_is_read_in_pages_that_are_bounded_but_never_empty(folder, monkeypatch):
@@ -401,7 +400,6 @@ def test_the_log_is_read_in_pages_that_are_bounded_but_never_empty(folder, monke
     monkeypatch.setattr("fedjob_aggregator.storage.checkpoints.MAX_PAGE_BYTES", 10)
     lines, more = log.page(0, 10)
     assert (len(lines), more) == (1, True)
-    log.close()
 
 
 def test_a_line_that_is_appended_meanwhile_is_not_half_in_a_page(folder, monkeypatch):
@@ -411,7 +409,6 @@ def test_a_line_that_is_appended_meanwhile_is_not_half_in_a_page(folder, monkeyp
     monkeypatch.setattr(log, "_line", lambda number: (log.append(added), read(number))[1])
     lines, more = log.page(0, 10)
     assert (len(lines), more, log.last_round) == (3, False, 3)
-    log.close()
 
 
 def test_a_strange_line_is_named(tmp_path):

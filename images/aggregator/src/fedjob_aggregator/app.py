@@ -1,13 +1,10 @@
 """Create the service and the HTTP application."""
 
-import platform
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from typing import Final
-
-import numpy as np
 
 from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.follower import Follower, ReplicaStore, open_replica
@@ -26,7 +23,6 @@ from fedjob_aggregator.uploads import UploadReceiver
 from fedjob_aggregator.writer import Writer
 from fedjob_protocol.credentials import AGGREGATOR, credential
 from fedjob_protocol.http_application import Application
-from fedjob_protocol.routes import __version__
 
 DEFAULT_MAX_UPLOADS: Final = 64
 DEFAULT_IDLE_SECONDS: Final = 60.0
@@ -69,7 +65,7 @@ def create_service(
     kernels, name = KernelChoice(), settings.replica
     open_folder = CheckpointStore if name is None else open_replica
     store = open_folder(settings.folder, job_uid=settings.job_uid)
-    writer = Writer(store, kernels, fingerprint=fingerprint(), wall_clock=wall_clock)
+    writer = Writer(store, kernels, wall_clock=wall_clock)
     key, replica = settings.key, None
     members_folder = settings.members_folder or settings.folder
     registrations = Registrations(
@@ -95,16 +91,6 @@ def create_service(
         metrics=metrics or MetricsRecorder(),
         replica=replica,
     )
-
-
-def fingerprint() -> dict[str, str]:
-    """Return the versions that the bits of a result may depend on."""
-    return {
-        "aggregator": __version__,
-        "python": platform.python_version(),
-        "numpy": np.__version__,
-        "machine": platform.machine(),
-    }
 
 
 def create_app(settings: Settings, service: Service) -> Application:

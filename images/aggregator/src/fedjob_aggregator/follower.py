@@ -22,7 +22,7 @@ from pydantic import BaseModel, ValidationError
 from typing_extensions import override
 
 from fedjob_aggregator.registrations import Registrations
-from fedjob_aggregator.storage.checkpoints import LOCK_FILE, CheckpointStore, FolderError, RoundLogFile
+from fedjob_aggregator.storage.checkpoints import LOCK_FILE, CheckpointStore, FolderError
 from fedjob_aggregator.storage.disk import Disk
 from fedjob_aggregator.writer import Writer
 from fedjob_protocol.aggregator_api import (
@@ -262,9 +262,9 @@ class ReplicaStore(CheckpointStore):
         self._prune()
 
     @override
-    def _repair(self, log: RoundLogFile) -> None:
-        log.truncate(self.last_round)  # as `settle_log`
-        super()._repair(log)
+    def _repair(self) -> None:
+        self.settle_log()
+        super()._repair()
 
 
 def open_replica(folder: Path, disk: Disk | None = None, *, job_uid: str | None) -> ReplicaStore:
@@ -345,7 +345,6 @@ class Follower:
             except Exception as error:  # noqa: BLE001 - a standby has to go on after any error
                 failures += 1
                 _log.log(logging.WARNING if failures == 1 else logging.DEBUG, "cannot follow the leader: %r", error)
-            if failures:
                 await asyncio.sleep(backoff_seconds(failures, FIRST_PAUSE_SECONDS, LAST_PAUSE_SECONDS))
 
     def _ask(self, leadership: Leadership, peer: Peer) -> Holdings:

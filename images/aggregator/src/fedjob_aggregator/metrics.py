@@ -1,6 +1,7 @@
 """Prometheus metrics. Labels have values of closed lists only."""
 
 import shutil
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -22,45 +23,30 @@ class MetricsRecorder:
 
     def __init__(self) -> None:
         self.registry = registry = program_registry(PREFIX)
-        self.rounds = Counter(
-            f"{PREFIX}_rounds_committed", "Committed rounds, without the initial model.", registry=registry
-        )
-        self.committed_round = Gauge(
-            f"{PREFIX}_committed_round", "The last committed round; -1 before the initial model.", registry=registry
-        )
-        self.round_seconds = Histogram(
-            f"{PREFIX}_round_seconds",
+        counter = partial(Counter, namespace=PREFIX, registry=registry)
+        gauge = partial(Gauge, namespace=PREFIX, registry=registry)
+        histogram = partial(Histogram, namespace=PREFIX, registry=registry)
+        self.rounds = counter("rounds_committed", "Committed rounds, without the initial model.")
+        self.committed_round = gauge("committed_round", "The last committed round; -1 before the initial model.")
+        self.round_seconds = histogram(
+            "round_seconds",
             "Seconds from the opening of a round's attempt to its durable commit.",
-            registry=registry,
             buckets=ROUND_BUCKETS,
         )
-        self.commit_seconds = Histogram(
-            f"{PREFIX}_commit_seconds", "Seconds to write the checkpoint.", registry=registry, buckets=COMMIT_BUCKETS
-        )
-        self.commits_failed = Counter(f"{PREFIX}_commits_failed", "Failed commits; each is retried.", registry=registry)
-        self.accepted = Counter(f"{PREFIX}_updates_accepted", "Updates folded into the sums.", registry=registry)
-        self.refused = Counter(
-            f"{PREFIX}_updates_refused",
-            "Refused uploads, by the error code of the response.",
-            ["code"],
-            registry=registry,
-        )
+        self.commit_seconds = histogram("commit_seconds", "Seconds to write the checkpoint.", buckets=COMMIT_BUCKETS)
+        self.commits_failed = counter("commits_failed", "Failed commits; each is retried.")
+        self.accepted = counter("updates_accepted", "Updates folded into the sums.")
+        self.refused = counter("updates_refused", "Refused uploads, by the error code of the response.", ["code"])
         for code in ErrorCode:
             self.refused.labels(code)
-        self.judged = Counter(
-            f"{PREFIX}_updates_judged", "Rejected or adjusted updates, by verdict.", ["verdict"], registry=registry
-        )
+        self.judged = counter("updates_judged", "Rejected or adjusted updates, by verdict.", ["verdict"])
         for verdict in Verdict:
             self.judged.labels(verdict)
-        self.received_bytes = Counter(
-            f"{PREFIX}_received_bytes", "Bytes of uploads received, including refused ones.", registry=registry
-        )
+        self.received_bytes = counter("received_bytes", "Bytes of uploads received, including refused ones.")
         self.model = ModelMetrics(f"{PREFIX}_metric", "Metrics of the newest evaluated model.", registry)
-        self._disk_free = Gauge(
-            f"{PREFIX}_disk_free_bytes", "Free bytes of the disk with the models.", registry=registry
-        )
-        self._disk_total = Gauge(f"{PREFIX}_disk_total_bytes", "Size of the disk with the models.", registry=registry)
-        self.open_uploads = Gauge(f"{PREFIX}_open_uploads", "Uploads in progress or waiting.", registry=registry)
+        self._disk_free = gauge("disk_free_bytes", "Free bytes of the disk with the models.")
+        self._disk_total = gauge("disk_total_bytes", "Size of the disk with the models.")
+        self.open_uploads = gauge("open_uploads", "Uploads in progress or waiting.")
 
     def watch_disk(self, folder: Path) -> None:
         """Show the space of a folder's disk."""

@@ -5,11 +5,14 @@ the event loop only.
 """
 
 import asyncio
+import platform
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
-from typing import TypeVar
+from typing import Final, TypeVar
+
+import numpy as np
 
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
 from fedjob_aggregator.aggregation.folding import Folding, Spooling, VerifiedUpload, initial_data
@@ -18,7 +21,16 @@ from fedjob_aggregator.rounds.machine import Attempt, Fold
 from fedjob_aggregator.rounds.views import make_record
 from fedjob_aggregator.storage.checkpoints import CheckpointStore
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
+from fedjob_protocol.routes import __version__
 from fedjob_protocol.strategies.strategy import RobustStrategy, Strategy
+
+FINGERPRINT: Final = {
+    "aggregator": __version__,
+    "python": platform.python_version(),
+    "numpy": np.__version__,
+    "machine": platform.machine(),
+}
+"""Versions that the bits of a result may depend on."""
 
 T = TypeVar("T")
 
@@ -26,17 +38,9 @@ T = TypeVar("T")
 class Writer:
     """Performs folds and commits. Errors are raised when the returned future is awaited."""
 
-    def __init__(
-        self,
-        store: CheckpointStore,
-        kernels: KernelChoice,
-        *,
-        fingerprint: dict[str, str],
-        wall_clock: Callable[[], datetime],
-    ) -> None:
+    def __init__(self, store: CheckpointStore, kernels: KernelChoice, *, wall_clock: Callable[[], datetime]) -> None:
         self._store = store
         self._kernels = kernels
-        self._fingerprint = fingerprint
         self._wall_clock = wall_clock
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="writer")
         self._updates: Folding | Spooling | None = None
@@ -151,7 +155,7 @@ class Writer:
                 info,
                 committed_at=self._wall_clock(),
                 commit_seconds=time.monotonic() - started,
-                fingerprint=self._fingerprint,
+                fingerprint=FINGERPRINT,
                 judgements=[] if self._updates is None or attempt.round == 0 else self._updates.judgements,
             )
 

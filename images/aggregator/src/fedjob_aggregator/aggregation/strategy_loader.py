@@ -13,6 +13,7 @@ from fedjob_protocol.aggregator_api import RoundSpec, StrategySettings
 from fedjob_protocol.builtin import PLACES, STRATEGIES
 from fedjob_protocol.declaration import ENTRY_POINTS, MAX_COMPARED, ComparingParameters
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
+from fedjob_protocol.http_application import describe
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy, Strategy
 
 MAX_SLOTS: Final = 8
@@ -68,8 +69,7 @@ def _built_in(settings: StrategySettings) -> Strategy:
     try:
         parameters = STRATEGIES[settings.name].model_validate(settings.parameters)
     except ValidationError as error:
-        detail = "; ".join(f"{'.'.join(map(str, each['loc']))}: {each['msg']}" for each in error.errors())
-        raise Refusal(ErrorCode.BAD_REQUEST, f"strategy {settings.name}: {detail}") from None
+        raise Refusal(ErrorCode.BAD_REQUEST, f"strategy {settings.name}: {describe(error)}") from None
     strategy: Strategy = make(**dict(parameters))
     return strategy
 

@@ -8,7 +8,7 @@ from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
-from fedjob_aggregator.http.v1 import CLIENT, MAX_CLIENT
+from fedjob_aggregator.http.v1 import CLIENT, client_of
 from fedjob_aggregator.service import Service
 from fedjob_aggregator.sessions import TrainingDesk
 from fedjob_protocol.aggregator_api import ClientReplacements, ReplacedClients
@@ -115,13 +115,11 @@ def clients_routes(service: Service) -> APIRouter:
 
         The same request again changes nothing. To replace the replacement, pass its generation.
         """
-        client = whole_number(request.path_params["client"], "the client", MAX_CLIENT)
         which = whole_number(request.query_params.get("generation", "0"), "generation", MAX_GENERATION)
-        return answer(await service.replace_client(client, which))
+        return answer(await service.replace_client(client_of(request), which))
 
     async def ask_member(request: Request) -> Response:
         """Pass a request on to a member, and return its answer. The member fetches it with `PUT /v1/clients`."""
-        client = whole_number(request.path_params["client"], "the client", MAX_CLIENT)
         query = request.url.query
         passed = MemberRequest(
             id=secrets.token_hex(16),
@@ -129,7 +127,7 @@ def clients_routes(service: Service) -> APIRouter:
             path=f"/{request.path_params['path']}{'?' if query else ''}{query}",
             body=(await read_body(request, MAX_REQUEST_CHARACTERS)).decode(),
         )
-        asking = registrations.relay.ask(registrations.reachable(client), passed)
+        asking = registrations.relay.ask(registrations.reachable(client_of(request)), passed)
         found = await while_connected(request, asking)
         status = found.status if found.status >= HTTPStatus.BAD_REQUEST else HTTPStatus.OK  # others may have no body
         return Response(found.body, status, media_type="application/json")

@@ -1,12 +1,12 @@
-"""Passes requests on: those of members to the leader, so that they can use the address of any aggregator."""
+"""Forward requests: above all those of members to the leader, so that they can use the address of any aggregator."""
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
-from typing import Final
+from typing import Any, Final
 
 import aiohttp
 from starlette.datastructures import Headers
 from starlette.requests import ClientDisconnect, Request
-from starlette.responses import Response
+from starlette.responses import Response, StreamingResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 from typing_extensions import override
 
@@ -35,7 +35,6 @@ class Forwarding:
         self._app = app
         self._key = key
         self._leader_url = leader_url
-        self._session: aiohttp.ClientSession | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a request, or let the leader serve it."""
@@ -43,12 +42,8 @@ class Forwarding:
         if url == "" or not self._is_of_member(scope):
             await self._app(scope, receive, send)
             return
-        if url is None:
-            refusal = Refusal(ErrorCode.UNAVAILABLE, "the job has no leader now; try again")
-            await problem(refusal)(scope, receive, send)
-            return
         try:
-            await self._forward(url, scope, receive, send)
+            await self._forward(url, Request(scope, receive), send)
         except Refusal as refusal:
             await problem(refusal)(scope, receive, send)
 
@@ -60,80 +55,51 @@ class Forwarding:
         holder = holder_of(self._key, Headers(scope=scope).get(TOKEN_HEADER, "")) if self._key else None
         return holder is not None and member_boot_id(holder) is not None
 
-    async def _forward(self, url: str, scope: Scope, receive: Receive, send: Send) -> None:
-        request = Request(scope, receive)
+    async def _forward(self, url: str | None, request: Request, send: Send) -> None:
+        """Send a request to the leader, and its answer to the member."""
+        if url is None:
+            raise Refusal(ErrorCode.UNAVAILABLE, "the job has no leader now; try again")
+        headers = {name.decode(): value.decode("latin-1") for name, value in _kept(request.headers.raw)}
+        if self._key is not None and request.client is not None:
+            headers[PEER_HEADER] = credential(self._key, PEER + request.client.host)
+        target = f"{url}{request.url.path}?{request.url.query}"
         length = request.headers.get("Content-Length", "0")
         if length.isdigit() and int(length) > BLOCK_BYTES:
-            await self._exchange(url, request, _blocks(request), send)
+            await Forwarded(request.method, target, headers, request.stream())(request.scope, request.receive, send)
             return
         body = await read_body(request, MAX_REGISTRATION_BYTES if request.url.path == REGISTER_PATH else BLOCK_BYTES)
-        await while_connected(request, self._exchange(url, request, body, send))
-
-    async def _exchange(self, url: str, request: Request, body: bytes | AsyncIterator[bytes], send: Send) -> None:
-        """Send a request to the leader, and its answer to the member."""
-        if self._session is None:
-            self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), auto_decompress=False)
-        query = f"?{request.url.query}" if request.url.query else ""
-        headers = [(name.decode(), value.decode("latin-1")) for name, value in _kept(request.headers.raw)]
-        target = f"{url}{request.url.path}{query}"
-        await _pass_on(self._session, request.method, target, [*headers, *self._peer(request)], body, send)
-
-    def _peer(self, request: Request) -> list[tuple[str, str]]:
-        if self._key is None or request.client is None:
-            return []
-        return [(PEER_HEADER, credential(self._key, PEER + request.client.host))]
+        forwarded = Forwarded(request.method, target, headers, body)
+        await while_connected(request, forwarded(request.scope, request.receive, send))
 
 
 class Forwarded(Response):
     """The answer of another program to a request."""
 
-    def __init__(self, method: str, url: str, headers: Mapping[str, str], body: bytes = b"") -> None:
+    def __init__(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | AsyncIterator[bytes] = b""
+    ) -> None:
         super().__init__()
-        self._request = (method, url, list(headers.items()), body)
+        self._url = url
+        self._request: dict[str, Any] = {"method": method, "headers": headers, "data": body or None}
 
     @override
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async with aiohttp.ClientSession(auto_decompress=False) as session:
-            await _pass_on(session, *self._request, send)
+        """Send the request, and its answer to the caller.
 
-
-async def _pass_on(
-    session: aiohttp.ClientSession,
-    method: str,
-    url: str,
-    headers: list[tuple[str, str]],
-    body: bytes | AsyncIterator[bytes],
-    send: Send,
-) -> None:
-    """Send a request, and the answer to the caller.
-
-    Raises:
-        Refusal: ``unavailable``: there is no answer.
-    """
-    try:
-        response = await session.request(
-            method,
-            url,
-            data=body or None,
-            headers=headers,
-            skip_auto_headers=["Content-Type"],
-            timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
-            allow_redirects=False,
-        )
-    except (aiohttp.ClientError, TimeoutError, ClientDisconnect) as error:
-        raise Refusal(ErrorCode.UNAVAILABLE, f"{url} does not answer, try again: {error!r}") from error
-    async with response:
-        start = {"status": response.status, "headers": list(_kept(response.raw_headers))}
-        await send({"type": "http.response.start", **start})
-        async for block in response.content.iter_chunked(BLOCK_BYTES):
-            await send({"type": "http.response.body", "body": block, "more_body": True})
-        await send({"type": "http.response.body", "body": b"", "more_body": False})
-
-
-async def _blocks(request: Request) -> AsyncIterator[bytes]:
-    async for block in request.stream():
-        if block:
-            yield block
+        Raises:
+            Refusal: ``unavailable``: there is no answer.
+        """
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
+        session = aiohttp.ClientSession(timeout=timeout, auto_decompress=False, skip_auto_headers=["Content-Type"])
+        async with session:
+            try:
+                response = await session.request(url=self._url, allow_redirects=False, **self._request)
+            except (aiohttp.ClientError, TimeoutError, ClientDisconnect) as error:
+                raise Refusal(ErrorCode.UNAVAILABLE, f"{self._url} does not answer, try again: {error!r}") from error
+            async with response:
+                stream = StreamingResponse(response.content.iter_chunked(BLOCK_BYTES), response.status)
+                stream.raw_headers = list(_kept(response.raw_headers))
+                await stream.stream_response(send)
 
 
 def _kept(headers: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:

@@ -136,7 +136,8 @@ def v1_routes(service: Service) -> APIRouter:
     return router
 
 
-def _client(request: Request) -> int:
+def client_of(request: Request) -> int:
+    """Return the client in the path of a request, which has the parameter `CLIENT`."""
     return whole_number(request.path_params["client"], "the client", MAX_CLIENT)
 
 
@@ -160,7 +161,7 @@ def _add_client_routes(router: APIRouter, service: Service) -> None:
     )
     async def upload(request: Request) -> Response:
         """Upload a delta in float32, or in round 0 the initial model. The same bytes again change nothing."""
-        round_number, client, headers = round_of(request), _client(request), parse_headers(request.headers)
+        round_number, client, headers = round_of(request), client_of(request), parse_headers(request.headers)
         large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
         body = RequestBody(read=partial(read_body, request), move=None if large is None else large["body"].into)
         update = await service.upload(round_number, client, headers, body)
@@ -173,7 +174,7 @@ def _add_client_routes(router: APIRouter, service: Service) -> None:
         if report.reason not in {reason.value for reason in Reason}:
             raise Refusal(ErrorCode.BAD_REQUEST, f"reason: {report.reason[:80]!r} is not known")
         round_number = round_of(request)
-        service.report_failure(round_number, _client(request), report)
+        service.report_failure(round_number, client_of(request), report)
         return answer(service.view(round_number))
 
 

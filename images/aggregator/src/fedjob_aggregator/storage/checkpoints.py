@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
-from threading import Lock
 from typing import IO, Any, Final, NamedTuple
 
 from filelock import FileLock, Timeout
@@ -84,10 +83,6 @@ class RoundLogFile:
         self._disk = disk
         self._path = path
         self._ends = self._load()
-        self._writer = path.open("r+b", buffering=0)
-        self._writer.seek(self._end)
-        self._reader = path.open("rb", buffering=0)  # a buffer would keep lines that were removed
-        self._reading = Lock()
 
     @property
     def last_round(self) -> int:
@@ -104,13 +99,14 @@ class RoundLogFile:
             return
         assert record.round == self.last_round + 1
         line = record.model_dump_json(by_alias=True).encode() + b"\n"
-        try:
-            write_all(self._writer.write, line)
-            self._disk.sync(self._writer.fileno())
-        except OSError:
-            self._writer.truncate(self._end)
-            self._writer.seek(self._end)
-            raise
+        with self._path.open("r+b", buffering=0) as file:
+            file.seek(self._end)
+            try:
+                write_all(file.write, line)
+                self._disk.sync(file.fileno())
+            except OSError:
+                file.truncate(self._end)
+                raise
         self._ends.append(self._end + len(line))
 
     def truncate(self, last_round: int) -> None:
@@ -122,10 +118,10 @@ class RoundLogFile:
         if last_round >= self.last_round:
             return
         ends = self._ends[: last_round + 1]
-        self._writer.truncate(ends[-1] if ends else 0)
-        self._ends = ends
-        self._writer.seek(self._end)
-        self._disk.sync(self._writer.fileno())
+        with self._path.open("r+b", buffering=0) as file:
+            file.truncate(ends[-1] if ends else 0)
+            self._ends = ends
+            self._disk.sync(file.fileno())
 
     def record(self, round_number: int) -> RoundRecord | None:
         """Return the record of a round, if it is in the log."""
@@ -145,20 +141,15 @@ class RoundLogFile:
             lines.append(line)
         return lines, since + len(lines) <= last
 
-    def close(self) -> None:
-        """Close the file."""
-        self._writer.close()
-        self._reader.close()
-
     @property
     def _end(self) -> int:
         return self._ends[-1] if self._ends else 0
 
     def _line(self, number: int) -> bytes:
         begin = self._ends[number - 1] if number else 0
-        with self._reading:  # threads share the position in the file
-            self._reader.seek(begin)
-            return self._reader.read(self._ends[number] - begin - 1)
+        with self._path.open("rb", buffering=0) as file:
+            file.seek(begin)
+            return file.read(self._ends[number] - begin - 1)
 
     def _load(self) -> list[int]:
         ends: list[int] = []
@@ -285,7 +276,8 @@ class CheckpointStore:
                 self._verify()
                 self.tensors = self._read_tensors()
                 """Tensors of the committed model; ``None`` before round 0."""
-                self.log = self._open_log()
+                self.log = RoundLogFile(folder / ROUND_LOG_NAME, self._disk)
+                self._repair()
                 self.failures = FailureLog(folder)
                 self._prune()
             except BaseException:
@@ -410,7 +402,6 @@ class CheckpointStore:
 
     def close(self) -> None:
         """Release the folder."""
-        self.log.close()
         self._lock.release()
 
     def _write(
@@ -489,18 +480,9 @@ class CheckpointStore:
             return None
         return _file_problem(self.folder / state_name(info.round), state.digest, "strategy's state")
 
-    def _open_log(self) -> RoundLogFile:
-        log = RoundLogFile(self.folder / ROUND_LOG_NAME, self._disk)
-        try:
-            self._repair(log)
-        except BaseException:
-            log.close()
-            raise
-        return log
-
-    def _repair(self, log: RoundLogFile) -> None:
+    def _repair(self) -> None:
         """Make log and manifest agree: after a crash either may be one step behind."""
-        last, pending = self.last_round, self.manifest.pending
+        log, last, pending = self.log, self.last_round, self.manifest.pending
         if log.last_round not in {last, last - 1} or (log.last_round < last and pending is None):
             raise FolderError(
                 Reason.CHECKPOINT_LOST, f"{self.folder / ROUND_LOG_NAME} ends at round {log.last_round}, not at {last}"
