@@ -1,4 +1,4 @@
-"""What all tests share: none depends on how fast the machine is."""
+"""Shared test configuration. No test depends on the speed of the machine."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ settings.load_profile(ANY_MACHINE)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Options of all fault runs, wherever they take place."""
+    """Add the options shared by all fault suites."""
     help_ = "write counts of fault runs by class as JSON"
     group = parser.getgroup("faults")
     group.addoption("--faults-report", type=Path, metavar="PATH", help=help_)
@@ -20,7 +20,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Count fault runs, in the process that hears of all tests."""
+    """Register the fault run collector in the controlling process."""
     path = config.getoption("--faults-report")
     if path is not None and not hasattr(config, "workerinput"):
         from tests.faults.report import Collector  # noqa: PLC0415 - needs the programs, which few tests do

@@ -1,4 +1,4 @@
-"""Real aggregator processes, with a test in the place of their operator and their clients."""
+"""Real aggregator processes, with the test acting as operator and clients."""
 
 import http.client
 import json
@@ -87,11 +87,11 @@ class Aggregator:
         return self.call("GET", path)[1]
 
     def state(self) -> Any:
-        """Return what it says of itself."""
+        """Return the aggregator's state."""
         return self.get("/v1/state")
 
     def try_open(self, number: int, clients: int | Sequence[int], **changes: Any) -> tuple[int, Any]:
-        """Ask for a round on top of the last committed one, for so many clients or for these."""
+        """Request a round on top of the last committed one, for a number or a list of clients."""
         participants = range(clients) if isinstance(clients, int) else clients
         spec = {
             "jobUid": JOB,
@@ -148,10 +148,10 @@ class Aggregator:
         connection.sendall(request + body[: len(body) // 2])
         return connection
 
-    # Its end
+    # Shutdown
 
     def kill(self) -> None:
-        """SIGKILL; also of one that is dead already."""
+        """Send SIGKILL. Safe to call if the process has exited."""
         self.process.kill()
         self.process.wait()
         self._reader.join()
@@ -173,7 +173,7 @@ class Replica(Aggregator):
         return self.state()["replica"]["newest"]
 
     def appoint(self, body: dict[str, Any]) -> tuple[int, Any]:
-        """Say who leads."""
+        """Announce the leader."""
         return self.call("PUT", "/v1/leadership", body)
 
     def round(self, number: int, body: bytes, *, term: int = 1, attempt: int = 1, **changes: Any) -> Any:
@@ -193,7 +193,7 @@ class Replicas(list[Replica]):
     """All aggregators of a job."""
 
     def leadership(self, leader=None, *, term=1, ack="Majority", committed=None):
-        """Return the message that says who leads."""
+        """Return the message that announces the leader."""
         body = {"jobUid": JOB, "term": term, "acknowledgement": ack, "committed": committed}
         body["replicas"] = [replica.name for replica in self]
         if leader is not None:
@@ -202,7 +202,7 @@ class Replicas(list[Replica]):
         return body
 
     def appoint(self, leader, *, term=1, ack="Majority", committed=None, told=None):
-        """Say to all, or to those who are named, who leads."""
+        """Announce the leader to the named aggregators, or to all."""
         body = self.leadership(leader, term=term, ack=ack, committed=committed)
         for replica in self if told is None else told:
             status, answer = replica.appoint(body)
@@ -244,5 +244,5 @@ def delta(value: float, size: int = 1000) -> bytes:
 
 
 def base_of(commit: Any) -> Any:
-    """Return what a round begins with."""
+    """Return the base model of a round."""
     return commit and {"round": commit["round"], "digest": commit["digest"]}

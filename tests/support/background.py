@@ -1,4 +1,4 @@
-"""An event loop beside the tests."""
+"""A background event loop for tests."""
 
 import asyncio
 import threading
@@ -8,13 +8,13 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 CALL_SECONDS = 60.0
-"""Longest that a call into the loop may take; more is a bug in it."""
+"""Timeout of a call into the loop. Exceeding it indicates a bug."""
 CLOSE_SECONDS = 10.0
-"""How long the peers of connections that are closed may take to agree."""
+"""Time allowed for peers to acknowledge a closed connection."""
 
 
 class Background:
-    """An event loop in a thread of its own, so that tests can be plain functions while servers of theirs go on."""
+    """An event loop in a separate thread, so that synchronous tests can run servers."""
 
     def __init__(self) -> None:
         self._loop = asyncio.SelectorEventLoop()
@@ -22,7 +22,7 @@ class Background:
         self._thread.start()
 
     def run(self, work: Coroutine[Any, Any, T], seconds: float | None = CALL_SECONDS) -> T:
-        """Run a coroutine in the loop and return what it returns.
+        """Run a coroutine in the loop and return its result.
 
         Raises:
             TimeoutError: It took longer, and was cancelled.
@@ -34,7 +34,7 @@ class Background:
             future.cancel()
 
     def close(self) -> None:
-        """End the loop; whatever still runs in it is cancelled."""
+        """Stop the loop and cancel its remaining tasks."""
         self.run(_cancel_all())
         self.run(self._until_closed())
         self._loop.call_soon_threadsafe(self._loop.stop)
@@ -42,7 +42,7 @@ class Background:
         self._loop.close()
 
     async def _until_closed(self) -> None:
-        """Wait for connections that are being closed: one with TLS waits for the word of its peer."""
+        """Wait for closing connections: a TLS connection waits for its peer's acknowledgement."""
         deadline = self._loop.time() + CLOSE_SECONDS
         sockets = self._loop._selector.get_map()  # type: ignore[attr-defined] - nobody else knows them
         while len(sockets) > 1 and self._loop.time() < deadline:  # noqa: ASYNC110 - one of them wakes the loop itself

@@ -1,6 +1,6 @@
-"""Builders: jobs and what is seen of the world, said in the words of the domain.
+"""Builders for jobs and observations.
 
-Builders are immutable: each step returns a new one, so that tests can share a beginning.
+Builders are immutable: each step returns a new one, so that tests can share a base.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -44,7 +44,7 @@ from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import DURABLE, RoundState
 
 EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
-"""When tests begin."""
+"""Start time of the tests."""
 UID = "0000-uid"
 BOOT = "boot-a"
 XXH3 = "xxh3-128:" + "0" * 32
@@ -53,32 +53,32 @@ CLUSTER = Platform(
     looks_after_finished=True,
     kept_pods=3,
 )
-"""A cluster with images, which is asked about pods before they are made."""
+"""A cluster with images that validates pods before they are created."""
 
 
 def at(seconds: float) -> datetime:
-    """So many seconds after tests begin."""
+    """Return the time at an offset, in seconds, from the start of the test."""
     return EPOCH + timedelta(seconds=seconds)
 
 
 def digest_of(*parts: object) -> str:
-    """A digest made of anything."""
+    """Return a digest of arbitrary values."""
     return "sha256:" + sha256("/".join(str(part) for part in parts).encode()).hexdigest()
 
 
 def model_digest(parent: str | None, contributors: Iterable[int]) -> str:
-    """The digest of a model that depends on its parent and on who contributed, and on nothing else."""
+    """Return a model digest that depends only on the parent and the contributors."""
     return digest_of("model", parent, *sorted(contributors))
 
 
 def chain_digest(round_number: int) -> str:
-    """The digest of a round's model in tests that only need some digest."""
+    """Return a placeholder digest for a round's model."""
     return digest_of("round", round_number)
 
 
 @dataclass(frozen=True, slots=True)
 class JobBuilder:
-    """A job: one group of three clients, two rounds and no evaluation, unless told otherwise."""
+    """Builds a job. The default has one group of three clients, two rounds and no evaluation."""
 
     spec: Mapping[str, Any] = field(
         default_factory=lambda: {
@@ -92,7 +92,7 @@ class JobBuilder:
         }
     )
     status: FederatedJobStatus = field(default_factory=lambda: FederatedJobStatus(term=1))
-    """Claimed, unless told otherwise."""
+    """Claimed by default."""
     generation: int = 1
     annotations: Mapping[str, str] = field(default_factory=dict)
 
@@ -101,15 +101,15 @@ class JobBuilder:
         return replace(self, annotations={**self.annotations, name: value})
 
     def having(self, **fields: Any) -> Self:
-        """Set fields of the spec, in the manifest's own spelling."""
+        """Set fields of the spec, using manifest field names."""
         return replace(self, spec={**self.spec, **fields})
 
     def clients(self, count: int, **fields: Any) -> Self:
-        """One group with so many clients."""
+        """Use one group with the given number of clients."""
         return self.having(clientGroups=[{"name": "clients", "replicas": count, **fields}])
 
     def rounds(self, count: int) -> Self:
-        """So many rounds."""
+        """Set the number of rounds."""
         return self.having(rounds=count)
 
     def policy(self, **fields: Any) -> Self:
@@ -117,23 +117,23 @@ class JobBuilder:
         return self.having(roundPolicy={**self.spec["roundPolicy"], **fields})
 
     def evaluated(self, **fields: Any) -> Self:
-        """With an evaluator."""
+        """Enable the evaluator."""
         return self.having(evaluation={"modes": ["Evaluator"], **fields})
 
     def objective(self, metric: str = "accuracy", mode: str = "Max") -> Self:
-        """With an objective."""
+        """Set an objective."""
         return self.having(objective={"metric": metric, "mode": mode})
 
     def edited(self, **fields: Any) -> Self:
-        """Somebody changes fields of the spec: another generation."""
+        """Change fields of the spec and increment the generation."""
         return replace(self.having(**fields), generation=self.generation + 1)
 
     def saying(self, **status: Any) -> Self:
-        """Set fields of the status, in Python's spelling."""
+        """Set fields of the status, using Python field names."""
         return replace(self, status=self.status.model_copy(update=status))
 
     def accepted(self, *, term: int = 1) -> Self:
-        """Claimed and accepted; no round was opened."""
+        """Mark the job as claimed and accepted, with no round opened."""
         job = self.build()
         entries = layout(job.spec)
         return self.saying(
@@ -144,7 +144,7 @@ class JobBuilder:
         )
 
     def committed(self, round_number: int) -> Self:
-        """Accepted and started; rounds up to this one are committed."""
+        """Mark the job as accepted and started, with the rounds up to this one committed."""
         begun = self if self.status.layout else self.accepted()
         return begun.saying(
             rounds=begun.status.rounds.model_copy(update={"committed": round_number}),
@@ -153,7 +153,7 @@ class JobBuilder:
         )
 
     def in_round(self, number: int, *selected: int, **fields: Any) -> Self:
-        """The intent of a round is written, on top of the rounds before it."""
+        """Record the intent of a round on top of the preceding rounds."""
         values = {
             "state": IntentState.OPEN,
             "boot_id": BOOT,
@@ -166,7 +166,7 @@ class JobBuilder:
         )
 
     def build(self) -> FederatedJob:
-        """The job."""
+        """Return the job."""
         document = {
             "apiVersion": "fedjob.dev/v1alpha1",
             "kind": "FederatedJob",
@@ -183,11 +183,11 @@ class JobBuilder:
 
 
 def a_job() -> JobBuilder:
-    """Begin a job."""
+    """Return a job builder."""
     return JobBuilder()
 
 
-# What is seen
+# Observations
 
 
 def pod(
@@ -203,7 +203,7 @@ def pod(
     is_kept: bool = False,
     pod_group: int | None = None,
 ) -> PodView:
-    """One pod."""
+    """Build a pod."""
     title = f"{role}-{index}-{ordinal}"
     return PodView(
         role=role,
@@ -224,14 +224,14 @@ def pod(
 def callee(
     role: PodRole, url: str = "", incarnation: str = "i", *, index: int = 0, relay: int | None = None
 ) -> PodView:
-    """The ready pod that a call goes to."""
+    """Build the ready pod that receives a call."""
     return replace(pod(role, index), url=url, incarnation=incarnation, relay=relay)
 
 
 def info(
     index: int, *, role: str = "Trainer", examples: int | None = 100, backend: Literal["cpu", "gpu"] = "cpu"
 ) -> ClientInfo:
-    """What a client says of itself."""
+    """Build a client's info response."""
     return ClientInfo(
         protocol=1,
         version="0",
@@ -247,7 +247,7 @@ def info(
 
 
 def contribution(client: int) -> Contribution:
-    """One folded update."""
+    """Build a folded update."""
     return Contribution(
         client=client,
         name=f"clients-{client}",
@@ -260,7 +260,7 @@ def contribution(client: int) -> Contribution:
 
 
 def record(round_number: int, *contributors: int, **fields: Any) -> RoundRecord:
-    """A committed round."""
+    """Build the record of a committed round."""
     values: dict[str, Any] = {
         "round": round_number,
         "attempt": 1,
@@ -283,25 +283,25 @@ def record(round_number: int, *contributors: int, **fields: Any) -> RoundRecord:
 
 
 def failure(client: int, reason: Reason = Reason.TRAINER_ERROR, message: str = "ValueError: no") -> FailedClient:
-    """A participant that failed."""
+    """Build a participant's failure."""
     return FailedClient(client=client, reason=reason, message=message)
 
 
 @dataclass(frozen=True, slots=True)
 class SeenBuilder:
-    """What was observed; nothing, unless told otherwise."""
+    """Builds observations, which are empty by default."""
 
     observed: Observed = field(default_factory=Observed)
     view: RoundView | None = None
-    """What the aggregator says of a round."""
+    """The aggregator's view of a round."""
 
     @property
     def state(self) -> AggregatorState:
-        """What the aggregator says of itself."""
+        """Build the aggregator's state."""
         return self.observed.replicas["aggregator-0-0"].state
 
     def noting(self, **fields: Any) -> Self:
-        """Set fields of what was observed."""
+        """Set fields of the observations."""
         return replace(self, observed=replace(self.observed, **fields))
 
     def _answered(self, state: AggregatorState) -> Self:
@@ -309,7 +309,7 @@ class SeenBuilder:
         return self.noting(replicas={"aggregator-0-0": answers})
 
     def pod(self, view: PodView) -> Self:
-        """One more pod, or another view of it."""
+        """Add or replace a pod."""
         others = tuple(
             other
             for other in self.observed.pods
@@ -320,7 +320,7 @@ class SeenBuilder:
     def aggregator(
         self, *, committed: int = -1, digest: str | None = None, boot: str = BOOT, term: int = 0, **fields: Any
     ) -> Self:
-        """A ready aggregator whose state was read."""
+        """Add a ready aggregator whose state was read."""
         known = digest or chain_digest(committed)
         checkpoint = CheckpointInfo(round=committed, digest=known, parent=None, bytes=1000) if committed >= 0 else None
         values: dict[str, Any] = {"job_uid": None if committed < 0 else UID, **fields}
@@ -335,7 +335,7 @@ class SeenBuilder:
         examples: int | None = 100,
         backend: Literal["cpu", "gpu"] = "cpu",
     ) -> Self:
-        """Clients that are ready and said what they hold."""
+        """Add ready clients that have described their data."""
         builder = self
         for index in indices:
             view = pod(PodRole.CLIENT, index, ordinal=ordinal, since=since)
@@ -343,7 +343,7 @@ class SeenBuilder:
         return builder
 
     def evaluator(self) -> Self:
-        """A ready evaluator."""
+        """Add a ready evaluator."""
         return self._introduced(pod(PodRole.EVALUATOR), info(0, role="Evaluator"))
 
     def _introduced(self, view: PodView, said: ClientInfo) -> Self:
@@ -352,26 +352,26 @@ class SeenBuilder:
         return seen.noting(infos=infos)
 
     def starting(self, *indices: int) -> Self:
-        """Clients whose pods are starting."""
+        """Add clients whose pods are starting."""
         builder = self
         for index in indices:
             builder = builder.pod(pod(PodRole.CLIENT, index, phase=PodPhase.STARTING))
         return builder
 
     def waiting(self, index: int, reason: Reason, message: str, role: PodRole = PodRole.CLIENT) -> Self:
-        """A pod that something holds up."""
+        """Add a pod that is blocked from starting."""
         held = Waiting(reason=reason, message=message)
         return self.pod(pod(role, index, phase=PodPhase.STARTING, waiting=held))
 
     def stopping(self, *indices: int, role: PodRole = PodRole.CLIENT) -> Self:
-        """Pods that were asked to end."""
+        """Add terminating pods."""
         builder = self
         for index in indices:
             builder = builder.pod(pod(role, index, phase=PodPhase.STOPPING))
         return builder
 
     def checked(self, problem: str | None = None, *, generation: int = 1) -> Self:
-        """The cluster looked at the pods of a spec."""
+        """Record that the cluster validated the pods of a spec."""
         check = PodCheck(generation=generation, problem=problem)
         return self.noting(pod_check=check)
 
@@ -385,19 +385,19 @@ class SeenBuilder:
         reason: Reason = Reason.CRASHED,
         message: str = "exit code 1",
     ) -> Self:
-        """A pod that ended."""
+        """Add a pod that has exited."""
         end = Exit(reason=reason, message=message)
         return self.pod(pod(role, index, ordinal=ordinal, phase=PodPhase.EXITED, since=since, exit=end))
 
     def lost(self, *indices: int, limit: int = 3, reason: Reason = Reason.CRASHED) -> Self:
-        """Clients that ended too often."""
+        """Add clients that exited too often."""
         builder = self
         for index in indices:
             builder = builder.exited(index=index, ordinal=limit, reason=reason)
         return builder
 
     def members(self, *indices: int, lost: tuple[int, ...] = (), since: float = 0) -> Self:
-        """Clients that registered, and nothing else of them is known; some are lost."""
+        """Add clients that have only registered, some of them lost."""
         new = {
             index: Member(client=index, boot_id=f"client-boot-{index}", since=at(since), is_lost=index in lost)
             for index in (*indices, *lost)
@@ -405,7 +405,7 @@ class SeenBuilder:
         return self.noting(members={**(self.observed.members or {}), **new})
 
     def configured(self, *indices: int, since: float = 0) -> Self:
-        """Members that took the job."""
+        """Add members that accepted the job."""
         observed = self.members(*indices, since=since).observed
         names = {incarnation_of((observed.members or {})[index]): index for index in indices}
         infos = {**observed.infos, **{name: info(index) for name, index in names.items()}}
@@ -421,7 +421,7 @@ class SeenBuilder:
         storage: StorageProblem | None = None,
         **fields: Any,
     ) -> Self:
-        """A view of a round; a durable one is in the aggregator's state too, as `Observations` keeps it."""
+        """Add a view of a round. As in `Observations`, a durable round also updates the aggregator's state."""
         reports = sorted(reported)
         values: dict[str, Any] = {"term": 1, "attempt": 1, "boot_id": BOOT, "record": None, **fields}
         if state in DURABLE and values["record"] is None:
@@ -437,24 +437,24 @@ class SeenBuilder:
         return builder._answered(state)
 
     def evaluation(self, round_number: int, state: EvaluationState = EvaluationState.DONE, **fields: Any) -> Self:
-        """The evaluator's answer."""
+        """Add the evaluator's response."""
         base = ModelReference(round=round_number, digest=chain_digest(round_number))
         return self.noting(evaluation=EvaluationView(base=base, state=state, **fields))
 
     def acknowledged(self, action: StartTask) -> Self:
-        """A client accepted a task."""
+        """Record that a client accepted a task."""
         accepted = {**self.observed.accepted, action.index: action.key}
         return self.noting(accepted=accepted)
 
     def failing(self, action: Action, code: str | None = None, message: str = "no answer") -> Self:
-        """A call that failed the last time."""
+        """Record that the last attempt of a call failed."""
         incarnation = action.incarnation if isinstance(action, Call) else None
         said = CallFailure(code=code, message=message, since=EPOCH, incarnation=incarnation)
         return self.noting(failures={**self.observed.failures, action.key: said})
 
 
 def seen() -> SeenBuilder:
-    """Begin an observation."""
+    """Return an observation builder."""
     return SeenBuilder()
 
 
@@ -479,7 +479,7 @@ def settled(
     """Decide and write until a decision changes nothing, as the loop does.
 
     Returns:
-        The job as it was written at last, and the decision that left it as it is.
+        The job as last written, and the decision that left it unchanged.
     """
     current = job.build() if isinstance(job, JobBuilder) else job
     for _ in range(passes):
@@ -491,12 +491,12 @@ def settled(
 
 
 def of_type(decision: Step, kind: type[Any]) -> list[Any]:
-    """The actions of one type."""
+    """Return the actions of one type."""
     return [action for action in decision.actions if isinstance(action, kind)]
 
 
 def only(decision: Step, kind: type[Any], where: Callable[[Any], bool] = lambda _: True) -> Any:
-    """The single action of one type."""
+    """Return the only action of one type."""
     found = [action for action in of_type(decision, kind) if where(action)]
     assert len(found) == 1, f"{len(found)} of {kind.__name__} in {[action.key for action in decision.actions]}"
     return found[0]

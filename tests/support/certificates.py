@@ -5,7 +5,7 @@ from pathlib import Path
 
 
 def make_certificate(folder: Path, name: str = "server", *, days: int = 1, host: str = "127.0.0.1") -> Path:
-    """Write a key and a certificate that is its own authority to one PEM file."""
+    """Write a key and a self-signed certificate to one PEM file."""
     key, certificate, both = folder / f"{name}.key", folder / f"{name}.crt", folder / f"{name}.pem"
     subject = ["-subj", f"/CN={name}", "-addext", f"subjectAltName=IP:{host}"]
     made = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", str(key)]

@@ -12,7 +12,7 @@ NAMES = (*(f"data_batch_{number}" for number in range(1, 6)), "test_batch")
 
 
 def some_records(records: int, seed: int) -> tuple[np.ndarray, np.ndarray]:
-    """Pixels as stored, and labels; every class is a brightness of its own, so that it can be learned."""
+    """Return raw pixels and labels. Each class has a distinct brightness, so that it can be learned."""
     generator = np.random.default_rng(seed)
     labels = generator.integers(0, 10, size=records).astype(np.uint8)
     noise = generator.integers(0, 26, size=(records, PIXELS), dtype=np.uint8)
@@ -20,7 +20,7 @@ def some_records(records: int, seed: int) -> tuple[np.ndarray, np.ndarray]:
 
 
 def binary(records: int, seed: int) -> bytes:
-    """A file of the binary version."""
+    """Build a file in the binary format."""
     pixels, labels = some_records(records, seed)
     return np.column_stack([labels, pixels]).tobytes()
 
@@ -31,7 +31,7 @@ def text(value: bytes) -> bytes:
 
 
 def pickled(records: int, seed: int, *, data: bytes | None = None, head: bytes = b"", kind: bytes = b"u1") -> bytes:
-    """A file of the Python version, instruction by instruction as Python 2 with NumPy wrote it."""
+    """Build a file in the pickle format, with the same opcodes that Python 2 and NumPy wrote."""
     pixels, labels = some_records(records, seed)
     content = pixels.tobytes() if data is None else data
     array = (
@@ -48,7 +48,7 @@ def pickled(records: int, seed: int, *, data: bytes | None = None, head: bytes =
 
 
 def write_folder(folder: Path, records: int, *, version: str = "binary") -> Path:
-    """The six files, unpacked."""
+    """Write the six unpacked files."""
     make, suffix = (binary, ".bin") if version == "binary" else (pickled, "")
     folder.mkdir(parents=True, exist_ok=True)
     for seed, name in enumerate(NAMES):
@@ -57,7 +57,7 @@ def write_folder(folder: Path, records: int, *, version: str = "binary") -> Path
 
 
 def write_archive(path: Path, folder: Path, name: str) -> Path:
-    """The files of a folder as an archive whose folder has that name."""
+    """Pack a folder into an archive, under the given top-level name."""
     with tarfile.open(path, "w:gz", compresslevel=1) as archive:
         for file in sorted(folder.iterdir()):
             member = tarfile.TarInfo(f"{name}/{file.name}")

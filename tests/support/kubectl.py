@@ -1,4 +1,4 @@
-"""A cluster as its users see it: kubectl, documents, and waiting for what they say."""
+"""Helpers that access a cluster as a user would: run kubectl, read objects and wait for conditions."""
 
 import json
 import subprocess
@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Self
 
 RESOURCE = "federatedjobs.fedjob.dev"
-"""In full: others use the bare kind name."""
+"""Fully qualified, because other projects use the same kind name."""
 LOOK_SECONDS = 0.25
 COMMAND_SECONDS = 120.0
 
@@ -23,7 +23,7 @@ def command(*arguments: object, text: str | None = None, seconds: float = COMMAN
     """Run a command and return its standard output.
 
     Raises:
-        CommandError: It ended with another code than 0.
+        CommandError: The exit code was not 0.
         subprocess.TimeoutExpired: It took longer than `seconds`.
     """
     words = [str(argument) for argument in arguments]
@@ -40,7 +40,7 @@ class Kubectl:
     namespace: str = "default"
 
     def within(self, namespace: str) -> Self:
-        """Return the same in another namespace."""
+        """Return a Kubectl for another namespace."""
         return replace(self, namespace=namespace)
 
     def __call__(self, *arguments: object, text: str | None = None, seconds: float = COMMAND_SECONDS) -> str:
@@ -66,7 +66,7 @@ class Kubectl:
         return {item["metadata"]["name"] for item in self.list(kind, selector)}
 
     def patch(self, kind: str, name: str, document: Mapping[str, Any], *options: str) -> None:
-        """Lay a merge patch over an object."""
+        """Apply a merge patch to an object."""
         self("patch", kind, name, "--type=merge", "-p", json.dumps(document), *options)
 
     def job(self, name: str) -> Document:
@@ -79,7 +79,7 @@ class Kubectl:
         return found
 
     def wait_for_job(self, name: str, holds: Callable[[Document], bool], what: str, seconds: float) -> Document:
-        """Wait until something holds of a job's status, and return it; a job that failed instead ends the wait."""
+        """Wait until a job's status meets a condition, and return it. Stop waiting if the job fails."""
         last: Document = {}
 
         def look() -> bool:
@@ -93,10 +93,10 @@ class Kubectl:
 
 
 def wait_until(holds: Callable[[], bool], what: Callable[[], str] | str, seconds: float) -> None:
-    """Wait until something holds.
+    """Wait until a condition is met.
 
     Raises:
-        AssertionError: It does not hold within `seconds`.
+        AssertionError: The condition was not met within `seconds`.
     """
     deadline = time.monotonic() + seconds
     while not holds():
@@ -106,11 +106,11 @@ def wait_until(holds: Callable[[], bool], what: Callable[[], str] | str, seconds
 
 
 def committed(status: Mapping[str, Any]) -> int:
-    """Rounds that a status says are committed."""
+    """Return the number of committed rounds in a status."""
     rounds: int = status.get("rounds", {}).get("committed", -1)
     return rounds
 
 
 def condition(status: Mapping[str, Any], kind: str) -> Document:
-    """One condition of a status; empty if it is not there."""
+    """Return a condition of a status, or an empty dict if it is absent."""
     return next((item for item in status.get("conditions", ()) if item["type"] == kind), {})

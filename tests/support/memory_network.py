@@ -1,7 +1,7 @@
 """An event loop without real time and without a network: its connections lead to HTTP servers in memory.
 
-aiohttp's client runs on it unchanged. Turns of the loop take time, as on a busy machine, so that timers fall due
-together; servers are slow, silent, or break off, as their `Weather` says. All of it is drawn from one generator.
+aiohttp's client runs on it unchanged. Loop iterations take time, as on a busy machine, so timers expire together.
+Servers are slow, hang or disconnect according to their `Weather`. All randomness comes from one generator.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ class Request:
 
 @dataclass(slots=True, kw_only=True)
 class Weather:
-    """What goes wrong with a server's requests: probabilities, but for the first two."""
+    """Fault settings of a server. All but the first two are probabilities."""
 
     frozen: bool = False
     """It takes connections and requests, and does nothing about them until it thaws."""
@@ -47,7 +47,7 @@ class Weather:
     """Served, and never answered."""
     reset: float = 0.0
     half: float = 0.0
-    """Answered by half, then silence or a reset."""
+    """A partial response, followed by a hang or a reset."""
 
 
 Answer = Callable[[int, Any], None]
@@ -60,8 +60,8 @@ class Connection(asyncio.Transport):
 
     Args:
         server: The other end.
-        protocol: The client's.
-        sock: What the client thinks that it talks through; it is never connected.
+        protocol: The client's protocol.
+        sock: Placeholder socket for the client; never connected.
     """
 
     def __init__(self, server: "Server", protocol: asyncio.Protocol, sock: socket.socket) -> None:
@@ -94,7 +94,7 @@ class Connection(asyncio.Transport):
         self.end(None)
 
     def end(self, error: Exception | None) -> None:
-        """Close the connection; the client hears why."""
+        """Close the connection and pass the reason to the client."""
         protocol, self._protocol = self._protocol, None
         if protocol is not None:
             self._sock.close()
@@ -111,7 +111,7 @@ class Server:
     """An HTTP server in memory.
 
     Args:
-        rng: Draws what goes wrong.
+        rng: Random generator for faults.
         serve: Answers requests, at once or later.
     """
 
@@ -123,7 +123,7 @@ class Server:
         self.weather = Weather()
 
     def change(self, weather: Weather) -> None:
-        """Let other things go wrong from now on."""
+        """Replace the fault settings."""
         self.weather = weather
         if weather.away:
             self.close()
@@ -173,7 +173,7 @@ class MemoryLoop(VirtualLoop):
     """Connects to servers in memory.
 
     Args:
-        rng: Draws how long things take.
+        rng: Random generator for delays.
     """
 
     def __init__(self, rng: Random) -> None:
@@ -202,14 +202,14 @@ class MemoryLoop(VirtualLoop):
         return Connection(self._peers.pop(sock), protocol, sock), protocol
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
-        """Call at once: there are no threads."""
+        """Call the function directly, without a thread."""
         future = self.create_future()
         future.set_result(func(*args))
         return future
 
 
 def _parsed(sent: bytearray) -> Request | None:
-    """Take the first request off what a client has sent; ``None`` while it is not complete."""
+    """Consume the first request in the buffer, or return ``None`` if it is incomplete."""
     head, found, _ = bytes(sent).partition(b"\r\n\r\n")
     if not found:
         return None

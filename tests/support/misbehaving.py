@@ -1,4 +1,4 @@
-"""A trainer for tests: does as it is told, and as ``training.parameters`` say, misbehaves in some clients.
+"""A test trainer that misbehaves in the clients selected by ``training.parameters``.
 
 Copied into a manifest's folder and named as ``trainer: misbehaving:Misbehaving``. Its updates are functions of client
 and round alone, so a run with a client that never gets through ends in the same model as a run without it.
@@ -15,13 +15,13 @@ SHAPE = (7, 3)
 
 
 class Misbehaving:
-    """Implements `fedjob_client.trainer.Trainer`; ``parameters`` say by a client's index how it misbehaves."""
+    """Implements `fedjob_client.trainer.Trainer`. ``parameters`` select the misbehaviour by client index."""
 
     def __init__(self, context: ClientContext) -> None:
         self._index = context.index
 
     def init(self, seed: int) -> Params:
-        """Zeros."""
+        """Return zeros."""
         return {"w": np.zeros(SHAPE, dtype=np.float32)}
 
     def train(self, params: Params, config: TrainConfig) -> Update:
@@ -32,7 +32,7 @@ class Misbehaving:
         return Update(delta={"w": numbers}, num_examples=10 + self._index)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
-        """The largest weight, under two names that people know."""
+        """Report the largest weight under two common metric names."""
         return {"loss": float(np.abs(params["w"]).max()), "accuracy": 0.5}
 
     def _misbehave(self, how: str | None, numbers: np.ndarray) -> np.ndarray:

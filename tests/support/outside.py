@@ -1,4 +1,4 @@
-"""Clients that somebody starts by hand and that register themselves: real processes, and what they say."""
+"""Manually started clients that register themselves, run as real processes."""
 
 import signal
 import subprocess
@@ -31,23 +31,23 @@ class HandStarted:
             )
 
     def log(self) -> str:
-        """What it wrote so far."""
+        """Return the output so far."""
         return self.log_file.read_text(encoding="utf-8", errors="replace")
 
     def says(self, text: str, seconds: float = 60.0) -> None:
-        """Wait until it writes something."""
+        """Wait until its output contains a text."""
         wait_until(lambda: text in self.log(), f"{text!r} in the log of {self.url}:\n{self.log()}", seconds)
 
     def pause(self) -> None:
-        """Stop it as a machine that sleeps does."""
+        """Pause the process, as if its machine were asleep."""
         self.process.send_signal(signal.SIGSTOP)
 
     def go_on(self) -> None:
-        """Let it go on."""
+        """Resume the process."""
         self.process.send_signal(signal.SIGCONT)
 
     def kill(self) -> None:
-        """End it without a word."""
+        """Kill the process."""
         self.process.kill()
         self.process.wait()
 

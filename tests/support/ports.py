@@ -1,4 +1,4 @@
-"""Fakes of the reconcile loop's edges: calls that a test answers, a store that a test can spoil."""
+"""Fakes of the reconcile loop's ports: calls that the test answers, and a store with injectable errors."""
 
 import asyncio
 from collections import defaultdict
@@ -15,7 +15,7 @@ from fedjob_operator.ports import Answer, CallError, StatusConflictError
 
 @dataclass(slots=True)
 class FakePods:
-    """Pods that are as the test says."""
+    """Fake pods that the test controls."""
 
     views: tuple[PodView, ...] = ()
     created: list[CreatePod] = field(default_factory=list)
@@ -23,34 +23,34 @@ class FakePods:
     problem: Exception | None = None
     """Raised by the next call."""
     pod_problem: str | None = None
-    """What is wrong with the pods that the spec yields."""
+    """Validation result for the pods of the spec."""
     kept: int = 0
-    """How often volumes were to outlive their job."""
+    """Number of requests to retain the volumes."""
     checked: list[FederatedJob] = field(default_factory=list)
     """The jobs whose pods were asked about."""
 
     def pods(self) -> tuple[PodView, ...]:
-        """What there is."""
+        """Return the current pods."""
         return self.views
 
     async def create(self, job: FederatedJob, action: CreatePod) -> None:
-        """Take note."""
+        """Record the call."""
         self._raise()
         self.created.append(action)
 
     async def delete(self, action: DeletePod) -> None:
-        """Take note, and remove it."""
+        """Record the call and remove the pod."""
         self._raise()
         self.deleted.append(action)
         self.views = tuple(view for view in self.views if view.incarnation != action.incarnation)
 
     async def keep_volumes(self, job: FederatedJob) -> None:
-        """Take note."""
+        """Record the call."""
         self._raise()
         self.kept += 1
 
     async def check(self, job: FederatedJob) -> PodCheck:
-        """Say what the test says."""
+        """Return the result that the test configured."""
         self._raise()
         self.checked.append(job)
         return PodCheck(generation=job.metadata.generation, problem=self.pod_problem)
@@ -65,7 +65,7 @@ class FakePrograms:
     """Calls that wait until the test answers them.
 
     Args:
-        answer: Answers at once what it has an answer for; ``None`` leaves a call waiting.
+        answer: Returns an immediate response, or ``None`` to leave the call pending.
     """
 
     def __init__(self, answer: Callable[[Action], Answer] = lambda _: None) -> None:
@@ -89,7 +89,7 @@ class FakePrograms:
             raise
 
     def called(self) -> list[str]:
-        """What was called, in order."""
+        """Return the calls in order."""
         return [action.key for action in self.calls]
 
     def answer(self, key: str, value: Answer) -> None:
@@ -97,7 +97,7 @@ class FakePrograms:
         self._waiting[key].pop(0).set_result(value)
 
     def fail(self, key: str, problem: Exception | None = None) -> None:
-        """Let a call fail."""
+        """Fail a pending call."""
         self._waiting[key].pop(0).set_exception(problem or CallError("no answer"))
 
 
@@ -116,13 +116,13 @@ class FakeStore:
         self.read_problems: list[Exception] = []
         """Raised by the next reads, one after the other."""
         self.stale: FederatedJob | None = None
-        """What reads answer in the place of the truth, as an API server that is behind does."""
+        """Stale data that reads return, as from a lagging API server."""
         self.tries = 0
         """Writes that were tried."""
         self.reads = 0
 
     async def read(self) -> FederatedJob | None:
-        """The resource."""
+        """Return the resource."""
         self.reads += 1
         if self.read_problems:
             raise self.read_problems.pop(0)
@@ -141,11 +141,11 @@ class FakeStore:
         return self.job
 
     async def delete(self, job: FederatedJob) -> None:
-        """Take the resource away."""
+        """Delete the resource."""
         self.job = None
 
     def edit(self, **fields: Any) -> None:
-        """Somebody changes fields of the spec, in Python's spelling."""
+        """Simulate a user's edit of the spec, using Python field names."""
         assert self.job is not None
         metadata = self.job.metadata.model_copy(update={"generation": self.job.metadata.generation + 1})
         spec = self.job.spec.model_copy(update=fields)
@@ -153,7 +153,7 @@ class FakeStore:
         self.change(self.job.status)
 
     def change(self, status: FederatedJobStatus) -> None:
-        """Somebody writes a status."""
+        """Simulate a status update by another writer."""
         assert self.job is not None
         version = str(int(self.job.metadata.resource_version) + 1)
         metadata = self.job.metadata.model_copy(update={"resource_version": version})

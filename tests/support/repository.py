@@ -1,4 +1,4 @@
-"""Our own repository: its root, its files, and what is in its documentation."""
+"""Access to this repository's files and documentation."""
 
 import re
 import subprocess
@@ -34,7 +34,7 @@ def files() -> tuple[Path, ...]:
 
 
 def pages() -> list[Path]:
-    """Every Markdown file of the repository."""
+    """List the Markdown files of the repository."""
     return sorted(path for path in ROOT.rglob("*.md") if not _SKIPPED.intersection(path.relative_to(ROOT).parts))
 
 
@@ -55,6 +55,6 @@ def anchors(page: Path) -> set[str]:
 
 
 def section(page: Path, heading: str) -> str:
-    """The text below a heading, up to the next heading of any level."""
+    """Return the text below a heading, up to the next heading of any level."""
     parts = re.split(r"^#+ (.+)$", page.read_text(encoding="utf-8"), flags=re.MULTILINE)
     return dict(zip(parts[1::2], parts[2::2], strict=True))[heading]

@@ -22,22 +22,22 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 PROGRAMS = Path(sys.executable).parent
 FEDJOB = str(PROGRAMS / "fedjob")
 RUN_SECONDS = 90.0
-"""Deadline of a small job, generous: the machine may be busy."""
+"""Deadline of a small job, generous because the machine may be busy."""
 CHANGE_SECONDS = 60.0
 """Deadline for something that a running job is about to do."""
 DEATH_SECONDS = 5.0
-"""Children are gone this long after their parent at the latest."""
+"""Time within which children must exit after their parent."""
 LOOK_SECONDS = 0.002
 
 
 def environment(**extra: str) -> dict[str, str]:
-    """The environment of a user: our programs on PATH, none of our settings."""
+    """Return a clean user environment: our programs on PATH, none of our settings."""
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("FEDJOB_")}
     return {**inherited, "PATH": f"{PROGRAMS}{os.pathsep}{os.environ.get('PATH', os.defpath)}", **extra}
 
 
 def manifest(name: str, **spec: Any) -> dict[str, Any]:
-    """A FederatedJob of the given spec."""
+    """Build a FederatedJob with the given spec."""
     return {"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {"name": name}, "spec": spec}
 
 
@@ -51,7 +51,7 @@ def write_manifest(folder: Path, document: Mapping[str, Any]) -> Path:
 def fedjob(
     *arguments: object, cwd: Path, timeout: float = RUN_SECONDS, program: str = FEDJOB, **settings: str
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command to its end; it is killed, with what it started, when it takes too long."""
+    """Run a command to completion. On timeout, kill it and its children."""
     return subprocess.run(
         [program, *map(str, arguments)],
         cwd=cwd,
@@ -65,7 +65,7 @@ def fedjob(
 
 
 def wait_until(condition: Callable[[], object], what: str, seconds: float = CHANGE_SECONDS) -> None:
-    """Look again and again until a condition holds; a deadline that passes is a failure that says what was awaited."""
+    """Poll until a condition is met. On timeout, fail with a description of the condition."""
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:
@@ -74,7 +74,7 @@ def wait_until(condition: Callable[[], object], what: str, seconds: float = CHAN
 
 
 def is_gone(process: psutil.Process) -> bool:
-    """Whether a process has ended, also when nobody has reaped it yet."""
+    """Return whether a process has exited, even if it has not been reaped."""
     try:
         return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
@@ -82,18 +82,18 @@ def is_gone(process: psutil.Process) -> bool:
 
 
 def assert_gone(processes: list[psutil.Process]) -> None:
-    """All these processes end within `DEATH_SECONDS`."""
+    """Assert that the processes exit within `DEATH_SECONDS`."""
     wait_until(lambda: all(map(is_gone, processes)), f"the end of {processes}", DEATH_SECONDS)
 
 
 @dataclass(frozen=True, slots=True)
 class Folder:
-    """What a run leaves in its folder."""
+    """The output folder of a run."""
 
     path: Path
 
     def document(self) -> dict[str, Any] | None:
-        """The resource as last written, or nothing while there is none."""
+        """Return the resource as last written, if any."""
         try:
             document: dict[str, Any] = json.loads((self.path / "job.json").read_bytes())
         except FileNotFoundError:
@@ -101,22 +101,22 @@ class Folder:
         return document
 
     def writes(self) -> int:
-        """How often the resource was written."""
+        """Return the number of writes to the resource."""
         document = self.document()
         return int(document["metadata"]["resourceVersion"]) if document else 0
 
     def status(self) -> FederatedJobStatus:
-        """The status as last written."""
+        """Return the status as last written."""
         document = self.document()
         assert document is not None, f"{self.path} holds no job"
         return FederatedJobStatus.model_validate(document.get("status", {}))
 
     def committed(self) -> int:
-        """The last round that the status knows to be committed; -1 before the initial model."""
+        """Return the last committed round in the status, or -1 before the initial model."""
         return self.status().rounds.committed if self.document() else -1
 
     def rounds(self) -> list[RoundRecord]:
-        """The round log."""
+        """Return the round log."""
         lines = (self.path / "aggregator" / ROUND_LOG_NAME).read_text(encoding="utf-8").splitlines()
         return [RoundRecord.model_validate_json(line) for line in lines]
 
@@ -125,7 +125,7 @@ class Folder:
         return [record.digest for record in self.rounds()]
 
     def log(self, program: str) -> str:
-        """What a program wrote: ``aggregator``, ``client-0`` …"""
+        """Return the log of a program: ``aggregator``, ``client-0`` …"""
         path = self.path / "logs" / f"{program}.log"
         return path.read_text(encoding="utf-8", errors="replace") if path.exists() else ""
 
@@ -136,7 +136,7 @@ class LiveRun:
     Args:
         file: The manifest.
         folder: ``--dir``.
-        arguments: Further ones, such as ``--resume``.
+        arguments: Extra arguments, such as ``--resume``.
         settings: Further variables of its environment.
     """
 
@@ -156,12 +156,12 @@ class LiveRun:
 
     @property
     def output(self) -> str:
-        """What it printed so far, standard error included."""
+        """The output so far, including standard error."""
         return self._output.read_text(encoding="utf-8")
 
     @property
     def is_alive(self) -> bool:
-        """Whether it has not ended yet."""
+        """Return whether the process is running."""
         return self.process.poll() is None
 
     def finish(self, seconds: float = RUN_SECONDS) -> int:
@@ -177,14 +177,14 @@ class LiveRun:
         assert self.is_alive or condition(), f"the run ended before: {what}; it printed:\n{self.output}"
 
     def children(self) -> list[psutil.Process]:
-        """The programs that it started and that live."""
+        """Return the running child processes."""
         try:
             return psutil.Process(self.process.pid).children(recursive=True)
         except psutil.NoSuchProcess:
             return []
 
     def programs(self) -> dict[str, psutil.Process]:
-        """The programs that live, by name: ``aggregator``, ``aggregator-1`` …, ``client-0`` …, ``evaluator``."""
+        """Return the running programs by name: ``aggregator``, ``aggregator-1`` …, ``client-0`` …, ``evaluator``."""
         named = {}
         for child in self.children():
             with suppress(psutil.NoSuchProcess, psutil.ZombieProcess):

@@ -1,4 +1,4 @@
-"""Any job in any state under any look at the world, drawn from a seed.
+"""Random jobs, states and observations, generated from a seed.
 
 Each part is plausible most of the time, so that decisions get far, and wrong in some way now and then. Drawn with
 `random.Random`, which is a hundred times as fast as a strategy for every field.
@@ -109,7 +109,7 @@ class SceneMaker:
     """Draws one scene.
 
     Args:
-        seed: Everything that is drawn comes from it.
+        seed: Seed for all random choices.
     """
 
     def __init__(self, seed: int) -> None:
@@ -120,7 +120,7 @@ class SceneMaker:
         self.seen = self._look()
 
     def with_failures(self, actions: Iterable[Action]) -> Observed:
-        """The same look, with some of the calls that were asked for having failed."""
+        """Return the same observations with some of the requested calls marked as failed."""
         failures = {
             action.key: CallFailure(
                 code=self._pick((None, *ErrorCode)),
@@ -214,7 +214,7 @@ class SceneMaker:
             status = finish(status, failed=self._maybe(0.5), reason=Reason.QUORUM_LOST, message="", now=self._time())
         return status
 
-    # What is seen
+    # Observations
 
     def _look(self) -> Observed:
         pods = [*self._pods(PodRole.AGGREGATOR, 0), *self._pods(PodRole.EVALUATOR, 0)]

@@ -1,4 +1,4 @@
-"""A proxy as clients outside a cluster meet them: it buffers whole answers, and cuts connections that take too long."""
+"""A proxy like those that external clients face: it buffers whole responses and drops slow connections."""
 
 import asyncio
 from collections.abc import AsyncIterator

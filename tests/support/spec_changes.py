@@ -1,4 +1,4 @@
-"""What may be changed in a job that is there: one table for the pure function and for the rules of the CRD."""
+"""Allowed changes to an existing job: one table for both the pure function and the CRD rules."""
 
 from dataclasses import dataclass, field
 from typing import Any
@@ -21,11 +21,11 @@ class Change:
     """A change of the smallest spec, whose only group is `GROUP`."""
 
     before: dict[str, Any] = field(default_factory=dict)
-    """Fields of the spec as it was; None takes one out."""
+    """Fields of the old spec; None removes one."""
     after: dict[str, Any]
-    """Fields of the spec as it shall be, laid over those before."""
+    """Fields of the new spec, merged over the old ones."""
     refused: str = ""
-    """The line of the refusal; empty if the change is allowed."""
+    """The expected error, or empty if the change is allowed."""
 
     @property
     def old(self) -> dict[str, Any]:
@@ -42,7 +42,7 @@ class Change:
 
 
 def members(*names: str) -> dict[str, Any]:
-    """A group of members, with room for another one."""
+    """Build a group of members with room for one more."""
     return {"name": "a", "external": {"minClients": 3, "members": [*names]}}
 
 
@@ -63,7 +63,7 @@ ALLOWED = (
     Change(after={"clientGroups": [{**GROUP, "replicas": 8}]}),
     Change(after={"clientGroups": [{**GROUP, "replicas": 1}]}),
     Change(before={"clientGroups": [members("a")]}, after={"clientGroups": [members("a", "b")]}),
-    Change(after={"seed": 0, "roundPolicy": {"overSelect": 0}}),  # what was the default is no change
+    Change(after={"seed": 0, "roundPolicy": {"overSelect": 0}}),  # setting the default explicitly is not a change
     Change(before={"model": ORIGIN}, after={"model": ORIGIN, "suspend": True}),
     Change(before=SUSPENDED, after={"clientGroups": [{**GROUP, "image": "x", "gpus": 1, "template": {"spec": {}}}]}),
     Change(before=SUSPENDED, after={"evaluation": {"gpus": 1, "template": {}}}),
@@ -259,7 +259,7 @@ REFUSED = (
 
 
 def refusal(old: dict[str, Any], new: dict[str, Any]) -> str:
-    """What is wrong with a new spec of a job, one line for each; empty if nothing is."""
+    """Return the validation errors for a job's new spec, one per line."""
     try:
         specs = [FederatedJob.from_document(a_document(spec)).spec for spec in (old, new)]
     except ValidationError as error:
@@ -268,5 +268,5 @@ def refusal(old: dict[str, Any], new: dict[str, Any]) -> str:
 
 
 def a_document(spec: dict[str, Any], name: str = "x") -> dict[str, Any]:
-    """A resource with this spec."""
+    """Build a resource with this spec."""
     return {"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {"name": name}, "spec": spec}

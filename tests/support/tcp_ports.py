@@ -1,4 +1,4 @@
-"""Ports for programs that have to be told theirs.
+"""Port allocation for programs that need a port number in advance.
 
 They are below the system's ephemeral ports, which another connection could take before the program binds them. No port
 is handed out twice while others are left, and parallel test processes get different ones. The three ports after each
@@ -27,7 +27,7 @@ def free_ports(number: int) -> list[int]:
 
 
 def free_port() -> int:
-    """A port of 127.0.0.1 on which no program listens."""
+    """Return an unused port on 127.0.0.1."""
     return free_ports(1)[0]
 
 

@@ -12,11 +12,11 @@ T = TypeVar("T")
 
 
 class StuckError(AssertionError):
-    """Everybody waits for somebody, and no timer is set: this would hang for ever."""
+    """Deadlock: all tasks are waiting and no timer is set."""
 
 
 class _Clock(selectors.DefaultSelector):
-    """Tells the time, and passes it when it is asked to wait."""
+    """A clock that advances instead of waiting."""
 
     def __init__(self, turn_seconds: Callable[[], float]) -> None:
         super().__init__()
@@ -56,11 +56,11 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 
 
 def now() -> datetime:
-    """The wall clock of the running loop."""
+    """Return the wall-clock time of the running loop."""
     return EPOCH + timedelta(seconds=asyncio.get_running_loop().time())
 
 
 async def settle() -> None:
-    """Let everything happen that does not wait for time."""
+    """Run all ready tasks without advancing the clock."""
     for _ in range(20):
         await asyncio.sleep(0)

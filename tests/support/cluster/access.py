@@ -1,4 +1,4 @@
-"""How a test reaches an API server: an identity, a kubeconfig of it, and calls in plain JSON."""
+"""API server access for tests: an identity, its kubeconfig, and plain JSON requests."""
 
 import json
 import ssl
@@ -28,37 +28,37 @@ PREFIXES = {
     "clusterroles": "/apis/rbac.authorization.k8s.io/v1",
     "clusterrolebindings": "/apis/rbac.authorization.k8s.io/v1",
 }
-"""Groups of the resources that tests use; what is not named here is in the core group."""
+"""API groups of the resources that tests use. All others are in the core group."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Access:
-    """Where an API server is and who calls it."""
+    """The address of an API server and the caller's credentials."""
 
     url: str
     token: str
     ca: Path | None
-    """Certificate of the authority; ``None`` for a plain HTTP proxy before the server."""
+    """CA certificate; ``None`` for a plain HTTP proxy in front of the server."""
 
     def at(self, url: str) -> Self:
-        """The same identity through a plain HTTP proxy."""
+        """Return the same identity, routed through a plain HTTP proxy."""
         return replace(self, url=url, ca=None)
 
     def who(self, token: str) -> Self:
-        """Another identity at the same place."""
+        """Return another identity for the same server."""
         return replace(self, token=token)
 
     @property
     def headers(self) -> dict[str, str]:
-        """What tells the server who calls."""
+        """The authentication headers."""
         return {"Authorization": f"Bearer {self.token}"}
 
     def tls(self) -> ssl.SSLContext | None:
-        """What a client trusts; ``None`` without TLS."""
+        """Return the TLS context, or ``None`` without TLS."""
         return ssl.create_default_context(cafile=str(self.ca)) if self.ca else None
 
     def session(self, **options: Any) -> aiohttp.ClientSession:
-        """A session that trusts the server; calls of an event loop take as long as they take."""
+        """Create a session that trusts the server and has no total timeout."""
         connector = aiohttp.TCPConnector(ssl=self.tls() or True, limit=0)
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=10)
         return aiohttp.ClientSession(connector=connector, timeout=timeout, **options)
@@ -85,7 +85,7 @@ class ApiError(Exception):
 
     Args:
         code: HTTP status.
-        body: The Status object, or what came in its place.
+        body: The Status object, or the body returned instead.
     """
 
     def __init__(self, code: int, body: Document) -> None:
@@ -96,7 +96,7 @@ class ApiError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What the API server answered, refusals included."""
+    """A response from the API server, successful or not."""
 
     status: int
     body: Any
@@ -104,14 +104,14 @@ class Answer:
 
     @property
     def message(self) -> str:
-        """The words of a refusal."""
+        """The error message."""
         return str(self.body.get("message", "")) if isinstance(self.body, dict) else str(self.body)
 
     def ok(self) -> Any:
-        """Return the document of a success.
+        """Return the body of a successful response.
 
         Raises:
-            ApiError: It is a refusal.
+            ApiError: The request failed.
         """
         if self.status >= 400:
             raise ApiError(self.status, self.body if isinstance(self.body, dict) else {"message": str(self.body)})
@@ -129,10 +129,10 @@ def path(resource: str, namespace: str | None = None, name: str | None = None, s
 
 
 class Api:
-    """Calls of an API server that wait for their answers; safe to share between threads.
+    """A blocking, thread-safe API server client.
 
     Args:
-        access: Where and who.
+        access: Address and credentials.
     """
 
     def __init__(self, access: Access) -> None:
@@ -155,7 +155,7 @@ class Api:
         """Make a call and return its JSON.
 
         Raises:
-            ApiError: The answer is no success.
+            ApiError: The request failed.
         """
         url = where + (f"?{urlencode(query)}" if query else "")
         document: Document = self.request(method, url, body, content_type=kind).ok()
@@ -170,7 +170,7 @@ class Api:
         return self.call("GET", path(resource, namespace, name))
 
     def find(self, resource: str, namespace: str | None, name: str) -> Document | None:
-        """GET an object; ``None`` where there is none."""
+        """GET an object, or return ``None`` if it does not exist."""
         try:
             return self.get(resource, namespace, name)
         except ApiError as error:
@@ -190,7 +190,7 @@ class Api:
         return self.call("PATCH", path(resource, namespace, name, sub), body, kind=MERGE)
 
     def delete(self, resource: str, namespace: str | None, name: str, **options: Any) -> None:
-        """DELETE an object; that it is gone is fine."""
+        """DELETE an object if it exists."""
         try:
             self.call("DELETE", path(resource, namespace, name), options or None)
         except ApiError as error:

@@ -31,14 +31,14 @@ from tests.support.tcp_ports import free_ports
 
 ASSETS_VARIABLE: Final = "KUBEBUILDER_ASSETS"
 REQUIRE_VARIABLE: Final = "FEDJOB_REQUIRE_CLUSTER"
-"""Where this is 1, tests fail rather than be skipped for want of the binaries."""
+"""If set to 1, missing binaries fail the tests instead of skipping them."""
 BINARIES: Final = ("etcd", "kube-apiserver", "kubectl", "kube-controller-manager")
 CONTROLLERS: Final = (
     "garbage-collector-controller,namespace-controller,persistentvolumeclaim-protection-controller,"
     "deployment-controller,replicaset-controller"
 )
-"""What deletes the objects of a deleted owner, those in a deleted namespace, and claims that no pod uses any more; and
-what makes the pods of a Deployment."""
+"""Controllers that delete orphaned objects, the contents of deleted namespaces and unused claims, and that create the
+pods of a Deployment."""
 
 _START_TRIES: Final = 3
 """A free port may be taken before it is used; then others are tried."""
@@ -47,7 +47,7 @@ _LOOK_SECONDS: Final = 0.05
 
 
 def find_assets() -> Path:
-    """Return the folder with the binaries; skip the test where there is none, or fail it where that is not allowed."""
+    """Return the folder with the binaries. If it is missing, skip the test, or fail it if they are required."""
     named = os.environ.get(ASSETS_VARIABLE, "")
     missing = [name for name in BINARIES if not named or not (Path(named) / name).is_file()]
     if not missing:
@@ -64,7 +64,7 @@ class StartError(Exception):
 
 @dataclass(slots=True)
 class ApiServer:
-    """A running API server, and whoever runs beside it.
+    """A running API server and its supporting processes.
 
     Args:
         folder: Holds logs, certificates and the database.
@@ -78,7 +78,7 @@ class ApiServer:
     port: int
     admin_token: str
     programs: dict[str, Daemon] = field(default_factory=dict)
-    """What runs, by name, in the order of the start."""
+    """Running processes by name, in start order."""
     _api: Api | None = None
 
     @classmethod
@@ -88,10 +88,10 @@ class ApiServer:
 
         Args:
             folder: An empty folder for everything that they write; it is kept.
-            assets: Where the binaries are.
+            assets: Folder with the binaries.
 
         Raises:
-            StartError: If the API server does not become ready; with the end of its log.
+            StartError: The API server did not become ready. Includes the tail of its log.
         """
         for attempt in range(1, _START_TRIES + 1):
             etcd, peer, port = free_ports(3)
@@ -165,7 +165,7 @@ class ApiServer:
     def start_controllers(self) -> None:
         """Start the garbage collector and the namespace controller.
 
-        Start them when the resources are there: the garbage collector looks for new ones every 30 s only.
+        Install the CRDs first: the garbage collector discovers new resources only every 30 s.
         """
         kubeconfig = self.kubeconfig(self.folder / "controllers.kubeconfig")
         self._run(
@@ -202,7 +202,7 @@ class ApiServer:
             program.stop()
 
     def logs(self) -> str:
-        """The end of every log."""
+        """Return the tail of every log."""
         return "\n".join(f"== {name} ({program.log})\n{program.tail()}" for name, program in self.programs.items())
 
     @property
@@ -218,7 +218,7 @@ class ApiServer:
     def kubectl(
         self, *arguments: str | Path, kubeconfig: Path | None = None, stdin: str | None = None
     ) -> subprocess.CompletedProcess[str]:
-        """Run kubectl to its end, as the administrator where no kubeconfig is given; what it says is captured."""
+        """Run kubectl and capture its output. The default kubeconfig is the administrator's."""
         config = kubeconfig or self.kubeconfig(self.folder / "admin.kubeconfig")
         environment = {"PATH": os.defpath, "HOME": str(self.folder)}
         return subprocess.run(
@@ -241,13 +241,13 @@ class ApiServer:
         assert done.returncode == 0, done.stderr
         names = [line.split()[0] for line in done.stdout.splitlines() if line.startswith("customresourcedefinition")]
         for name in names:
-            # Of a definition that has no conditions yet kubectl says at once that it cannot be waited for.
+            # kubectl wait fails immediately on a CRD that has no conditions yet.
             self._until_kubectl("wait", "--for=condition=Established", "--timeout=30s", name)
             # Objects can be listed: an established definition's storage may still be "(re)initializing".
             self._until_kubectl("get", name.partition("/")[2], "--all-namespaces")
 
     def _until_kubectl(self, *arguments: str) -> None:
-        """Run kubectl again and again until it succeeds."""
+        """Run kubectl repeatedly until it succeeds."""
         deadline = time.monotonic() + _READY_SECONDS
         while (done := self.kubectl(*arguments)).returncode:
             if time.monotonic() > deadline:
@@ -260,7 +260,7 @@ class ApiServer:
         self.request("POST", "/api/v1/namespaces", {"metadata": metadata}).ok()
 
     def service_account_token(self, namespace: str, name: str) -> str:
-        """Return a token of a ServiceAccount, which is created where it is not there; bind roles to it as usual."""
+        """Return a token of a ServiceAccount, creating it if needed; bind roles to it as usual."""
         accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
         created = self.request("POST", accounts, {"metadata": {"name": name}})
         assert created.status in {201, 409}, created.message

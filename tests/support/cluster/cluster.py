@@ -1,4 +1,4 @@
-"""An API server with a fake node, and what tests of the operator do with them again and again."""
+"""An API server with a fake node, and common helpers for operator tests."""
 
 import json
 import time
@@ -22,14 +22,14 @@ T = TypeVar("T")
 Document = dict[str, Any]
 
 CHANGE_SECONDS = 120.0
-"""Deadline for something that is about to happen, generous: the machine may be busy."""
+"""Timeout for an imminent event, generous because the machine may be busy."""
 LOOK_SECONDS = 0.05
 OWNED = ("pods", "services", "secrets", "networkpolicies")
-"""What goes when its job goes."""
+"""Kinds that are deleted with their job."""
 
 
 def eventually(look: Callable[[], T], what: str, seconds: float = CHANGE_SECONDS) -> T:
-    """Look again and again until what comes back counts as true, and return it."""
+    """Poll until the result is truthy, and return it."""
     deadline = time.monotonic() + seconds
     while not (found := look()):
         if time.monotonic() > deadline:
@@ -43,8 +43,8 @@ class Cluster:
 
     Args:
         server: The API server.
-        folder: Where the node keeps its pods and volumes.
-        forks: Whether programs are copies of one that has imported them.
+        folder: Folder for the node's pods and volumes.
+        forks: Whether to fork programs from a process that has already imported them.
         node: The fake node.
     """
 
@@ -69,7 +69,7 @@ class Cluster:
 
     @contextmanager
     def proxy(self) -> Iterator[Proxy]:
-        """A proxy before the API server."""
+        """Start a proxy in front of the API server."""
         proxy = Proxy(self.access, self.background)
         self.background.run(proxy.start())
         try:
@@ -84,11 +84,11 @@ class Cluster:
         return self.api.create("federatedjobs", namespace, manifest, fieldValidation="Strict")
 
     def job(self, namespace: str, name: str) -> Document:
-        """The job as it is now."""
+        """Fetch the job."""
         return self.api.get("federatedjobs", namespace, name)
 
     def status(self, namespace: str, name: str) -> Document:
-        """Its status; empty before the operator wrote any."""
+        """Return the job's status, which is empty until the operator writes one."""
         status: Document = self.job(namespace, name).get("status", {})
         return status
 
@@ -97,7 +97,7 @@ class Cluster:
         return self.api.patch("federatedjobs", namespace, name, {"spec": spec})
 
     def mend(self, namespace: str, name: str, **group: Any) -> None:
-        """Suspend a job, change what describes its clients' pods, resume it."""
+        """Suspend a job, change its clients' pod settings, and resume it."""
         self.change(namespace, name, suspend=True)
         self.until_phase(namespace, name, "Suspended")
         (before,) = self.job(namespace, name)["spec"]["clientGroups"]
@@ -105,13 +105,13 @@ class Cluster:
         self.change(namespace, name, suspend=False, clientGroups=[changed])
 
     def committed(self, namespace: str, name: str) -> int:
-        """The last committed round that the status knows."""
+        """Return the last committed round in the status."""
         return committed(self.status(namespace, name))
 
     def until(
         self, namespace: str, name: str, look: Callable[[Document], T], what: str, seconds: float = CHANGE_SECONDS
     ) -> T:
-        """Look at a job's status until what comes back counts as true, and return it."""
+        """Poll a job's status until the result is truthy, and return it."""
         try:
             return eventually(lambda: look(self.status(namespace, name)), f"{what} of {name}", seconds)
         except AssertionError as error:
@@ -137,7 +137,7 @@ class Cluster:
         return self.until(namespace, name, look, f"reason {reason}", seconds)
 
     def condition(self, namespace: str, name: str, kind: str) -> Document:
-        """A condition of a job; empty where it has none of that type."""
+        """Return a condition of a job, or an empty dict if it is absent."""
         return condition(self.status(namespace, name), kind)
 
     def delete(self, namespace: str, name: str) -> None:
@@ -156,7 +156,7 @@ class Cluster:
         eventually(lambda: not self.api.list("federatedjobs"), "the end of all jobs")
 
     def describe(self, namespace: str, name: str) -> str:
-        """What is known of a job: for failures."""
+        """Describe a job for a failure message."""
         try:
             status = self.status(namespace, name)
         except ApiError as error:
@@ -172,20 +172,20 @@ class Cluster:
         ]
         return f"status: {json.dumps(status, indent=1)}\npods: {json.dumps(pods, indent=1)}"
 
-    # What belongs to jobs
+    # Objects owned by jobs
 
     def pods(self, namespace: str, name: str, role: str | None = None) -> list[Document]:
-        """Pods of a job, by name."""
+        """Return the pods of a job, by name."""
         selector = f"fedjob.dev/job={name}" + (f",fedjob.dev/role={role}" if role else "")
         found = self.api.list("pods", namespace, labelSelector=selector)
         return sorted(found, key=lambda pod: str(pod["metadata"]["name"]))
 
     def pod_names(self, namespace: str, name: str, role: str | None = None) -> list[str]:
-        """Names of a job's pods."""
+        """Return the names of a job's pods."""
         return [pod["metadata"]["name"] for pod in self.pods(namespace, name, role)]
 
     def credentials(self, pod: Document) -> dict[str, str]:
-        """What a pod's program gets from Secrets, by variable."""
+        """Return the values that a pod gets from Secrets, by variable."""
         namespace, found = pod["metadata"]["namespace"], {}
         for item in pod["spec"]["containers"][0]["env"]:
             if reference := item.get("valueFrom", {}).get("secretKeyRef"):
@@ -194,7 +194,7 @@ class Cluster:
         return found
 
     def allow(self, account: str, home: str, namespace: str, rules: Sequence[Document]) -> None:
-        """Let a ServiceAccount of namespace ``home`` do something in a namespace."""
+        """Grant a ServiceAccount of namespace ``home`` permissions in a namespace."""
         name, group = {"metadata": {"name": account}}, "rbac.authorization.k8s.io"
         self.api.create("roles", namespace, {**name, "rules": rules})
         subject = {"kind": "ServiceAccount", "name": account, "namespace": home}
@@ -202,18 +202,18 @@ class Cluster:
         self.api.create("rolebindings", namespace, {**name, "roleRef": role, "subjects": [subject]})
 
     def leftovers(self, namespace: str, kinds: Sequence[str] = OWNED) -> list[str]:
-        """What there is of some kinds in a namespace."""
+        """List the remaining objects of the given kinds in a namespace."""
         return [f"{kind}/{item['metadata']['name']}" for kind in kinds for item in self.api.list(kind, namespace)]
 
     def events(self, namespace: str) -> list[Document]:
-        """The Events in a namespace, oldest first."""
+        """List the Events in a namespace, oldest first."""
         found = self.api.list("events", namespace)
         return sorted(found, key=lambda event: int(event["metadata"]["resourceVersion"]))
 
     # The node
 
     def set_gpus(self, count: int) -> None:
-        """Let the node have so many GPUs."""
+        """Set the node's GPU count."""
         self.background.run(self._kubelet.set_gpus(count))
 
     def crash(self, pod: Pod) -> None:
@@ -221,11 +221,11 @@ class Cluster:
         self.background.run(self._kubelet.life(pod).crash())
 
     def evict(self, pod: Pod, message: str) -> None:
-        """Remove a pod from the node, which is short of something."""
+        """Evict a pod because of node pressure."""
         self.background.run(self._kubelet.life(pod).evict(message))
 
     def lose_node_of(self, pod: Pod) -> None:
-        """Let the node of a pod be gone."""
+        """Simulate the loss of a pod's node."""
         self.background.run(self._kubelet.life(pod).vanish())
 
     def collect(self, pod: Pod) -> None:
@@ -233,13 +233,13 @@ class Cluster:
         self.background.run(self._kubelet.life(pod).collect())
 
     def pid(self, pod: Pod) -> int | None:
-        """The process of a pod."""
+        """Return the process ID of a pod."""
         return self._kubelet.life(pod).pid
 
     def programs(self) -> dict[Pod, int]:
-        """All processes on the node."""
+        """Return all processes on the node."""
         return self._kubelet.programs()
 
     def node_errors(self) -> list[BaseException]:
-        """What went wrong in the fake node itself."""
+        """Return the internal errors of the fake node."""
         return self._kubelet.errors

@@ -1,4 +1,4 @@
-"""Servers that a test starts in the background: with a log in a file, and an end that nothing outlives."""
+"""Background servers for tests, which log to a file and never outlive the test process."""
 
 import os
 import signal
@@ -12,7 +12,7 @@ from typing import Self
 from tests.support.faults.forks import Copy
 
 STOP_SECONDS = 10.0
-"""A server that has not followed a SIGTERM by then is killed."""
+"""Grace period between SIGTERM and SIGKILL."""
 _LOG_TAIL_BYTES = 6000
 _DIE_WITH_PARENT = """
 import ctypes, os, signal, sys
@@ -21,7 +21,7 @@ if os.getppid() != int(sys.argv[1]):
     os._exit(1)  # the parent was faster
 os.execv(sys.argv[2], sys.argv[2:])
 """
-"""Becomes the server. These servers are not ours, so they know nothing of the lifeline that our programs hold."""
+"""Wrapper that execs the server. Third-party servers do not support our programs' lifeline."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,7 +30,7 @@ class Daemon:
 
     process: subprocess.Popen[bytes] | Copy
     log: Path
-    """Everything that it wrote."""
+    """The log file."""
 
     @classmethod
     def start(cls, command: Sequence[str | Path], log: Path, *, environment: Mapping[str, str] | None = None) -> Self:
@@ -38,7 +38,7 @@ class Daemon:
 
         Args:
             command: Path of the program, and its arguments.
-            log: A file in the folder that it is started in; what is there stays.
+            log: Log file to append to. Its folder is the working directory.
             environment: Its environment; ``None`` is this process's.
         """
         is_linux = sys.platform == "linux"
@@ -56,11 +56,11 @@ class Daemon:
 
     @property
     def is_running(self) -> bool:
-        """Whether it has not ended."""
+        """Return whether the process is running."""
         return self.process.poll() is None
 
     def stop(self) -> None:
-        """Ask it to end; kill it if it does not."""
+        """Terminate the process, and kill it if it does not exit."""
         if self.is_running:
             self.process.send_signal(signal.SIGTERM)
         try:
@@ -70,7 +70,7 @@ class Daemon:
             self.process.wait()
 
     def tail(self) -> str:
-        """The end of its log."""
+        """Return the tail of the log."""
         with self.log.open("rb") as file:
             file.seek(max(0, self.log.stat().st_size - _LOG_TAIL_BYTES))
             return file.read().decode(errors="replace")

@@ -1,6 +1,6 @@
-"""The operator with shorter time limits, so that a freeze of a second is one of 20 s to it.
+"""The operator with shortened timeouts, so that a freeze of 1 s acts like one of 20 s.
 
-Run as a program in the operator's place: `HURRIED` is what the interpreter is given.
+Runs in place of the operator: pass `HURRIED` as the interpreter's arguments.
 """
 
 import sys
@@ -11,7 +11,7 @@ from fedjob_operator.__main__ import main
 HURRIED: Final = ("-P", "-m", "tests.support.cluster.hurried_operator")
 FACTOR: Final = 20
 KEPT: Final = frozenset({"CANCEL_SECONDS", "END_SECONDS"})
-"""How long cancelled tasks may take: that is work, not patience."""
+"""Time allowed for cancelled tasks. It covers real work, so it is not shortened."""
 
 
 def hurry() -> None:

@@ -1,4 +1,4 @@
-"""FederatedJobs of tests on a real API server: small ones, and such that a test steers."""
+"""FederatedJobs for tests on a real API server: small jobs and jobs that tests control."""
 
 from pathlib import Path
 from typing import Any
@@ -12,7 +12,7 @@ Document = dict[str, Any]
 
 
 def a_job(name: str, *, clients: int = 2, rounds: int = 2, group: Document | None = None, **spec: Any) -> Document:
-    """A job whose rounds take no time: a linear model on a few made-up examples, no evaluation."""
+    """Build a job with fast rounds: a linear model on a few synthetic examples, no evaluation."""
     defaults = {
         "rounds": rounds,
         "seed": 7,
@@ -36,7 +36,7 @@ def a_steered_job(
     group: Document | None = None,
     **spec: Any,
 ) -> Document:
-    """A job whose trainer, `tests.support.faults.steady.Steady`, notes in a folder what it does, and waits as told."""
+    """Build a job whose trainer, `tests.support.faults.steady.Steady`, logs to a folder and can be paused."""
     folder.mkdir(exist_ok=True)
     template = steered_template(folder)
     job = a_job(
@@ -55,24 +55,24 @@ def a_steered_job(
 
 
 def steered_template(folder: Path) -> Document:
-    """A pod template whose client finds the trainer and its folder."""
+    """Build a pod template that gives the client access to the trainer and its folder."""
     variables = [{"name": FOLDER_VARIABLE, "value": str(folder)}, {"name": "PYTHONPATH", "value": str(ROOT)}]
     return {"spec": {"containers": [{"name": "client", "env": variables}]}}
 
 
 def hold(folder: Path, *rounds: int | str) -> None:
-    """Keep clients from finishing trainings: all of a round, or that of client 1 in round 2 as ``"1-2"``."""
+    """Block training for a whole round, or for one client: ``"1-2"`` is client 1 in round 2."""
     for name in rounds:
         (folder / f"hold-{name}").touch()
 
 
 def release(folder: Path, *rounds: int | str) -> None:
-    """Let them finish."""
+    """Unblock the trainers."""
     for name in rounds:
         (folder / f"hold-{name}").unlink()
 
 
 def has_trained(folder: Path, round_number: int) -> bool:
-    """Whether somebody has begun to train in a round."""
+    """Return whether any client has started training in a round."""
     file = folder / "trainings"
     return file.exists() and f'"round": {round_number},' in file.read_text(encoding="utf-8")

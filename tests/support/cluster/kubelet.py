@@ -1,8 +1,8 @@
 """A small fake node: scheduler and kubelet in one, whose containers are processes of this machine.
 
-It takes the pods that the operator makes, gives each an address of its own in 127/8, starts the program that the
-container's name stands for, and reports what a real kubelet would. What goes wrong in a cluster can be provoked: by the
-image (`missing/…` cannot be pulled), by the annotation `START_DELAY`, and by methods of `Kubelet` and `PodLife`.
+It gives each pod that the operator creates an address in 127/8, starts the program that matches the container's name,
+and reports status like a real kubelet. Inject faults through the image (`missing/…` cannot be pulled), the annotation
+`START_DELAY`, or the methods of `Kubelet` and `PodLife`.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ NODE = "fake-node"
 GPU = "nvidia.com/gpu"
 RELIST_SECONDS = 0.2
 MAX_TRIES = 10
-"""Of one call to the API server, which a busy machine may keep from answering."""
+"""Timeout of one request to the API server, which may be slow on a busy machine."""
 RETRY_SECONDS = 0.5
 Pod = tuple[str, str]
 """Namespace and name."""
@@ -38,8 +38,8 @@ class Kubelet:
     """The node and its pods.
 
     Args:
-        access: An identity that may do everything.
-        folder: Where pods and volumes live.
+        access: Credentials with full permissions.
+        folder: Folder for pods and volumes.
         launch: Starts the programs of containers.
     """
 
@@ -50,7 +50,7 @@ class Kubelet:
         self.gpus = 0
         self.launch = launch
         self.errors: list[BaseException] = []
-        """What went wrong in here: a bug of this file or of the API server's set-up."""
+        """Internal errors, which indicate a bug in this file or in the API server's setup."""
         self._access = access
         self._lives: dict[str, tuple[PodLife, asyncio.Task[None]]] = {}
         self._held: dict[str, int] = {}
@@ -58,7 +58,7 @@ class Kubelet:
         self._watcher: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Create the node and begin to take pods."""
+        """Create the node and start accepting pods."""
         self.numba_cache.mkdir(parents=True, exist_ok=True)
         self._session = self._access.session(headers=self._access.headers)
         await self.call(
@@ -69,7 +69,7 @@ class Kubelet:
         self._watcher.add_done_callback(self._ended)
 
     async def stop(self) -> None:
-        """Kill all programs and go."""
+        """Kill all programs and stop the node."""
         if self._watcher:
             self._watcher.cancel()
         tasks = [task for _, task in self._lives.values()]
@@ -82,10 +82,10 @@ class Kubelet:
             await self._session.close()
         self.addresses.close()
 
-    # What can be provoked
+    # Fault injection
 
     async def set_gpus(self, count: int) -> None:
-        """Let the node have so many GPUs."""
+        """Set the node's GPU count."""
         self.gpus = count
         resources = {"cpu": "64", "memory": "256Gi", "pods": "500", GPU: str(count)}
         status = {
@@ -96,21 +96,21 @@ class Kubelet:
         await self.call("PATCH", path("nodes", None, NODE, "status"), {"status": status})
 
     def programs(self) -> dict[Pod, int]:
-        """All processes that live, by pod."""
+        """Return the running processes by pod."""
         lives = (life for life, _ in self._lives.values())
         return {life.key: life.pid for life in lives if life.pid is not None}
 
     def life(self, pod: Pod) -> PodLife:
-        """A pod on the node, to which things can be done."""
+        """Return the handle that controls a pod on the node."""
         for life, _ in self._lives.values():
             if life.key == pod:
                 return life
         raise LookupError(f"no pod {pod} on the node; there are {sorted(life.key for life, _ in self._lives.values())}")
 
-    # What a pod's life needs of its node
+    # Node services used by PodLife
 
     def hold_gpus(self, uid: str, count: int) -> bool:
-        """Take GPUs for a pod; ``False`` if they are not there."""
+        """Reserve GPUs for a pod. Return ``False`` if too few are free."""
         if sum(self._held.values()) + count > self.gpus:
             return False
         if count:
@@ -118,7 +118,7 @@ class Kubelet:
         return True
 
     def release_gpus(self, uid: str) -> None:
-        """Give a pod's GPUs back."""
+        """Release a pod's GPUs."""
         self._held.pop(uid, None)
 
     async def call(self, method: str, where: str, body: Any = None, *, fine: int | None = None) -> Document:
@@ -131,7 +131,7 @@ class Kubelet:
             fine: A status that counts as success besides the usual ones.
 
         Raises:
-            Removed: What was called for is gone.
+            Removed: The requested object no longer exists.
             RuntimeError: Any other refusal.
         """
         for _ in range(MAX_TRIES - 1):
@@ -209,7 +209,7 @@ class Kubelet:
                 self.errors.append(error)
 
     def _forget(self, uid: str) -> None:
-        """The object is gone: whatever is left of the pod goes, too."""
+        """Clean up after a pod whose object was deleted."""
         found = self._lives.pop(uid, None)
         self.release_gpus(uid)
         if found:

@@ -1,4 +1,4 @@
-"""The real operator as a process beside the API server, started as a test asks and stopped at its end."""
+"""Runs the real operator as a process against the API server for the duration of a test."""
 
 import http.client
 import json
@@ -42,13 +42,13 @@ class OperatorProcess:
     """An operator that can be started, killed and started again.
 
     Args:
-        access: Who it is and how it reaches the API server.
-        own_namespace: Where its Lease and its key are.
+        access: API server address and credentials.
+        own_namespace: Namespace of its Lease and key.
         folder: Holds its kubeconfig and its log.
-        namespaces: Which it watches; none is all.
+        namespaces: Namespaces to watch; empty means all.
         variables: Further environment variables.
-        arguments: What the interpreter is given.
-        forks: Starts it as a copy of one that has imported it; then it is given no arguments.
+        arguments: Interpreter arguments.
+        forks: Forks it from a preloaded process, in which case it gets no arguments.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class OperatorProcess:
         self._starts = 0
 
     def start(self, *, wait: bool = True) -> None:
-        """Start it, and wait until it is ready unless told otherwise."""
+        """Start the operator and, by default, wait until it is ready."""
         self._ports = (free := free_ports(2))[0], free[1]
         self._starts += 1
         self._program = self._launch(self._folder / f"operator-{self._starts}.log")
@@ -113,16 +113,16 @@ class OperatorProcess:
 
     @property
     def is_running(self) -> bool:
-        """Whether it has not ended."""
+        """Return whether the process is running."""
         return self._program is not None and self._program.is_running
 
     @property
     def returncode(self) -> int | None:
-        """How it ended."""
+        """The exit code."""
         return self._program.process.poll() if self._program else None
 
     def until_ready(self) -> None:
-        """Wait until it is of use."""
+        """Wait until the operator is ready."""
 
         def look() -> bool:
             assert self.is_running, f"the operator ended by itself:\n{self.log()}"
@@ -147,7 +147,7 @@ class OperatorProcess:
         return self._ports[1]
 
     def metrics(self) -> str:
-        """What it exports."""
+        """Scrape the operator's metrics."""
         return self._get(self.metrics_port, "/metrics")[1]
 
     def _get(self, port: int, path: str) -> tuple[int, str]:
@@ -160,29 +160,29 @@ class OperatorProcess:
             connection.close()
 
     def terminate(self) -> None:
-        """Ask it to end."""
+        """Send SIGTERM."""
         if self.is_running:
             self.process.terminate()
 
     def stop(self) -> None:
-        """Ask it to end, and wait."""
+        """Terminate the operator and wait for it to exit."""
         if self._program is not None:
             self._program.stop()
 
     def kill(self) -> None:
-        """Kill it without a word."""
+        """Send SIGKILL."""
         assert self._program is not None
         with suppress(ProcessLookupError):
             self._program.process.kill()
         self._program.process.wait()
 
     def log(self) -> str:
-        """Everything that it wrote, over all its starts."""
+        """Return the log, across all restarts."""
         files = sorted(self._folder.glob("operator-*.log"))
         return "\n".join(file.read_text(encoding="utf-8", errors="replace") for file in files)
 
     def report(self) -> str:
-        """The end of its log, for a failure."""
+        """Return the tail of the log for a failure message."""
         return self.log()[-LOG_CHARACTERS:]
 
 
@@ -193,7 +193,7 @@ class Operators:
     """Starts operators, each with a namespace of its own for its Lease and key.
 
     Args:
-        cluster: Where.
+        cluster: The cluster to run against.
         folder: Holds their logs.
     """
 
@@ -215,13 +215,13 @@ class Operators:
         """Start an operator.
 
         Args:
-            namespaces: Which it watches; none is all.
-            proxy: What it reaches the API server through.
+            namespaces: Namespaces to watch; empty means all.
+            proxy: Proxy in front of the API server.
             beside: Another operator whose Lease and key it shares.
-            access: Who it is; the administrator where it is not given.
-            own_namespace: Where its Lease and key are; made where it is not given.
-            reach: How it reaches pods: ``direct``, or ``api-proxy`` and so through the proxy.
-            forks: Starts it as a copy.
+            access: Credentials; the administrator's by default.
+            own_namespace: Namespace of its Lease and key; created if omitted.
+            reach: Route to pods: ``direct``, or ``api-proxy``, which uses the proxy.
+            forks: Forks it from a preloaded process.
         """
         number = next(_NUMBERS)
         own = own_namespace or (beside.own_namespace if beside else None)
@@ -249,14 +249,14 @@ class Operators:
             operator.stop()
 
     def report(self) -> str:
-        """Their logs, for a failure."""
+        """Return their logs for a failure message."""
         return "\n".join(operator.report() for operator in self._operators)
 
 
 def tracebacks(operator: OperatorProcess) -> list[str]:
-    """Lines of an operator's log that tell of an unexpected error.
+    """Return the lines of an operator's log that report an unexpected error.
 
-    kopf says so, too, when a watch is refused, before we begin all watches anew; that is expected.
+    The error that kopf logs when a watch is refused, before all watches restart, is expected.
     """
     found, logger = [], ""
     for line in operator.log().splitlines():

@@ -1,4 +1,4 @@
-"""The life of one pod on the fake node, from the scheduler to its removal."""
+"""The lifecycle of one pod on the fake node, from scheduling to removal."""
 
 import asyncio
 import os
@@ -41,7 +41,7 @@ NODE = "fake-node"
 NODE_ADDRESS = "127.0.0.1"
 GPU = "nvidia.com/gpu"
 LOOK_SECONDS = 0.2
-"""Between looks at what a pod waits for, and between probes until it is ready the first time."""
+"""Polling interval while a pod is pending, and probe interval until it first becomes ready."""
 PULL_SECONDS = 1.0
 _SERVICE = re.compile(r"//([a-z0-9-]+\.[a-z0-9-]+\.svc):")
 """Name of a Service in a URL: there is no DNS here."""
@@ -59,17 +59,17 @@ class Addresses:
         self._count = 0
 
     def next(self) -> str:
-        """An address that was not given before."""
+        """Return an unused address."""
         self._count += 1
         return f"127.{self._range}.{self._count // 250}.{self._count % 250 + 1}"
 
     def close(self) -> None:
-        """Give the range back."""
+        """Release the range."""
         self._lock.close()
 
 
 def _taken() -> tuple[int, socket.socket]:
-    """Take the first range whose last address nobody listens on, beginning at one that depends on the process."""
+    """Claim the first range whose last address has no listener. The starting point depends on the process."""
     size = LAST - FIRST
     for step in range(size):
         number = FIRST + (os.getpid() + step) % size
@@ -77,7 +77,7 @@ def _taken() -> tuple[int, socket.socket]:
         try:
             lock.bind((f"127.{number}.255.254", LOCK_PORT))
             lock.listen()
-        except OSError:  # somebody else has it
+        except OSError:  # in use by another process
             lock.close()
             continue
         return number, lock
@@ -121,18 +121,18 @@ class PodLife:
 
     @property
     def pid(self) -> int | None:
-        """Of the process, while it lives."""
+        """The process ID while the program is running."""
         alive = self._process is not None and self._process.returncode is None
         return self._process.pid if alive and self._process else None
 
     def update(self, pod: Document) -> None:
-        """Take in what the API server says now."""
+        """Apply the latest object from the API server."""
         self._pod = pod
         if pod["metadata"].get("deletionTimestamp"):
             self._deleting.set()
 
     async def run(self) -> None:
-        """Live until the object is gone."""
+        """Run until the object is deleted."""
         self._life = asyncio.create_task(self._live())
         deleting = asyncio.create_task(self._deleting.wait())
         try:
@@ -147,7 +147,7 @@ class PodLife:
             deleting.cancel()
             await _cancelled(self._life)
 
-    # What can be provoked
+    # Fault injection
 
     async def crash(self) -> None:
         """Kill the program."""
@@ -155,7 +155,7 @@ class PodLife:
         self.kill_now()
 
     async def evict(self, message: str) -> None:
-        """End as a pod that the kubelet removes from a node under pressure."""
+        """Simulate a node-pressure eviction."""
         await _cancelled(self._life)
         await self.kill()
         self._status.reason, self._status.message = "Evicted", message
@@ -164,7 +164,7 @@ class PodLife:
         await self._report_end(killed, succeeded=False)
 
     async def vanish(self) -> None:
-        """End without a word, as with the node; the node controller then says that the pod is not ready."""
+        """Stop silently, as if the node were lost. The node controller then marks the pod as not ready."""
         self._lost = True
         await _cancelled(self._life)
         await self.kill()
@@ -172,7 +172,7 @@ class PodLife:
         await self._report()
 
     async def collect(self) -> None:
-        """Go for good, as the pod garbage collector removes pods of nodes that are gone."""
+        """Remove the pod, as the pod garbage collector does for lost nodes."""
         message = "PodGC: node no longer exists"
         self._status.condition("DisruptionTarget", holds=True, reason="DeletionByPodGC", message=message)
         self._status.phase = "Failed"
@@ -191,7 +191,7 @@ class PodLife:
         if self._process is not None:
             await self._process.wait()
 
-    # From the scheduler to the end
+    # Lifecycle
 
     async def _live(self) -> None:
         await self._schedule()
@@ -206,7 +206,7 @@ class PodLife:
             await self._back_off(container)
 
     async def _schedule(self) -> None:
-        """Wait for a node, saying what is missing."""
+        """Wait for a node, and report why the pod is unschedulable."""
         said = None
         while problem := await self._unschedulable():
             if problem != said:
@@ -242,7 +242,7 @@ class PodLife:
             "metadata": {"name": self.key[1], "uid": self._uid},
             "target": {"kind": "Node", "name": NODE},
         }
-        await self._node.call("POST", path("pods", *self.key, "binding"), body, fine=409)  # bound by a try before
+        await self._node.call("POST", path("pods", *self.key, "binding"), body, fine=409)  # bound by an earlier attempt
         status = self._status
         status.condition("PodScheduled", holds=True)
         status.condition("Initialized", holds=True)
@@ -252,7 +252,7 @@ class PodLife:
         await self._report()
 
     async def _make_place(self, address: str) -> Place:
-        """A folder for the pod, and one for each claim that outlives it."""
+        """Create a folder for the pod and a persistent one for each claim."""
         folder = self._node.folder / "pods" / f"{self.key[0]}-{self.key[1]}-{self._uid[:8]}"
         folder.mkdir(parents=True)
         volumes: dict[str, Path] = {}
@@ -284,7 +284,7 @@ class PodLife:
             await asyncio.sleep(PULL_SECONDS)
 
     async def _run_once(self, container: Document) -> bool:
-        """Run the program to its end; say whether it is to be started again."""
+        """Run the program until it exits, and return whether to restart it."""
         place = self._place
         assert place is not None
         self._process = await self._node.launch(container, await self._environment(container, place), place)
@@ -320,7 +320,7 @@ class PodLife:
                 await asyncio.sleep(LOOK_SECONDS)
 
     async def _resolved(self, value: str) -> str:
-        """A value of the environment with the names of Services replaced by the address of one of their pods."""
+        """Replace each Service name in an environment value with the address of one of its pods."""
         for host in set(_SERVICE.findall(value)):
             name, namespace = host.split(".")[:2]
             service = await self._node.call("GET", path("services", namespace, name))
@@ -374,7 +374,7 @@ class PodLife:
             await self._report()
 
     async def _end(self) -> None:
-        """Honour a deletion: ask the program to end, kill it after the grace period, remove the object."""
+        """Handle a deletion: terminate the program, kill it after the grace period, remove the object."""
         grace = self._pod["metadata"].get("deletionGracePeriodSeconds", 30)
         process = self._process
         if process is not None and process.returncode is None:
@@ -401,13 +401,13 @@ class PodLife:
         await self._report()
 
     async def _report(self) -> None:
-        """Write the status; nobody else writes it."""
+        """Write the pod's status. There is no other writer."""
         document = {"status": self._status.document(NODE_ADDRESS)}
         await self._node.call("PATCH", path("pods", *self.key, "status"), document)
 
 
 async def _cancelled(task: "asyncio.Task[None] | None") -> None:
-    """Cancel a task and wait for its end; what it failed with does not matter any more."""
+    """Cancel a task and wait for it, ignoring any exception."""
     if task is None:
         return
     task.cancel()

@@ -1,4 +1,4 @@
-"""The status of a pod in the words of the real scheduler and kubelet: plain documents, no I/O.
+"""The status of a pod with the messages of the real scheduler and kubelet: plain documents, no I/O.
 
 The wordings were taken from Kubernetes 1.35 with containerd.
 """
@@ -13,34 +13,34 @@ NO_SUCH_NODE = (
     "0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector. no new claims to deallocate, "
     "preemption: 0/1 nodes are available: 1 Preemption is not helpful for scheduling."
 )
-"""What the scheduler says when no node is selected."""
+"""The scheduler's message when no node matches the selector."""
 NO_GPUS = (
     "0/1 nodes are available: 1 Insufficient nvidia.com/gpu. no new claims to deallocate, preemption: "
     "0/1 nodes are available: 1 No preemption victims found for incoming pod."
 )
-"""What the scheduler says when no node has the GPUs."""
+"""The scheduler's message when no node has enough GPUs."""
 CLAIM_NOT_FOUND = '0/1 nodes are available: persistentvolumeclaim "{}" not found. not found'
-"""What the scheduler says of a claim that is not there."""
+"""The scheduler's message for a missing claim."""
 PULL_ERROR = (
     'failed to pull and unpack image "docker.io/{image}": failed to resolve reference "docker.io/{image}": pull access '
     "denied, repository does not exist or may require authorization: server message: insufficient_scope: authorization "
     "failed"
 )
-"""What the kubelet says of an image that cannot be pulled."""
+"""The kubelet's message for an image that cannot be pulled."""
 
 
 def now() -> str:
-    """The time as Kubernetes writes it."""
+    """Return the current time in Kubernetes format."""
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def waiting(reason: str, message: str | None = None) -> Document:
-    """A container that has not started."""
+    """Build the state of a waiting container."""
     return {"waiting": {"reason": reason} | ({"message": message} if message else {})}
 
 
 def terminated(code: int, reason: str, message: str, started: str) -> Document:
-    """A container that ended."""
+    """Build the state of a terminated container."""
     return {
         "terminated": {
             "exitCode": code,
@@ -57,7 +57,7 @@ class PodStatus:
     """The status of one pod, as its kubelet knows it."""
 
     containers: list[Document]
-    """The containers of the spec; the first is the one that a program stands for."""
+    """The containers of the spec. Only the first runs as a process."""
     phase: str = "Pending"
     reason: str | None = None
     message: str | None = None
@@ -67,12 +67,12 @@ class PodStatus:
     last: Document = field(default_factory=dict)
     ready: bool = False
     node_is_lost: bool = False
-    """The node controller wrote, in its kubelet's place, that the pod is not ready, and nothing of its containers."""
+    """Whether the node controller marked the pod as not ready, leaving its container statuses unchanged."""
     restarts: int = 0
     conditions: dict[str, Document] = field(default_factory=dict)
 
     def condition(self, kind: str, *, holds: bool, reason: str | None = None, message: str | None = None) -> None:
-        """Set a condition; its time changes only with its truth."""
+        """Set a condition. Its timestamp changes only when its status does."""
         status = "True" if holds else "False"
         before = self.conditions.get(kind)
         since = before["lastTransitionTime"] if before and before["status"] == status else now()
@@ -80,7 +80,7 @@ class PodStatus:
         self.conditions[kind] = {"type": kind, "status": status, "lastTransitionTime": since, **extra}
 
     def document(self, host: str) -> Document:
-        """The whole status."""
+        """Return the complete status."""
         self._readiness()
         document: Document = {
             "phase": self.phase,

@@ -1,4 +1,4 @@
-"""What a container of ours is on this machine: a process with the container's environment and folders."""
+"""Runs a container as a local process with the container's environment and folders."""
 
 import asyncio
 import base64
@@ -22,41 +22,41 @@ KEPT_VARIABLES = ("PATH", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "SYSTEMROOT")
 MESSAGE_BYTES = 4096
 """Longest termination message that Kubernetes keeps."""
 LOG_TAIL_BYTES = 2048
-"""How much of the log becomes the message of a program that left none."""
+"""Length of the log tail used when a program leaves no termination message."""
 
 
 Process = asyncio.subprocess.Process | Forked
 
 
 class MissingReferenceError(Exception):
-    """A Secret that the environment refers to is not there."""
+    """A Secret that the environment refers to does not exist."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """Where a pod's program lives on this machine."""
+    """The local address and folders of a pod."""
 
     folder: Path
-    """The pod's own."""
+    """The pod's folder."""
     address: str
     """Its own loopback address."""
     numba_cache: Path
     """Shared by all programs, so that kernels are compiled once."""
     mounts: dict[str, Path] = field(default_factory=dict)
-    """Folders of claims by their mount path; what goes to other volumes is the machine's own."""
+    """Claim folders by mount path. Paths on other volumes are not remapped."""
 
     @property
     def termination_log(self) -> Path:
-        """What a dying program leaves."""
+        """The path of the termination log."""
         return self.folder / "termination-log"
 
     @property
     def log(self) -> Path:
-        """Standard output and error of all starts in this place."""
+        """The log of standard output and error, across restarts."""
         return self.folder / "log"
 
     def localised(self, value: str) -> str:
-        """A value of the environment with the pod's paths replaced by those of this machine."""
+        """Replace pod paths in an environment value with local paths."""
         for mount, folder in self.mounts.items():
             if value == mount or value.startswith(f"{mount}/"):
                 return str(folder) + value[len(mount) :]
@@ -65,15 +65,15 @@ class Place:
 
 
 def environment(container: Document, secrets: dict[str, Document], place: Place) -> dict[str, str]:
-    """The environment of a container's process.
+    """Build the environment of a container's process.
 
     Args:
-        container: Of the pod's spec.
+        container: The container from the pod's spec.
         secrets: The Secrets that were found, by name.
-        place: Where it will live.
+        place: The pod's local address and folders.
 
     Raises:
-        MissingReferenceError: In the kubelet's words.
+        MissingReferenceError: A reference is missing. Carries the kubelet's message.
     """
     values = {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
     for item in container.get("env", []):
@@ -110,11 +110,11 @@ def _value(item: Document, secrets: dict[str, Document]) -> str:
 
 
 Launch = Callable[[Document, dict[str, str], Place], Awaitable[Process]]
-"""Starts a container's program, with an environment, in a place."""
+"""Starts a container's program, given its environment and `Place`."""
 
 
 async def start(container: Document, variables: dict[str, str], place: Place) -> Process:
-    """Start a container's program; it ends when this process does, however that happens."""
+    """Start a container's program. It never outlives this process."""
     place.termination_log.write_bytes(b"")
     command = [sys.executable, "-P", "-m", MODULES[container["name"]]]
     with place.log.open("ab") as log:
@@ -130,7 +130,7 @@ async def start(container: Document, variables: dict[str, str], place: Place) ->
 
 
 def forked(server: ForkServer) -> Launch:
-    """Start programs as copies of one that has imported them."""
+    """Fork programs from a preloaded process."""
 
     async def start_fork(container: Document, variables: dict[str, str], place: Place) -> Process:
         place.termination_log.write_bytes(b"")
@@ -143,12 +143,12 @@ def forked(server: ForkServer) -> Launch:
 
 
 def exit_code(code: int) -> int:
-    """A process's code as containers report it: 128 and the number of the signal that killed it."""
+    """Convert a return code to a container exit code: 128 plus the signal number if it was killed."""
     return code if code >= 0 else 128 - code
 
 
 def last_words(container: Document, place: Place, code: int) -> str:
-    """The termination message: what the program left, or the end of its log where the pod asks for that."""
+    """Return the termination message, falling back to the log tail if the pod requests that."""
     words = place.termination_log.read_bytes()
     if not words and code != 0 and container.get("terminationMessagePolicy") == "FallbackToLogsOnError":
         words = place.log.read_bytes()[-LOG_TAIL_BYTES:]
@@ -156,7 +156,7 @@ def last_words(container: Document, place: Place, code: int) -> str:
 
 
 async def answers(session: aiohttp.ClientSession, url: str) -> bool:
-    """Whether a probe succeeds."""
+    """Return whether a probe succeeds."""
     try:
         async with session.get(url) as answer:
             return answer.status < 400

@@ -1,4 +1,4 @@
-"""A plain HTTP proxy before an API server: it counts, remembers and spoils what the operator does."""
+"""A plain HTTP proxy in front of an API server that records the operator's requests and injects faults."""
 
 import asyncio
 import json
@@ -33,11 +33,11 @@ class Call:
     """One request."""
 
     at: float
-    """When the answer was there, in seconds of the monotonic clock."""
+    """Monotonic time of the response, in seconds."""
     verb: str
     """As in RBAC; `CALL` for one that goes to a pod."""
     resource: str
-    """With its subresource: ``federatedjobs/status``; of a call to a pod method and path: ``PUT /v1/rounds/1``."""
+    """Includes the subresource (``federatedjobs/status``). For pod calls, method and path (``PUT /v1/rounds/1``)."""
     namespace: str
     name: str
     dry_run: bool
@@ -46,11 +46,11 @@ class Call:
     version: str
     """``resourceVersion`` of the object that was answered."""
     nth: int = 0
-    """Its number among the writes, or among the calls to pods, in the order of their arrival; 0 for what only reads."""
+    """Sequence number among the writes or among the calls to pods; 0 for reads."""
 
     @property
     def is_write(self) -> bool:
-        """Whether it may have changed something that is kept."""
+        """Return whether the request may have changed stored state."""
         return self.verb in VERBS.values() and not self.dry_run
 
     def __str__(self) -> str:
@@ -58,12 +58,12 @@ class Call:
 
 
 def is_watch(request: web.BaseRequest) -> bool:
-    """Whether a request begins a watch."""
+    """Return whether a request starts a watch."""
     return request.query.get("watch") in ("1", "true")
 
 
 def call_of(request: web.BaseRequest, body: bytes, code: int = 0, answer: bytes = b"") -> Call:
-    """What was asked, and as far as it is known what was answered."""
+    """Describe a request and, if known, its response."""
     if pod := pod_of(request.path):
         verb, resource, parts = CALL, f"{request.method} {pod['path']}", pod
     else:
@@ -117,29 +117,29 @@ EXPIRED = {
 
 
 class Streams:
-    """Passes the events of all watches on, or not; what is set counts for those that are open, too."""
+    """Forwards, delays or drops watch events. Settings also apply to open watches."""
 
     def __init__(self) -> None:
         self.is_frozen = False
-        """The streams are open and nothing comes; what happens meanwhile is never told."""
+        """Keep the streams open but drop all events."""
         self.repeats = 1
-        """How often each event comes."""
+        """Number of times each event is delivered."""
         self.lose_every = 0
-        """Every so many-th event of each kind of objects that changes or deletes something is lost; 0 loses none."""
+        """Drop every n-th modification or deletion event of each kind; 0 drops none."""
         self._open = asyncio.Event()
         self._open.set()
         self._changes: dict[str, int] = {}
 
     def hold(self) -> None:
-        """Tell nothing for now."""
+        """Buffer events instead of delivering them."""
         self._open.clear()
 
     def proceed(self) -> None:
-        """Tell what was held, in its order, and go on."""
+        """Deliver the buffered events in order and resume."""
         self._open.set()
 
     async def passed_on(self, lines: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """What comes of the lines of a watch."""
+        """Apply the configured faults to the lines of a watch."""
         async for line in lines:
             await self._open.wait()
             for _ in range(0 if self.is_frozen or self._is_lost(line) else self.repeats):
@@ -158,17 +158,17 @@ class Streams:
 
 HOP_BY_HOP = {"connection", "keep-alive", "transfer-encoding", "te", "trailer", "upgrade", "host", "content-length"}
 TIMED = "leases"
-"""Written as time passes, whatever happens: these writes have no numbers."""
+"""Periodic writes, which get no sequence number."""
 BUFFER_BYTES = 1 << 22
 """Longest line of a watch."""
 SHUTDOWN_SECONDS = 0.1
 LATE_TURNS = 5
-"""Turns of the event loop after which a connection that was being accepted is there."""
+"""Event loop iterations needed to finish accepting a connection."""
 
 Spoil = Callable[[Call], int | None]
-"""Told of a request before it is passed on (with ``code`` 0): a status to answer instead, or ``None``."""
+"""Called before a request is forwarded (with ``code`` 0). Returns a status to respond with instead, or ``None``."""
 Meet = Callable[[Call], Awaitable[bool]]
-"""Awaited with a request, or with the answer on its way back; unless it returns true that goes no further."""
+"""Async hook for a request or response, which is dropped unless the hook returns true."""
 
 
 async def let_pass(_: Call) -> bool:
@@ -198,19 +198,19 @@ class Proxy:
         self.calls: list[Call] = []
         self.spoil: Spoil = lambda _: None
         self.retry_after_seconds: int | None = None
-        """What a spoilt answer asks the caller to wait."""
+        """Retry-After value of injected error responses."""
         self.before: Meet = let_pass
-        """Each request but watches, before it is passed on."""
+        """Hook called before each request, except watches, is forwarded."""
         self.after: Meet = let_pass
-        """Each answer, before it is given."""
+        """Hook called before each response is returned."""
         self.streams = Streams()
-        """The events of watches."""
+        """Watch event streams."""
         self.refused = 0
-        """Requests that were answered here, because they were to be spoilt."""
+        """Requests that the proxy answered with an injected error."""
         self.numbered: Counter[str] = Counter()
-        """How many requests have arrived that have a number: ``write`` and ``call``."""
+        """Counts of numbered requests: ``write`` and ``call``."""
         self.token: str | None = None
-        """Of whoever calls without a token: kubectl keeps its own where there is no TLS."""
+        """Used for requests without a token: kubectl does not send its token without TLS."""
         self._access = access
         self._background = background
         self._expire = 0
@@ -225,11 +225,11 @@ class Proxy:
 
     @property
     def url(self) -> str:
-        """Where it listens."""
+        """The proxy's URL."""
         return f"http://127.0.0.1:{self._port}"
 
     async def start(self) -> None:
-        """Begin to listen."""
+        """Start listening."""
         self._session = self._access.session(auto_decompress=False)
         await self._listen()
 
@@ -239,14 +239,14 @@ class Proxy:
         if self._session:
             await self._session.close()
 
-    # What can be provoked
+    # Fault injection
 
     def refuse(self) -> None:
-        """Be unreachable: close all connections, take no more."""
+        """Close all connections and refuse new ones."""
         self._background.run(self._hang_up())
 
     def accept(self) -> None:
-        """Be reachable again, under the same address."""
+        """Accept connections again at the same address."""
         self._background.run(self._listen())
 
     def drop_watches(self) -> int:
@@ -261,11 +261,11 @@ class Proxy:
             self._expire = count
 
     def go_stale(self) -> None:
-        """Answer all that was read so far as it is now, whatever becomes of it; watches tell nothing new."""
+        """Freeze the responses for everything read so far, and pause the watches."""
         self._background.run(self._go_stale())
 
     def catch_up(self) -> None:
-        """Answer what is true, and tell the watches what they have missed."""
+        """Serve current data again and deliver the missed watch events."""
         self._background.run(self._catch_up())
 
     async def _go_stale(self) -> None:
@@ -277,7 +277,7 @@ class Proxy:
         self._stale.clear()
         self.streams.proceed()
 
-    # What can be asked
+    # Inspection
 
     def writes(self, namespace: str | None = None) -> Counter[str]:
         """Writes so far, by verb and resource."""
@@ -287,7 +287,7 @@ class Proxy:
             if call.is_write and (namespace is None or call.namespace == namespace)
         )
 
-    # Passing on
+    # Forwarding
 
     async def _listen(self) -> None:
         self._server = web.Server(self._handle, access_log=None)
@@ -309,7 +309,7 @@ class Proxy:
             await self._runner.cleanup()
             self._runner = None
         if self._server:
-            # What was being accepted meanwhile is connected only a few turns of the loop later, to nobody.
+            # Connections that were being accepted complete a few loop iterations later, with no server behind them.
             for _ in range(LATE_TURNS):
                 await asyncio.sleep(0)
             await self._server.shutdown(SHUTDOWN_SECONDS)
@@ -365,7 +365,7 @@ class Proxy:
             return _Answer(answer.status, _kept(answer.headers), await answer.read())
 
     async def _ask_pod(self, request: web.BaseRequest, body: bytes, pod: dict[str, str]) -> _Answer:
-        """Do what the API server's own proxy does; a real one refuses to call loopback addresses."""
+        """Emulate the API server's pod proxy, because the real one refuses loopback addresses."""
         assert self._session is not None
         found = await self._fetch("GET", path("pods", pod["namespace"], pod["name"]), b"", self._headers(request))
         if found.status != 200:
@@ -417,7 +417,7 @@ def _kept(headers: Any) -> dict[str, str]:
 
 
 def _cut(request: web.BaseRequest) -> web.Response:
-    """End as a connection that breaks."""
+    """Abort the connection."""
     if request.transport is not None:
         request.transport.abort()
     return web.Response()

@@ -1,1 +1,1 @@
-"""A device plugin that advertises GPUs which are not there: its program, its image, and what puts it on a cluster."""
+"""A device plugin that advertises fake GPUs: its program, image and manifests."""

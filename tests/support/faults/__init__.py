@@ -1,1 +1,1 @@
-"""What fault runs on local processes are made of: programs that start at once, and that die where they are told to."""
+"""Fault injection for local processes: programs that start quickly and crash at chosen points."""

@@ -1,4 +1,4 @@
-"""Prepares programs for the faults that are meant for them; imported by the process that they are copies of."""
+"""Installs faults in programs. Imported by the process that they are forked from."""
 
 import ctypes
 import os

@@ -1,4 +1,4 @@
-"""Programs as copies of a process that has imported them already: a fault run is mostly imports otherwise."""
+"""Forks programs from a preloaded process, because imports would otherwise dominate a fault run."""
 
 import os
 import signal
@@ -32,7 +32,7 @@ PRELOADED: Final = (
 
 
 class Copy:
-    """A program that was started as a copy, used like a `subprocess.Popen`."""
+    """A forked program with the interface of `subprocess.Popen`."""
 
     def __init__(self, program: Forked, background: Background) -> None:
         self.pid = program.pid
@@ -47,7 +47,7 @@ class Copy:
         """Return its exit code.
 
         Raises:
-            subprocess.TimeoutExpired: It has not ended within so many seconds.
+            subprocess.TimeoutExpired: The process did not exit within the timeout.
         """
         try:
             return self._background.run(self._program.wait(), timeout)
@@ -65,7 +65,7 @@ class Copy:
 
 
 class Forks:
-    """Starts programs as copies; they end with this process.
+    """Forks programs, which exit with this process.
 
     Args:
         background: The loop that follows them.

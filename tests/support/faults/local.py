@@ -1,4 +1,4 @@
-"""Runs of small jobs on this machine, with faults, and what they leave behind as evidence."""
+"""Runs small local jobs with injected faults and collects the results."""
 
 import json
 import shutil
@@ -24,7 +24,7 @@ from tests.support.runs import Folder, environment, is_gone, manifest, wait_unti
 
 TRAINER: Final = "steady:Steady"
 RUN_SECONDS: Final = 90.0
-"""Deadline of a run, generous: the machine may be busy."""
+"""Deadline of a run, generous because the machine may be busy."""
 DEATH_SECONDS: Final = 10.0
 """Programs are gone this long after `fedjob run` at the latest."""
 
@@ -42,25 +42,25 @@ class Job:
         return manifest(self.name, **self.spec)
 
     def having(self, **fields: Any) -> "Job":
-        """With other fields of the spec."""
+        """Return a copy with other spec fields."""
         return Job(name=self.name, spec={**self.spec, **fields})
 
     def slow(self, seconds: float) -> "Job":
-        """With trainings that take at least so long; the model is the same."""
+        """Return a copy with a minimum training time. The model is unchanged."""
         return self.having(training={**self.spec["training"], "parameters": {"seconds": seconds}})
 
     def group(self, **fields: Any) -> "Job":
-        """With other fields of the one group of clients."""
+        """Return a copy with other fields in its only client group."""
         (group,) = self.spec["clientGroups"]
         return self.having(clientGroups=[{**group, **fields}])
 
     def policy(self, **fields: Any) -> "Job":
-        """With other fields of the round policy."""
+        """Return a copy with other round policy fields."""
         return self.having(roundPolicy={**self.spec["roundPolicy"], **fields})
 
 
 def job(name: str, *, clients: int, rounds: int, bulk: int = 0, **fields: Any) -> Job:
-    """A job of the steady trainer; no evaluation unless ``fields`` say so."""
+    """Build a job with the steady trainer. Evaluation is off unless ``fields`` enable it."""
     spec = {
         "rounds": rounds,
         "seed": 7,
@@ -86,7 +86,7 @@ THREE_OF_SIX: Final = job(
 )
 """Half of the clients take part in each round."""
 ALL_OF_TEN: Final = job("all-of-ten", clients=10, rounds=3)
-"""Many clients, to lose some of."""
+"""Enough clients that some can be lost."""
 LARGE_UPDATES: Final = job("large-updates", clients=2, rounds=2, bulk=150_000)
 """Updates of 600 kB, which arrive in pieces."""
 SERVER_ADAM: Final = job("server-adam", clients=3, rounds=3, strategy={"name": "FedAdam"})
@@ -109,11 +109,11 @@ class LiveJob:
     """A job that is being run, resumed as often as `fedjob run` is killed.
 
     Args:
-        programs: Who starts `fedjob run`.
+        programs: Launcher for `fedjob run`.
         root: Folder of the test.
         what: The job.
-        faults: What goes wrong.
-        between: What is done to its folder before it is resumed.
+        faults: Faults to inject.
+        between: Hook applied to the run's folder before it is resumed.
     """
 
     def __init__(
@@ -135,11 +135,11 @@ class LiveJob:
 
     @property
     def output(self) -> str:
-        """What `fedjob run` printed, over all its processes."""
+        """The combined output of all `fedjob run` processes."""
         return (self.root / "output").read_text(encoding="utf-8")
 
     def living(self, *names: str) -> list[psutil.Process]:
-        """The processes of the run that live, of these names or of all."""
+        """Return the running processes, optionally filtered by name."""
         found = []
         for call in self.calls():
             if call["point"] == "start" and (not names or call["program"] in names):
@@ -148,12 +148,12 @@ class LiveJob:
         return [process for process in found if not is_gone(process)]
 
     def happened(self) -> int:
-        """How many faults happened so far."""
+        """Return the number of faults triggered so far."""
         files = [self.root / f"fuse-{number}" for number in range(len(self._faults))]
         return sum(file.stat().st_size for file in files if file.exists())
 
     def calls(self) -> list[dict[str, Any]]:
-        """What the programs noted."""
+        """Return the calls that the programs recorded."""
         return lines_of(self.root / "calls")
 
     def until(self, condition: Callable[[], object], what: str) -> None:
@@ -170,7 +170,7 @@ class LiveJob:
         wait_until(lambda: not self.living(), "the end of all programs", DEATH_SECONDS)
 
     def finish(self) -> int:
-        """Resume as often as it was killed; return the exit code of the one that came to its end."""
+        """Resume the run after every kill, and return the final exit code."""
         deadline = time.monotonic() + RUN_SECONDS
         while True:
             try:
@@ -183,7 +183,7 @@ class LiveJob:
             self._process = self._start()
 
     def stop(self) -> None:
-        """End everything, however the test ends."""
+        """Stop all processes, regardless of the test's outcome."""
         for process in self.living():
             with suppress(psutil.NoSuchProcess):
                 process.kill()
@@ -201,23 +201,23 @@ class LiveJob:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """How a run ended."""
+    """The result of a run."""
 
     root: Path
     """Folder of the test."""
     evidence: Evidence
     happened: int
-    """How many faults happened."""
+    """Number of faults triggered."""
     exit: int
     output: str
     calls: list[dict[str, Any]] = field(repr=False)
 
     def count(self, point: str, program: str = "fedjob") -> int:
-        """How often a point of a program was called."""
+        """Return the number of calls to a program's fault point."""
         return sum((call["point"], call["program"]) == (point, program) for call in self.calls)
 
     def answers(self, point: str) -> list[str | None]:
-        """Error codes of the answers to uploads that were made wrongly; ``None`` for a success."""
+        """Return the error codes of the faulty uploads, with ``None`` for a success."""
         return [call["code"] for call in self.calls if call["point"] == point]
 
 
@@ -229,15 +229,15 @@ def run(
     meanwhile: Callable[[LiveJob], None] = lambda _: None,
     between: Callable[[LiveJob], None] = lambda _: None,
 ) -> Outcome:
-    """Run a job to its end.
+    """Run a job to completion.
 
     Args:
-        programs: Who starts `fedjob run`.
+        programs: Launcher for `fedjob run`.
         root: Folder of the test.
         what: The job.
-        faults: What goes wrong inside its programs.
-        meanwhile: What is done to them from outside, while the job runs.
-        between: What is done to the folder before the job is resumed.
+        faults: Faults to inject into the programs.
+        meanwhile: Hook that disturbs the programs from outside while the job runs.
+        between: Hook applied to the folder before the job is resumed.
     """
     live = LiveJob(programs, root, what, faults, between)
     try:
@@ -257,7 +257,7 @@ def run(
 
 
 def gather(live: LiveJob) -> Evidence:
-    """Read what a finished run left behind."""
+    """Collect the results of a finished run."""
     folder, calls = live.folder, live.calls()
     rounds = tuple(logged_rounds(folder.path / "aggregator" / ROUND_LOG_NAME))
     trainings = lines_of(live.root / "trainings")
@@ -277,7 +277,7 @@ def gather(live: LiveJob) -> Evidence:
 
 
 def _deaths(calls: list[dict[str, Any]]) -> Iterator[tuple[int, float]]:
-    """When processes ended against their will, in seconds of the wall clock: killed, or with their `fedjob run`."""
+    """Return the wall-clock times at which processes were killed, directly or with their `fedjob run`."""
     offset = time.time() - time.monotonic()
     ends = {call["ended"]: call for call in calls if call["point"] == "end"}
     starts = [call for call in calls if call["point"] == "start"]
@@ -293,7 +293,7 @@ def _texts(live: LiveJob) -> list[Path]:
 
 
 def stray_files(folder: Path) -> list[str]:
-    """Temporary files, and checkpoints that nobody refers to."""
+    """List temporary files and unreferenced checkpoints."""
     aggregator = folder / "aggregator"
     found = [*folder.rglob("*.tmp"), *folder.rglob("*.new"), *_forgotten(aggregator)]
     return [str(path.relative_to(folder)) for path in found]
@@ -302,7 +302,7 @@ def stray_files(folder: Path) -> list[str]:
 def _forgotten(aggregator: Path) -> list[Path]:
     try:
         content = json.loads((aggregator / "manifest.json").read_bytes())
-    except (FileNotFoundError, ValueError):  # a fault may have damaged it; then nobody knows
+    except (FileNotFoundError, ValueError):  # a fault may have damaged it, so the references are unknown
         return []
     kept = {content[name]["round"] for name in ("committed", "previous", "best") if content.get(name)}
     names = {Path(name(number)).name for number in kept for name in (checkpoint_name, state_name)}

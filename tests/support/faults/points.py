@@ -1,9 +1,8 @@
-"""Where our programs can be made to fail, and how; applied to a program before it runs.
+"""Fault points and failure modes, patched into a program before it runs.
 
-A fault is told by the environment, so that it reaches every program of a run. It happens in the n-th call of one
-function of the program, once unless told otherwise: what happened is remembered in the folder of the test, since the
-program that is started next is a new process. Every call of every point is noted there, too: so a test knows how many
-there are, and when they were.
+Faults are passed in the environment, so they reach every program of a run. A fault triggers on the n-th call of one
+function, once by default. Triggered faults are recorded in the test's folder, because a restarted program is a new
+process. Every call of every point is logged there too, so tests can count and time the calls.
 """
 
 import asyncio
@@ -31,9 +30,9 @@ from fedjob_protocol.routes import model_path
 FAULTS_VARIABLE: Final = "FEDJOB_TEST_FAULTS"
 """Environment variable with the faults as JSON."""
 FOLDER_VARIABLE: Final = "FEDJOB_TEST_FOLDER"
-"""Environment variable with the folder where programs note what they do."""
+"""Environment variable that names the folder of the call log."""
 FLUSH_STEPS: Final = 5
-"""Turns of the event loop after which what was written is on its way."""
+"""Event loop iterations needed to flush pending writes."""
 LOOK_SECONDS: Final = 0.005
 
 OPERATOR: Final = "fedjob"
@@ -43,22 +42,22 @@ CLIENT: Final = "client"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fault:
-    """Something that goes wrong in one program."""
+    """A fault to inject into one program."""
 
     program: str
     """``fedjob``, ``aggregator``, ``client-0`` …"""
     point: str
     """A name in `POINTS`, or ``start``."""
     when: str = "before"
-    """Of the call: ``before``, ``after``, ``half`` (of what is written); or how it is made: `AROUND`."""
+    """Position in the call: ``before``, ``after`` or ``half`` (a partial write); or a variant from `AROUND`."""
     nth: int = 1
-    """In which call of the point by one process."""
+    """Number of the call that triggers the fault, counted per process."""
     action: str = "kill"
     """``kill``, ``stop``, or the name of an error of the operating system that the call raises."""
     calls: int = 1
-    """In how many calls of one process, from the n-th on."""
+    """Number of consecutive calls affected in one process, starting at the n-th."""
     times: int = 1
-    """How often it happens over all processes."""
+    """Number of times the fault triggers across all processes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +68,7 @@ class Point:
     where: str
     """``module:function`` or ``module:Class.method``."""
     flushes: bool = False
-    """Whether what was written before has to be on its way first."""
+    """Whether pending writes must be flushed first."""
 
 
 POINTS: Final[Mapping[str, Point]] = {
@@ -100,15 +99,15 @@ POINTS: Final[Mapping[str, Point]] = {
     "upload": Point(CLIENT, "fedjob_client.transfer:Transfer.upload", flushes=True),
     "upload body": Point(CLIENT, "fedjob_client.transfer:UpdatePayload.write", flushes=True),
 }
-"""By name. ``start``, of any program, is before its first own line."""
+"""Fault points by name. Every program also has ``start``, before its first line."""
 
 
 class Notes:
-    """What programs note while they run: one JSON line for each call of a point.
+    """The call log: one JSON line for each call of a fault point.
 
     Args:
-        folder: Where.
-        program: Who notes.
+        folder: Folder of the log.
+        program: Name of the program that writes the entries.
     """
 
     def __init__(self, folder: Path, program: str) -> None:
@@ -116,18 +115,18 @@ class Notes:
         self._file = os.open(folder / "calls", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
 
     def add(self, **what: object) -> None:
-        """Note something; many processes write to the same file, each line in one piece."""
+        """Append an entry in a single write, because many processes share the file."""
         line = {"at": time.monotonic(), "pid": os.getpid(), "program": self._program, **what}
         os.write(self._file, json.dumps(line).encode() + b"\n")
 
 
 def environment_of(faults: tuple[Fault, ...], folder: Path) -> dict[str, str]:
-    """The environment that makes faults happen, and programs note in a folder what they do."""
+    """Return the environment that enables the faults and the call log."""
     return {FAULTS_VARIABLE: json.dumps([asdict(fault) for fault in faults]), FOLDER_VARIABLE: str(folder)}
 
 
 def arm(module: str, environment: Mapping[str, str]) -> None:
-    """Prepare this process, which is going to be a program, for the faults that are meant for it."""
+    """Install the faults that target the program this process is about to run."""
     folder = environment.get(FOLDER_VARIABLE)
     if folder is None:
         return
@@ -147,7 +146,7 @@ JOB_KEY_BYTES: Final = 32
 
 
 def _prepare_operator(notes: Notes) -> None:
-    """Start programs as further copies; note tokens, every version of the status, and how programs end."""
+    """Patch the operator to fork its programs and to log tokens, status versions and program exits."""
     from fedjob_operator.adapters.local import JobFile  # noqa: PLC0415 - of the operator only
 
     control, process = _fork_server()
@@ -163,7 +162,7 @@ def _prepare_operator(notes: Notes) -> None:
 
     def noted_token(*arguments: Any) -> str:
         token = make(*arguments)
-        if arguments == (JOB_KEY_BYTES,):  # the token of the page is there to be seen
+        if arguments == (JOB_KEY_BYTES,):  # the page's token is meant to be printed
             notes.add(point="token", token=token)
         return token
 
@@ -181,7 +180,7 @@ def _prepare_operator(notes: Notes) -> None:
 
 
 def _fork_server() -> tuple[socket.socket, Any]:
-    """Leave the starting of programs to a copy of this process, before anything in it is changed."""
+    """Fork a launcher for programs before this process is patched."""
     control, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     pid = os.fork()
     if pid == 0:
@@ -207,7 +206,7 @@ class Charge:
     """A fault that waits for its call.
 
     Args:
-        fault: What is to happen.
+        fault: The fault to inject.
         fuse: File with one byte for each time that it happened.
     """
 
@@ -216,21 +215,21 @@ class Charge:
         self._fuse = fuse
 
     def is_due(self, nth: int, when: Collection[str]) -> bool:
-        """Whether it is to happen in this call of its point, in one of these ways."""
+        """Return whether the fault is due in this call, in one of the given modes."""
         burnt = self._fuse.stat().st_size if self._fuse.exists() else 0
         is_now = self.fault.nth <= nth < self.fault.nth + self.fault.calls
         return self.fault.when in when and is_now and burnt < self.fault.times
 
     def burn(self) -> None:
-        """It happens now."""
+        """Record that the fault triggered."""
         with self._fuse.open("ab") as file:
             file.write(b".")
 
     def strike(self) -> None:
-        """Let it happen.
+        """Trigger the fault.
 
         Raises:
-            OSError: That is what was asked for.
+            OSError: The fault is an injected I/O error.
         """
         self.burn()
         if self.fault.action == "kill":
@@ -243,7 +242,7 @@ class Charge:
 
 
 class _Calls:
-    """Counts the calls of one point, and lets happen what is to happen in them."""
+    """Counts the calls of one point and triggers the faults that are due."""
 
     def __init__(self, point: str, flushes: bool, notes: Notes, charges: list[Charge]) -> None:
         self._point = point
@@ -253,24 +252,24 @@ class _Calls:
         self._count = 0
 
     def begin(self) -> int:
-        """A call begins; return which it is."""
+        """Count a new call and return its number."""
         self._count += 1
         self.notes.add(point=self._point, nth=self._count)
         self.strike(self._count, "before")
         return self._count
 
     def due(self, nth: int, *when: str) -> Charge | None:
-        """A fault that is to happen in a call, in one of these ways."""
+        """Return a fault that is due in this call, in one of the given modes."""
         return next((charge for charge in self._charges if charge.is_due(nth, when)), None)
 
     def strike(self, nth: int, when: str) -> None:
-        """Let happen what is to happen before or after a call."""
+        """Trigger any fault that is due before or after a call."""
         if charge := self.due(nth, when):
             charge.strike()
 
 
 def _wrap(where: str, calls: _Calls) -> None:
-    """Put a function that counts in the place of another one."""
+    """Wrap a function to count its calls."""
     module, _, path = where.partition(":")
     owner: Any = importlib.import_module(module)
     *parents, name = path.split(".")
@@ -288,7 +287,7 @@ def _plain(original: Callable[..., Any], calls: _Calls) -> Callable[..., Any]:
     def call(*arguments: Any, **named: Any) -> Any:
         nth = calls.begin()
         if charge := calls.due(nth, "half"):
-            write, block = arguments  # only what writes a block can be done by half
+            write, block = arguments  # only block writes can be partial
             original(write, memoryview(block)[: len(block) // 2])
             charge.strike()
         try:
@@ -319,7 +318,7 @@ async def _flush(is_needed: bool) -> None:
         await asyncio.sleep(0)
 
 
-# Ways to make a call wrongly: of ``upload`` and of ``upload body``
+# Faulty variants of ``upload`` and ``upload body``
 
 Original = Callable[..., Awaitable[Any]]
 
@@ -341,7 +340,7 @@ async def _twice(charge: Charge, notes: Notes, original: Original, arguments: An
 
 
 async def _older(charge: Charge, notes: Notes, original: Original, arguments: Any, named: Any) -> None:
-    """Send an update for the attempt before, where there was one, then for this one."""
+    """Send an update for the previous attempt, if any, then for the current one."""
     transfer, target, parcel = arguments
     if target.attempt == 1:
         await original(*arguments, **named)
@@ -353,7 +352,7 @@ async def _older(charge: Charge, notes: Notes, original: Original, arguments: An
 
 
 async def _late(charge: Charge, notes: Notes, original: Original, arguments: Any, named: Any) -> None:
-    """Send an update when its round is committed, whatever the client was told meanwhile."""
+    """Send an update after its round is committed, ignoring any commands received in between."""
     transfer, target, parcel = arguments
     charge.burn()
     server, _, number = target.upload_url.partition("/updates/")[0].partition("/v1/rounds/")
@@ -373,7 +372,7 @@ async def _late(charge: Charge, notes: Notes, original: Original, arguments: Any
 
 
 _SENDING: Final[set[asyncio.Task[None]]] = set()
-"""What is sent late; the event loop keeps no reference."""
+"""Delayed upload tasks, kept here because the event loop holds no reference."""
 
 
 async def _refused(notes: Notes, what: str, sending: Awaitable[Any]) -> None:

@@ -1,9 +1,8 @@
-"""A trainer that tests steer: a tiny linear regression that notes what it does.
+"""A trainer that tests control: a tiny linear regression that logs its calls.
 
-Its updates depend on the model that it starts from, on client and round, and on nothing else. Of ``model.parameters``,
-``bulk`` adds a tensor of that many values, and ``fail`` names a client that raises. While there is a file
-``hold-ROUND`` or ``hold-CLIENT-ROUND`` in the folder of the test, nobody, or not that client, finishes that round.
-``training.parameters.seconds`` is how long a training takes at least.
+Its updates depend only on the base model, the client and the round. In ``model.parameters``, ``bulk`` adds a tensor of
+that size, and ``fail`` names a client that raises. A file ``hold-ROUND`` in the test's folder blocks all clients in
+that round, and ``hold-CLIENT-ROUND`` blocks one. ``training.parameters.seconds`` is the minimum training time.
 """
 
 import json
@@ -37,13 +36,13 @@ class Steady:
         self._y = self._x @ TRUTH + numbers.normal(size=self.num_examples)
 
     def init(self, seed: int) -> Params:
-        """Random weights."""
+        """Return random weights."""
         numbers = np.random.default_rng(seed)
         params = {"w": numbers.normal(size=FEATURES).astype(np.float32), "b": np.zeros(1, np.float32)}
         return params | ({"bulk": numbers.normal(size=self._bulk).astype(np.float32)} if self._bulk else {})
 
     def train(self, params: Params, config: TrainConfig) -> Update:
-        """Two steps of gradient descent."""
+        """Run two steps of gradient descent."""
         self._note(config.round)
         for epoch in (1, 2):
             error = self._x @ params["w"] + params["b"] - self._y
@@ -59,7 +58,7 @@ class Steady:
         return Update(params=params, num_examples=self.num_examples)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
-        """Loss on other examples."""
+        """Return the loss on other examples."""
         error = self._x @ (params["w"] - TRUTH) + params["b"]
         return {"loss": float((error**2).mean())}
 

@@ -53,7 +53,7 @@ WATCH_SECONDS = 5.0
 
 @dataclass(slots=True)
 class Disk:
-    """What survives: committed rounds, and how many of their records are closed."""
+    """Persistent state: committed rounds and the number of closed records."""
 
     job_uid: str | None = None
     term: int = 0
@@ -65,12 +65,12 @@ class SimulatedAggregator:
     """One run of the program.
 
     Args:
-        simulation: Time.
-        faults: What goes wrong.
-        disk: What earlier runs left.
+        simulation: The virtual clock.
+        faults: Faults to inject.
+        disk: State persisted by earlier runs.
         boot_id: Identity of this run.
-        committed: Told of every record that became durable.
-        admitted: Told of the term of every upload that may start.
+        committed: Called with every record that becomes durable.
+        admitted: Called with the term of every admitted upload.
         machine: The rules; a test may break them.
     """
 
@@ -100,7 +100,7 @@ class SimulatedAggregator:
             best=best_of(disk.records),
         )
 
-    # What it answers
+    # Endpoints
 
     def read_state(self, reply: Reply) -> None:
         """``GET /v1/state``."""
@@ -121,7 +121,7 @@ class SimulatedAggregator:
         return self._view(number)
 
     def _check_leads(self) -> None:
-        """Refuse where another aggregator leads: there is none."""
+        """Do nothing: a single aggregator is always the leader."""
 
     def _check_closed(self) -> None:
         if self._disk.closed < len(self._disk.records):
@@ -168,7 +168,7 @@ class SimulatedAggregator:
     def upload(
         self, number: int, client: int, reference: TaskReference, code: ErrorCode | None, examples: int, reply: Reply
     ) -> None:
-        """``PUT /v1/rounds/{r}/updates/{client}``; ``code`` is what is wrong with the update."""
+        """``PUT /v1/rounds/{r}/updates/{client}``; ``code`` is the update's defect."""
         try:
             self._check_leads()
             admitted = admit(self._state, number, client, reference, XXH3)
@@ -199,12 +199,12 @@ class SimulatedAggregator:
         reply(Refusal(code, "it is bad"))
 
     def kill(self) -> None:
-        """SIGKILL: memory is gone, who waits for an answer gets none."""
+        """Simulate SIGKILL: memory is lost and pending requests get no response."""
         self.alive = False
         for _, reply in self._watchers:
             reply(None)
 
-    # How it works
+    # Internals
 
     def _claim(self, job_uid: str, term: int) -> None:
         self._apply(Claim(job_uid=job_uid, term=term))
@@ -294,7 +294,7 @@ class SimulatedAggregator:
                 self._stop_watching(waiting)
 
     def _is_watched(self, number: int) -> bool:
-        """Whether a round is open or being committed."""
+        """Return whether a round is open or being committed."""
         current = self._state.current
         return current is not None and current.round == number and current.state in _WATCHED
 
@@ -309,10 +309,10 @@ _WATCHED = frozenset({RoundState.OPEN, RoundState.COMMITTING})
 
 
 def best_of(records: list[RoundRecord]) -> CheckpointInfo | None:
-    """The checkpoint that was marked as the best last."""
+    """Return the checkpoint most recently marked as the best."""
     return next((checkpoint(record) for record in reversed(records) if record.best), None)
 
 
 def checkpoint(record: RoundRecord) -> CheckpointInfo:
-    """The model of a record."""
+    """Return the model of a record."""
     return CheckpointInfo(round=record.round, digest=record.digest, parent=record.parent, bytes=record.model_bytes)

@@ -27,7 +27,7 @@ from tests.support.world.simulation import Simulation
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Habits:
-    """How the clients of a job behave."""
+    """Behaviour of a job's simulated clients."""
 
     train_seconds: float = 2.0
     """Longest training."""
@@ -45,12 +45,12 @@ class SimulatedClient:
     """One run of a client's program.
 
     Args:
-        simulation: Time.
-        network: Where the aggregator is.
-        index: The client's.
-        habits: How it behaves.
-        trained: Told of every training that gave an update.
-        raises: Whether the trainer raises now.
+        simulation: The virtual clock.
+        network: Network that connects it to the aggregator.
+        index: The client's index.
+        habits: Behaviour settings.
+        trained: Called after every training run that produces an update.
+        raises: Returns whether the trainer should raise now.
     """
 
     def __init__(
@@ -109,7 +109,7 @@ class SimulatedClient:
         self._simulation.later(pause, self._unless_replaced(lambda: perform(task)))
 
     def _unless_replaced(self, effect: Callable[..., None]) -> Callable[..., None]:
-        """Drop what comes of a step after the next one has begun."""
+        """Discard the result of a step if the next one has started."""
         step = self._steps
         return lambda *values: effect(*values) if self.alive and self._steps == step else None
 
@@ -189,8 +189,8 @@ class SimulatedEvaluator:
     """One run of the evaluator's program.
 
     Args:
-        simulation: Time.
-        habits: How long it takes.
+        simulation: The virtual clock.
+        habits: Timing settings.
     """
 
     def __init__(self, simulation: Simulation, habits: Habits) -> None:
@@ -233,5 +233,5 @@ class SimulatedEvaluator:
 
 
 def accuracy_of(digest: str) -> float:
-    """The metric of a model: anything that depends on the model alone."""
+    """Return an arbitrary metric that depends only on the model."""
     return int(digest[-4:], 16) / 0x10000

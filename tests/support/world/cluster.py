@@ -1,8 +1,8 @@
 """A cluster in memory, around the operator's real process: API server, nodes, and the programs of jobs.
 
-The operator runs as `fedjob_operator.service.serve` puts it together, with its HTTP adapters and aiohttp, on a
-`tests.support.memory_network.MemoryLoop`. Three things stand in for what needs threads: the watches are told what kopf
-would hear, and health and metrics are asked without HTTP. Aggregators and clients have their real machines.
+The operator runs as assembled by `fedjob_operator.service.serve`, with its HTTP adapters and aiohttp, on a
+`tests.support.memory_network.MemoryLoop`. Three parts that need threads are replaced: watch events are delivered
+without kopf, and health and metrics are read without HTTP. Aggregators and clients use their real state machines.
 """
 
 import asyncio
@@ -58,13 +58,13 @@ START_SECONDS = 3.0
 """Longest time that a pod takes to become ready, and to end."""
 EVENT_SECONDS = 0.05
 AFTERMATH_SECONDS = 0.5
-"""How long after that they may take to end: aiohttp does not wait for the cancelled task that writes a body."""
+"""Extra time for them to finish: aiohttp does not wait for the cancelled task that writes a body."""
 OWN_TASKS = frozenset({"operator", "heart", "events", "lease", "key"})
 """Tasks that may run while the Lease is not held."""
 
 
 class ApiServer(FakeApi):
-    """Objects over HTTP; who watches is told of each change."""
+    """Serves objects over HTTP and notifies watchers of each change."""
 
     _copy = staticmethod(lambda document: document)  # objects are replaced, never changed
 
@@ -114,7 +114,7 @@ class ApiServer(FakeApi):
     async def delete(
         self, kind: Kind, namespace: str, name: str, *, uid: str, grace_seconds: int | None = None
     ) -> Document:
-        """Delete an object and what it owns; a pod ends before."""
+        """Delete an object and its dependents. A pod terminates first."""
         held: Document = self._held(kind, namespace, name)
         if uid_of(held) != uid:
             raise ApiRefusedError("the UID in the precondition does not match", status=409, reason="Conflict")
@@ -126,7 +126,7 @@ class ApiServer(FakeApi):
         return held
 
     def drop(self, kind: Kind, document: Document) -> None:
-        """Remove an object, and have what it owns deleted."""
+        """Remove an object and schedule the deletion of its dependents."""
         if self.objects.pop((kind.plural, meta(document)["namespace"], name_of(document)), None) is None:
             return
         self._changed(kind, document, True)
@@ -140,7 +140,7 @@ class SimulatedCluster:
 
     Args:
         loop: The running event loop.
-        rng: Everything that is drawn comes from it.
+        rng: Source of all random choices.
     """
 
     def __init__(self, loop: MemoryLoop, rng: Random) -> None:
@@ -152,9 +152,9 @@ class SimulatedCluster:
         self.watches: _Watches | None = None
         self.health: Any = None
         self.problems: list[str] = []
-        """What may never happen and did."""
+        """Invariant violations."""
         self.losses = 0
-        """How often the operator lost its Lease."""
+        """Number of times the operator lost its Lease."""
         loop.set_exception_handler(lambda _, context: self.problems.append(repr(context)))
         self._simulation = Simulation(rng.getrandbits(32))
         self._network = Network(self._simulation, no_faults(rng))
@@ -182,14 +182,14 @@ class SimulatedCluster:
         self.api.drop(JOBS, self.api.find(JOBS, name))
 
     def statuses(self) -> dict[str, Document]:
-        """The status of each job by name."""
+        """Return the status of each job by name."""
         found = self.api.objects.items()
         return {name: job.get("status", {}) for (plural, _, name), job in found if plural == JOBS.plural}
 
-    # What goes wrong
+    # Fault injection
 
     def change(self, weather: Weather) -> None:
-        """Let other things go wrong with the API server; who lost its watch lists anew."""
+        """Replace the API server's fault settings. Disconnected watchers relist."""
         was_away = self.api_server.weather.away
         self.api_server.change(weather)
         if self.watches is not None and not weather.away and not weather.frozen:
@@ -198,11 +198,11 @@ class SimulatedCluster:
             self.watches.tell()
 
     def change_pods(self, weather: Weather) -> None:
-        """Let other things go wrong with the programs that run now."""
+        """Replace the fault settings of the running programs."""
         for address, _ in self._pods.values():
             self.loop.servers[address].change(weather)
 
-    # What the operator hears, and what nodes do
+    # Watch events and node behaviour
 
     def _changed(self, kind: Kind, document: Document, is_gone: bool) -> None:
         if kind.plural == PODS.plural:
@@ -344,17 +344,17 @@ class SimulatedCluster:
         return [task for task in tasks if task.get_name() not in OWN_TASKS]
 
     def check_ended(self, tasks: list[asyncio.Task[Any]]) -> None:
-        """Report tasks that go on without the Lease."""
+        """Report tasks that continue without the Lease."""
         if left := sorted(task.get_name() for task in tasks if not task.done()):
             self.problems.append(f"these outlived the loss of the Lease: {', '.join(left)}")
 
 
 class _Watches:
-    """Tells the operator what kopf would hear.
+    """Delivers watch events to the operator in place of kopf.
 
     Args:
-        cluster: Where things change.
-        supervisor: The operator's.
+        cluster: Source of the events.
+        supervisor: The operator's supervisor.
     """
 
     is_ready = True
@@ -366,19 +366,19 @@ class _Watches:
         self._is_stopped = False
 
     def start(self) -> None:
-        """Begin."""
+        """Start watching."""
         self.list()
 
     def stop(self) -> None:
-        """End."""
+        """Stop watching."""
         self._is_stopped = True
 
     def failing_seconds(self) -> float:
-        """Return how long they have failed: never."""
+        """Return the time spent failing. These watches never fail."""
         return 0.0
 
     def list(self) -> None:
-        """Begin anew: what was not told yet is lost, and all that is there is told."""
+        """Relist: drop undelivered events and report all existing objects."""
         self._waiting.clear()
         for (plural, *_), document in list(self._cluster.api.objects.items()):
             if plural == PODS.plural:
@@ -387,12 +387,12 @@ class _Watches:
                 self.hear(Kind("", plural), document, False)
 
     def hear(self, kind: Kind, document: Document, is_gone: bool) -> None:
-        """Something changed; the operator hears of it a moment later, in order."""
+        """Deliver a change to the operator after a short delay, in order."""
         self._waiting.append((kind, document, is_gone))
         self._cluster.loop.call_later(self._cluster.rng.random() * EVENT_SECONDS, self.tell)
 
     def tell(self) -> None:
-        """Tell what there is to tell, unless the API server does not say it."""
+        """Deliver pending events unless the API server withholds them."""
         weather = self._cluster.api_server.weather
         if self._is_stopped or weather.frozen or weather.away:
             return
@@ -403,7 +403,7 @@ class _Watches:
 
 
 def _at_once(coroutine: Coroutine[Any, Any, Any]) -> Any:
-    """Run what only looks as if it could wait."""
+    """Run a coroutine that never suspends."""
     try:
         coroutine.send(None)
     except StopIteration as done:
@@ -424,7 +424,7 @@ def ready_status(pod: Document, ip: str, now: datetime) -> Document:
 
 
 def serve(program: Any, request: Request, answer: Answer) -> None:
-    """Ask a program what an HTTP request asks; an answer without a status resets the connection."""
+    """Dispatch an HTTP request to a program. A response without a status resets the connection."""
 
     def reply(value: Any) -> None:
         if value is None or not program.alive:

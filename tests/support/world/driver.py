@@ -21,10 +21,10 @@ class Store:
     """Holds one job.
 
     Args:
-        job: The job as somebody applied it.
-        faults: What goes wrong.
-        written: Told of every status that was written, and the one before.
-        edited: Told of every change of the spec.
+        job: The job as applied by the user.
+        faults: Faults to inject.
+        written: Called on every status write with the previous and the new status.
+        edited: Called on every change of the spec.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class Store:
         return self._job.status
 
     def read(self) -> FederatedJob:
-        """The resource with its version."""
+        """Return the resource with its version."""
         metadata = self._job.metadata.model_copy(update={"resource_version": str(self._version)})
         return self._job.model_copy(update={"metadata": metadata})
 
@@ -57,10 +57,10 @@ class Store:
         """Replace the status of the version that was read.
 
         Raises:
-            StatusConflictError: Somebody was faster.
+            StatusConflictError: Another writer updated the resource first.
         """
         if self._faults.strikes("status conflict"):
-            self._version += 1  # somebody put a label on it
+            self._version += 1  # as if a user had added a label
         if self.is_stale(job):
             raise StatusConflictError("the version is another one")
         before = self._job.status
@@ -71,11 +71,11 @@ class Store:
         return self.read()
 
     def is_stale(self, job: FederatedJob) -> bool:
-        """Whether somebody wrote since this was read."""
+        """Return whether the resource has changed since it was read."""
         return job.metadata.resource_version != str(self._version)
 
     def edit(self, **fields: Any) -> None:
-        """Somebody changes fields of the spec, in Python's spelling."""
+        """Simulate a user's edit of the spec, using Python field names."""
         metadata = self._job.metadata.model_copy(update={"generation": self._job.metadata.generation + 1})
         spec = self._job.spec.model_copy(update=fields)
         self._version += 1
@@ -88,7 +88,7 @@ class Driver:
 
     Args:
         world: The `tests.support.world.world.World` that it is in.
-        platform: Where the job runs.
+        platform: The platform that runs the job.
     """
 
     def __init__(self, world: Any, platform: Platform) -> None:
@@ -126,7 +126,7 @@ class Driver:
             self._world.operator_died(self)
 
     async def _pass_time(self, most: float = 0.02) -> None:
-        """Take a moment, or die."""
+        """Wait briefly, or crash."""
         self._world.count_step()
         if self._world.faults.strikes("operator killed"):
             self.kill()
@@ -155,7 +155,7 @@ class Driver:
         return self._world.pods.visible()
 
     async def create(self, _job: FederatedJob, action: CreatePod) -> None:
-        """Create a pod; what one pass asks for happens in its order."""
+        """Create a pod. Requests from one pass take effect in order."""
         await self._pass_time(0.0)
         self._world.pods.create(action)
         await self._pass_time()
@@ -199,7 +199,7 @@ class Driver:
 
 
 def _serve(program: Any, action: Action, reply: Reply) -> None:
-    """Have a program answer an action, as it answers the HTTP adapter."""
+    """Dispatch an action to a program, as the HTTP adapter would."""
     match action:
         case actions.ReadState():
             program.read_state(reply)

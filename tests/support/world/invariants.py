@@ -1,4 +1,4 @@
-"""What has to be true of every schedule, whatever goes wrong."""
+"""Invariants of every schedule, regardless of faults."""
 
 from fedjob_aggregator.rounds.machine import Claim, Evaluate, Event, Open, ReportFailure, State, Step
 from fedjob_operator.api.resolve import clients_per_round, over_select
@@ -12,22 +12,22 @@ from tests.support.builders import model_digest
 from tests.support.world.aggregator import Machine
 
 SUSPENDED_SECONDS = 10.0
-"""After so long no pod is left of a suspended job, not even one that was being made meanwhile."""
+"""Time after which a suspended job must have no pods, including any that were being created."""
 
 Intent = tuple[int, int, int]
 """Term, round, attempt."""
 
 
 class BrokenInvariantError(AssertionError):
-    """Something happened that may never happen."""
+    """An invariant was violated."""
 
 
 class Invariants:
-    """Looks at every step of a world.
+    """Checks every step of a world.
 
     Args:
         job: The job.
-        num_clients: How many clients it declares.
+        num_clients: Number of clients that the job declares.
     """
 
     def __init__(self, job: FederatedJob, *, num_clients: int) -> None:
@@ -39,12 +39,12 @@ class Invariants:
         self._trained: set[tuple[str, int, int]] = set()
         self.records: list[RoundRecord] = []
 
-    # What the aggregator made durable
+    # Aggregator commits
 
     def committed(self, record: RoundRecord) -> None:
-        """A round is durable: the next one, on top of the one before, made of nothing but its contributors."""
+        """Check that a durable round follows and builds on the previous one, and includes only its contributors."""
         if self._job.spec.aggregator.replicas > 1 and self.records and record.digest == self.records[-1].digest:
-            return  # another leader stands for what its predecessor committed
+            return  # a new leader confirms its predecessor's commits
         number, parent = len(self.records), self.records[-1].digest if self.records else None
         self._check(record.round == number, f"round {record.round} was committed after round {number - 1}")
         self._check(record.parent == parent, f"round {number} was built on {record.parent}, not on {parent}")
@@ -59,10 +59,10 @@ class Invariants:
         self._check(set(clients) <= set(record.participants), f"round {number} counts strangers: {clients}")
         self.records.append(record)
 
-    # What the operator does
+    # Operator actions
 
     def started(self, action: Action, job: FederatedJob) -> None:
-        """An effect begins: its intent was written before, by this term or one before."""
+        """Check that the intent of an effect was written first, in this term or an earlier one."""
         if isinstance(action, OpenRound):
             clients = tuple(participant.client for participant in action.spec.participants)
             self._check_intent((action.spec.term, action.round, action.spec.attempt), clients)
@@ -78,7 +78,7 @@ class Invariants:
         self._check(clients in (None, written), f"round {intent[1]} was opened for {clients}, not for {written}")
 
     def written(self, before: FederatedJobStatus, after: FederatedJobStatus) -> None:
-        """A status was written."""
+        """Check a status write."""
         self._check(after.term >= before.term, f"the term went back from {before.term} to {after.term}")
         committed = after.rounds.committed
         self._check(committed >= before.rounds.committed, f"the status went back to round {committed}")
@@ -120,13 +120,13 @@ class Invariants:
         )
 
     def suspended(self, seconds: float, *, has_pods: bool) -> None:
-        """The job has been suspended for so long."""
+        """Check a job that has been suspended for the given time."""
         self._check(not has_pods or seconds < SUSPENDED_SECONDS, f"pods are there {seconds:.0f} s after a suspension")
 
-    # What clients do
+    # Client actions
 
     def trained(self, incarnation: str, index: int, round_number: int) -> None:
-        """A training ended: the first of this client for this round, unless the client died."""
+        """Check that a client trains only once per round, unless it crashed."""
         key = (incarnation, index, round_number)
         self._check(key not in self._trained, f"client {index} trained twice for round {round_number}")
         self._trained.add(key)
@@ -138,7 +138,7 @@ class Invariants:
 
 
 class Fence:
-    """Looks at every command that one program takes.
+    """Checks every command that one program accepts.
 
     Args:
         program: Its name, for messages.
@@ -149,10 +149,10 @@ class Fence:
         self._highest = 0
 
     def taken(self, command: str, term: int, *, has_effect: bool) -> None:
-        """A command was not refused.
+        """Check an accepted command.
 
         Raises:
-            BrokenInvariantError: It should have been.
+            BrokenInvariantError: The command should have been rejected.
         """
         if has_effect and term < self._highest:
             later = f"after one of term {self._highest} was accepted"
@@ -161,7 +161,7 @@ class Fence:
 
 
 def fenced(machine: Machine, fence: Fence) -> Machine:
-    """The aggregator's rules, looked at by a fence; the same one for all runs of the program, as terms are durable."""
+    """Wrap the aggregator's rules in a fencing check. Terms are durable, so the check spans restarts."""
 
     def step(state: State, event: Event) -> Step:
         following = machine(state, event)

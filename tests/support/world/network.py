@@ -12,19 +12,19 @@ Reply = Callable[[Any], None]
 
 TIMEOUT_SECONDS = 10.0
 MAX_DELAY_SECONDS = 40.0
-"""Longest time that a request is on its way: longer than its caller waits."""
+"""Maximum delay of a request, longer than the caller's timeout."""
 
 
 @dataclass(slots=True)
 class Exchange:
-    """One call; its caller hears of it once."""
+    """One call, which delivers a single result to its caller."""
 
     answered: Callable[[Any], None]
     failed: Callable[[str | None, str], None]
     over: bool = False
 
     def answer(self, value: Any) -> None:
-        """The answer arrived."""
+        """Deliver the response."""
         if self.over:
             return
         self.over = True
@@ -34,7 +34,7 @@ class Exchange:
             self.answered(value)
 
     def fail(self, message: str) -> None:
-        """There will be no answer."""
+        """Fail the call without a response."""
         if not self.over:
             self.over = True
             self.failed(None, message)
@@ -49,11 +49,11 @@ class Network:
         self._hosts: dict[str, Any] = {}
 
     def attach(self, host: str, program: Any) -> None:
-        """A program answers under this address from now on."""
+        """Attach a program to an address."""
         self._hosts[host] = program
 
     def detach(self, host: str) -> None:
-        """Nobody answers under this address any more."""
+        """Detach the program from an address."""
         self._hosts.pop(host, None)
 
     def call(
@@ -64,7 +64,7 @@ class Network:
         answered: Callable[[Any], None],
         failed: Callable[[str | None, str], None],
     ) -> None:
-        """Send a request; ``serve`` is what the program at the other end does with it."""
+        """Send a request; ``serve`` is the handler at the receiving end."""
         exchange = Exchange(answered, failed)
         host = url.removeprefix("http://").partition("/")[0]
         soon, later = self._simulation.soon, self._simulation.later

@@ -1,4 +1,4 @@
-"""Pods of a simulated world: what there is, and what an operator that looks a moment later sees."""
+"""Simulated pods: their actual state and the operator's delayed view of it."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -21,11 +21,11 @@ class SimulatedPods:
     """Starts and ends programs.
 
     Args:
-        simulation: Time.
-        network: Where ready programs answer.
+        simulation: The virtual clock.
+        network: Network that ready programs attach to.
         begin: Makes the program of a pod.
-        changed: Called when what an operator sees has changed.
-        gpus: How many clients there is room for at a time; ``None`` for all.
+        changed: Called when the operator's view changes.
+        gpus: Maximum number of concurrent clients; ``None`` for no limit.
     """
 
     def __init__(
@@ -47,12 +47,12 @@ class SimulatedPods:
         self._count = 0
         self._gpus = gpus
         self.max_held = 0
-        """Most clients that had room at a time."""
+        """Peak number of scheduled clients."""
         self.max_clients = 0
-        """Most clients that had a pod, or were to have one, at a time."""
+        """Peak number of clients with an existing or requested pod."""
 
     def visible(self) -> tuple[PodView, ...]:
-        """What an operator sees: the truth of a moment ago."""
+        """Return the operator's slightly delayed view of the pods."""
         return tuple(self._visible.values())
 
     def running(self, role: PodRole) -> list[PodView]:
@@ -61,7 +61,7 @@ class SimulatedPods:
         return sorted(ready, key=lambda view: view.index)
 
     def begin_ready(self, places: Iterable[tuple[PodRole, int]]) -> None:
-        """Begin with these programs running, as a successor of an operator finds them."""
+        """Start with these programs already running, as after an operator failover."""
         for role, index in places:
             self.create(CreatePod(role=role, index=index, ordinal=0))
         for place, view in list(self._pods.items()):
@@ -69,7 +69,7 @@ class SimulatedPods:
         self._visible = dict(self._pods)
 
     def create(self, action: CreatePod) -> None:
-        """Create a pod unless it is there."""
+        """Create a pod unless it exists."""
         place = (action.role, action.index, action.ordinal)
         if place in self._pods:
             return
@@ -101,7 +101,7 @@ class SimulatedPods:
         self._simulation.soon(lambda: self._become_ready(place, view.incarnation), most=2.0)
 
     def _schedule(self) -> None:
-        """Give what was given back to whoever has waited longest."""
+        """Assign released GPUs to the pods that have waited longest."""
         for place, view in list(self._pods.items()):
             if view.waiting is not None and view.phase is PodPhase.STARTING and self._has_room(view.role):
                 self._place(place, view)
@@ -117,7 +117,7 @@ class SimulatedPods:
         self._show(place, ready)
 
     def kill(self, view: PodView, reason: Reason = Reason.CRASHED) -> None:
-        """A program ends by itself."""
+        """Crash a program."""
         place = (view.role, view.index, view.ordinal)
         self._end(view.incarnation)
         end = Exit(reason=reason, message="exit code 1")
@@ -125,14 +125,14 @@ class SimulatedPods:
         self._schedule()
 
     def restart_in_place(self, view: PodView) -> None:
-        """A program ends and begins again under its address, and nobody notices."""
+        """Restart a program at the same address, with no visible change to its pod."""
         self._end(view.incarnation)
         program = self._begin(view.role, view.index)
         self._programs[view.incarnation] = program
         self._network.attach(view.incarnation, program)
 
     def freeze(self, view: PodView, seconds: float) -> None:
-        """A program answers nobody for a while, and goes on then."""
+        """Make a program unresponsive for a while."""
         program = self._programs[view.incarnation]
         self._network.detach(view.incarnation)
         self._simulation.later(seconds, lambda: self._thaw(view.incarnation, program))
@@ -142,7 +142,7 @@ class SimulatedPods:
             self._network.attach(incarnation, program)
 
     def delete(self, action: DeletePod) -> None:
-        """Ask this very pod to end, which takes a while; its program goes on until then."""
+        """Delete this pod instance. Its program keeps running until termination completes."""
         place = (action.role, action.index, action.ordinal)
         view = self._pods.get(place)
         if view is None or view.incarnation != action.incarnation or view.phase is PodPhase.STOPPING:
@@ -158,11 +158,11 @@ class SimulatedPods:
             self._schedule()
 
     def there_is_any(self) -> bool:
-        """Whether there is a pod in truth, whatever anybody sees."""
+        """Return whether any pod actually exists, regardless of the operator's view."""
         return bool(self._pods)
 
     def end_all(self) -> None:
-        """The machine that held them all is gone."""
+        """Stop all pods, as if their machine were lost."""
         for incarnation in list(self._programs):
             self._end(incarnation)
         self._pods.clear()

@@ -29,7 +29,7 @@ COPY_SECONDS = 1.0
 
 @dataclass(slots=True)
 class ReplicaDisk(Disk):
-    """What survives of one of several aggregators."""
+    """Persistent state of an aggregator replica."""
 
     stamp: int = 0
 
@@ -48,19 +48,19 @@ class ReplicaDisk(Disk):
 
     @property
     def log(self) -> Any:
-        """What `Replica` reads of the round log."""
+        """The part of the round log that `Replica` reads."""
         return SimpleNamespace(last_round=self.closed - 1)
 
     @property
     def manifest(self) -> Any:
-        """What `Replica` reads of the folder."""
+        """The part of the folder's state that `Replica` reads."""
         committed, previous = (checkpoint(self.records[at]) if len(self.records) >= -at else None for at in (-1, -2))
         return SimpleNamespace(committed=committed, previous=previous, best=best_of(self.records))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Copy:
-    """What a leader holds."""
+    """A snapshot of the leader's state."""
 
     term: int
     boot_id: str
@@ -73,12 +73,12 @@ class SimulatedReplica(SimulatedAggregator):
     """One run of the program of one of several aggregators.
 
     Args:
-        simulation: As of `SimulatedAggregator`.
-        faults: As of `SimulatedAggregator`.
-        disk: What earlier runs left.
-        name: Its own.
-        network: Where the others are.
-        options: As of `SimulatedAggregator`.
+        simulation: See `SimulatedAggregator`.
+        faults: See `SimulatedAggregator`.
+        disk: State persisted by earlier runs.
+        name: The replica's name.
+        network: Network that connects the replicas.
+        options: See `SimulatedAggregator`.
     """
 
     _disk: ReplicaDisk
@@ -91,7 +91,7 @@ class SimulatedReplica(SimulatedAggregator):
         self._session = 0
         self._waiting_standbys: list[tuple[Progress, Reply]] = []
 
-    # Who leads
+    # Leadership
 
     def appoint(self, leadership: Leadership, reply: Reply) -> None:
         """``PUT /v1/leadership``."""
@@ -137,7 +137,7 @@ class SimulatedReplica(SimulatedAggregator):
     # Copying
 
     def _ask(self, leadership: Leadership, session: int) -> None:
-        """Say what is held, and copy what the leader holds."""
+        """Report this replica's progress and copy the leader's state."""
         if not self.alive or session != self._session:
             return
         progress = Progress(
@@ -188,10 +188,10 @@ class SimulatedReplica(SimulatedAggregator):
             term=state.term, boot_id=state.boot_id, records=tuple(disk.records), closed=disk.closed, stamp=disk.stamp
         )
 
-    # What counts
+    # Commit tracking
 
     def _stir(self) -> None:
-        """Something is held by somebody: look what counts, and who has to be told."""
+        """Recompute the committed state after a replica makes progress, and notify waiters."""
         if self._replica.hides(self._state.committed + 1, self._state) and self._replica.counts(self._state):
             record = self._disk.records[-1]
             self._report(record)
@@ -218,7 +218,7 @@ class SimulatedReplica(SimulatedAggregator):
         super()._keep(record)
         self._stir()
 
-    # What it answers
+    # Endpoints
 
     def open_round(self, number: int, spec: RoundSpec, reply: Reply) -> None:
         """``PUT /v1/rounds/{r}``."""

@@ -14,10 +14,10 @@ Effect = Callable[[], None]
 
 
 class Simulation:
-    """Time of the running event loop, and everything that is drawn.
+    """The running event loop's clock and the source of randomness.
 
     Args:
-        seed: Everything that is drawn comes from it.
+        seed: Seed for all random choices.
     """
 
     def __init__(self, seed: int) -> None:
@@ -34,25 +34,25 @@ class Simulation:
         return EPOCH + timedelta(seconds=self.seconds)
 
     def later(self, delay: float, effect: Effect) -> None:
-        """Have an effect happen after so many seconds."""
+        """Schedule an effect after the given number of seconds."""
         asyncio.get_running_loop().call_later(delay, effect)
 
     def soon(self, effect: Effect, *, most: float = 0.02) -> None:
-        """Have an effect happen within a moment."""
+        """Schedule an effect after a short delay."""
         self.later(self.rng.random() * most, effect)
 
 
 class Fault(NamedTuple):
-    """Something that went wrong, so that it can go wrong again in the same place."""
+    """A recorded fault that can be replayed at the same point."""
 
     name: str
     nth: int
-    """At which of the opportunities of its kind, counted from 1."""
+    """Index among the opportunities of its kind, counted from 1."""
 
 
 @dataclass(kw_only=True)
 class Faults:
-    """What goes wrong, how often, and how often at most, so that every schedule comes to an end.
+    """Fault probabilities, with limits so that every schedule terminates.
 
     A rate is a probability per opportunity; ``budget`` is the number of faults left.
     """
@@ -61,12 +61,12 @@ class Faults:
     rates: dict[str, float]
     budget: int
     quiet_rounds: int = 0
-    """Nothing goes wrong before so many rounds are committed; 0 is from the beginning, 1 from the initial model on."""
+    """Number of commits before faults start: 0 starts immediately, 1 after the initial model."""
     happened: list[Fault] = field(default_factory=list)
     _opportunities: Counter[str] = field(default_factory=Counter)
 
     def strikes(self, name: str) -> bool:
-        """Whether this goes wrong now."""
+        """Return whether this fault triggers now."""
         self._opportunities[name] += 1
         fault = Fault(name, self._opportunities[name])
         if self.budget <= 0 or not self._is_drawn(fault):
@@ -82,7 +82,7 @@ class Faults:
 
 @dataclass(kw_only=True)
 class Planned(Faults):
-    """Exactly these faults, where the schedule comes to their opportunities."""
+    """Injects exactly the given faults when the schedule reaches them."""
 
     plan: frozenset[Fault]
 
@@ -108,15 +108,15 @@ RATES = {
     "suspended": 0.03,
     "deadline edited": 0.03,
 }
-"""What can go wrong, per opportunity."""
+"""Fault probabilities per opportunity."""
 
 
 STANDBY_RATES = {**RATES, "volume lost": 0.03, "aggregator frozen": 0.03}
-"""What can go wrong where there are standbys."""
+"""Faults for jobs with standbys."""
 
 
 def late_words(rng: Random) -> Faults:
-    """Have requests of an operator arrive again, or late, when another one is in charge already."""
+    """Duplicate or delay an operator's requests so that they arrive after a takeover."""
     rates = {
         "request duplicated": 0.3,
         "request delayed": 0.2,
@@ -140,25 +140,25 @@ def draw_faults(rng: Random, rates: dict[str, float] = RATES) -> Faults:
 
 
 def no_faults(rng: Random) -> Faults:
-    """Nothing goes wrong."""
+    """Inject no faults."""
     return Faults(rng=rng, rates={}, budget=0)
 
 
 def exactly(faults: Iterable[Fault]) -> Callable[[Random], Faults]:
-    """These faults and no others: a schedule that is to be repeated, or is tried with fewer of its faults."""
+    """Inject exactly these faults, to replay or shrink a schedule."""
     plan = frozenset(Fault(*fault) for fault in faults)
     return lambda rng: Planned(rng=rng, rates={}, budget=len(plan), plan=plan)
 
 
 def shrunk(faults: Sequence[Fault], fails: Callable[[Sequence[Fault]], bool]) -> tuple[Fault, ...]:
-    """Return some of the faults that fail, of which none can be left out.
+    """Return a minimal subset of the faults that still fails.
 
     The algorithm is ddmin of Zeller and Hildebrandt, Simplifying and Isolating Failure-Inducing Input (2002), with
     complements alone: a part of a schedule seldom fails where more of it does not.
 
     Args:
-        faults: They fail together.
-        fails: Whether a schedule with these faults and no others fails.
+        faults: Faults that together cause a failure.
+        fails: Returns whether a schedule with exactly these faults fails.
     """
     kept = tuple(faults)
     size = len(kept)

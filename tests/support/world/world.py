@@ -48,22 +48,22 @@ class Setting:
     spare: int = 0
     """Clients that may be lost for good."""
     reaches: frozenset[str] = frozenset()
-    """What schedules of this kind are for: what some of them have to see."""
+    """Events that at least some schedules of this kind must cover."""
     is_fixed: bool = True
-    """Whether everybody who is selected reports in the end, so that every schedule ends with the same model."""
+    """Whether all selected clients eventually report, so that every schedule yields the same model."""
     platform: Platform = LOCAL
-    """Where the job runs."""
+    """The platform that runs the job."""
     raised_to: int | None = None
-    """Rounds that somebody raises the job to while it trains."""
+    """Higher round count that a user sets during training."""
     gpus: int | None = None
-    """How many clients there is room for at a time; ``None`` for all."""
+    """Maximum number of concurrent clients; ``None`` for no limit."""
     faults: Callable[[Random], Faults] = draw_faults
-    """Draws what goes wrong."""
+    """Fault generator."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """How a schedule ended."""
+    """The result of a schedule."""
 
     status: FederatedJobStatus
     records: tuple[RoundRecord, ...]
@@ -77,7 +77,7 @@ class Outcome:
 
     @property
     def contributors(self) -> tuple[tuple[int, ...], ...]:
-        """Who is in each model."""
+        """The contributors of each model."""
         return tuple(tuple(item.client for item in record.contributors) for record in self.records)
 
 
@@ -86,10 +86,10 @@ class World:
 
     Args:
         setting: The job.
-        seed: Everything that is drawn comes from it.
-        faults: Draws what goes wrong in place of the setting's own.
+        seed: Seed for all random choices.
+        faults: Fault generator that overrides the setting's.
         machine: The aggregator's rules; a test may break them.
-        decide_: The operator's; a test may break them.
+        decide_: The operator's rules; a test may break them.
         store: Keeps the resource; a test may break its rules.
     """
 
@@ -105,7 +105,7 @@ class World:
     ) -> None:
         self.simulation = Simulation(seed)
         rng = self.simulation.rng
-        # Drawn apart from all else, so that a schedule is the same up to the first fault that it is tried without.
+        # A separate generator keeps the schedule identical up to the first fault that shrinking removes.
         self.faults = (faults or setting.faults)(Random(f"faults of {seed}"))
         self._moments = Random(f"moments of {seed}")
         self.setting = setting
@@ -126,13 +126,13 @@ class World:
         self._boots = 0
         self.steps = 0
         self.shares_machine = rng.random() < 0.5
-        """Whether all programs end with the operator, as in ``fedjob run``."""
+        """Whether all programs exit with the operator, as in ``fedjob run``."""
 
     def run(self) -> Outcome:
-        """Let it happen.
+        """Run the schedule.
 
         Raises:
-            AssertionError: Something happened that may never happen.
+            AssertionError: An invariant was violated.
         """
         random.seed(self._seed)  # the loop's back-off has jitter
         with patch.object(reconcile, "decide", self._decide):
@@ -154,13 +154,13 @@ class World:
         return self.outcome(finished=bool(finished))
 
     def count_step(self) -> None:
-        """Count a step of an operator; one that goes on and on without coming to an end is wrong."""
+        """Count an operator step, and fail if the operator never finishes."""
         self.steps += 1
         if self.steps > MAX_STEPS:
             self.end(AssertionError(f"the operators took {self.steps} steps"))
 
     def end(self, error: BaseException | None = None) -> None:
-        """End the schedule: an operator has come to the end of the job, or something is wrong."""
+        """End the schedule because the job finished or an error occurred."""
         if self._over.done():
             return
         if error is None:
@@ -179,7 +179,7 @@ class World:
             yield PodRole.EVALUATOR, 0
 
     def outcome(self, *, finished: bool) -> Outcome:
-        """How it ended."""
+        """Return the result of the schedule."""
         return Outcome(
             status=self.store.status,
             records=tuple(self._kept()),
@@ -188,7 +188,7 @@ class World:
         )
 
     def _kept(self) -> list[RoundRecord]:
-        """What the leader holds, or, where its volume was lost in the last moment, whoever holds most."""
+        """Return the leader's state, or the most complete replica's if the leader just lost its volume."""
         leader = self.disks[leading_index(self.store.read())]
         return max((leader, *self.disks), key=lambda disk: len(disk.records)).records
 
@@ -233,7 +233,7 @@ class World:
                 return SimulatedEvaluator(self.simulation, self.setting.habits)
 
     def _names(self) -> list[str]:
-        """What the aggregators are called in messages."""
+        """Return the names of the aggregators as used in messages."""
         return ["the aggregator"] if len(self.disks) == 1 else [replica_name(index) for index in range(len(self.disks))]
 
     def _aggregator(self, index: int) -> SimulatedAggregator:
@@ -266,15 +266,15 @@ class World:
         return lambda number: self.invariants.trained(boot, index, number)
 
     def _raises(self) -> bool:
-        """Whether a trainer raises now: never in the last attempt that it has."""
+        """Return whether a trainer should raise now. It never does in its last attempt."""
         current = self.store.status.current_round
         attempts = self.setting.job.spec.round_policy.max_attempts
         return current is not None and current.repeats < attempts - 1 and self.faults.strikes("trainer raised")
 
-    # Fate
+    # Fault injection
 
     def _strike(self) -> None:
-        """Now and then, see whether something dies."""
+        """Inject crashes periodically."""
         if self.faults.budget > 0:
             self._kill_programs()
             self._double_operator()
@@ -309,7 +309,7 @@ class World:
                 self.pods.kill(view)
 
     def _may_lose(self, index: int) -> bool:
-        """Whether a volume may be lost: one at a time is what is promised, until it holds everything again."""
+        """Return whether a volume may be lost. The guarantee covers one loss at a time, until it is restored."""
         chain = [record.digest for record in self.invariants.records]
         self._lost = {place for place in self._lost if self._digests(place)[: len(chain)] != chain}
         return len(self.disks) > 1 and self._lost <= {index}
@@ -318,7 +318,7 @@ class World:
         return [record.digest for record in self.disks[place].records]
 
     def _double_operator(self) -> None:
-        """A second operator takes over while the first has not noticed; it lives on for a while."""
+        """Start a second operator while the first keeps running for a while, unaware of the takeover."""
         if self.shares_machine or len(self.drivers) != 1 or not self.faults.strikes("operator doubled"):
             return
         zombie = self.drivers[0]
@@ -326,14 +326,14 @@ class World:
         self.simulation.later(self.simulation.rng.random() * 20.0, zombie.kill)
 
     def _suspend(self) -> None:
-        """Somebody suspends the job, and lets it go on after a while."""
+        """Suspend the job and resume it after a while."""
         if self.store.read().spec.suspend or not self.faults.strikes("suspended"):
             return
         self.store.edit(suspend=True)
         self.simulation.later(self.simulation.rng.random() * 30.0, self._resume)
 
     def _edit_deadline(self) -> None:
-        """Somebody changes the deadline: an attempt that is opened again then differs from the one that is open."""
+        """Change the deadline, so that a reopened attempt differs from the open one."""
         if self.faults.strikes("deadline edited"):
             policy = self.store.read().spec.round_policy
             changed = policy.model_copy(update={"deadline_seconds": policy.deadline_seconds + 1})
@@ -348,12 +348,12 @@ class World:
 
 
 def undisturbed(setting: Setting) -> Outcome:
-    """The schedule in which nothing goes wrong."""
+    """Run the schedule without faults."""
     return World(setting, 0, faults=no_faults).run()
 
 
 class FailedScheduleError(AssertionError):
-    """A schedule in which something does not hold; its message names the schedule."""
+    """A schedule violated an invariant. The message identifies the schedule."""
 
     def __init__(self, message: str, faults: Sequence[Fault]) -> None:
         super().__init__(message)
@@ -361,16 +361,16 @@ class FailedScheduleError(AssertionError):
 
 
 def check(setting: Setting, seed: int, calm: Outcome, **rules: Any) -> Outcome:
-    """Run one schedule and check everything that has to hold at its end; explain a failure by the fewest faults.
+    """Run one schedule and check its outcome. On failure, shrink it to the fewest faults.
 
     Args:
         setting: The job.
         seed: The schedule.
-        calm: What the undisturbed schedule led to.
-        rules: What `World` takes besides: other faults, broken rules.
+        calm: Outcome of the schedule without faults.
+        rules: Extra arguments for `World`: other faults, broken rules.
 
     Raises:
-        FailedScheduleError: Something does not hold.
+        FailedScheduleError: An invariant was violated.
     """
     try:
         return play(setting, seed, calm, **rules)
@@ -379,12 +379,12 @@ def check(setting: Setting, seed: int, calm: Outcome, **rules: Any) -> Outcome:
 
 
 def play(setting: Setting, seed: int, calm: Outcome, **rules: Any) -> Outcome:
-    """As `check`, without an explanation, which takes as many further runs as there are faults and more."""
+    """Run like `check`, but skip shrinking, which takes at least one extra run per fault."""
     world = World(setting, seed, **rules)
     title = f"{setting.name}, seed {seed}"
     try:
         outcome = world.run()
-        # A client whose data are away longer than a round's deadline does not report: others are selected.
+        # A client whose data is unavailable past the round's deadline does not report, so others are selected.
         has_waited = any(fault.name == "data away" for fault in world.faults.happened)
         setting = replace(setting, is_fixed=setting.is_fixed and not has_waited)
         check_outcome(setting, outcome, calm, title=title)
@@ -397,7 +397,7 @@ def play(setting: Setting, seed: int, calm: Outcome, **rules: Any) -> Outcome:
 def explained(
     error: FailedScheduleError, setting: Setting, seed: int, calm: Outcome, **rules: Any
 ) -> FailedScheduleError:
-    """A failed schedule without the faults that it fails without, and how to repeat it."""
+    """Describe a failed schedule with only the faults needed to fail it, and how to replay it."""
     found = error
 
     def fails(faults: Sequence[Fault]) -> bool:
@@ -415,10 +415,10 @@ def explained(
 
 
 def check_outcome(setting: Setting, outcome: Outcome, calm: Outcome, *, title: str) -> None:
-    """Check everything that has to hold at the end of a schedule.
+    """Check the final invariants of a schedule.
 
     Raises:
-        AssertionError: Something does not hold.
+        AssertionError: An invariant was violated.
     """
     story = f"{title}: {outcome.status.phase}: {outcome.status.message}"
     assert outcome.finished, f"never finished: {story}"

@@ -1,1 +1,1 @@
-"""A device plugin in the kubelet's own protocol, for GPUs that are not there: `python -m fake_gpus`."""
+"""A kubelet device plugin for fake GPUs: `python -m fake_gpus`."""

@@ -1,7 +1,7 @@
 """The plugin's command line.
 
 python -m fake_gpus run --count 2                     advertises two GPUs
-python -m fake_gpus set --count 3 --unhealthy gpu-0   changes what there is
+python -m fake_gpus set --count 3 --unhealthy gpu-0   changes the devices
 python -m fake_gpus claims                            prepares the device that a claim was given
 """
 
@@ -14,7 +14,7 @@ from fake_gpus.devices import Devices
 
 
 def main() -> None:
-    """Read the command line and do it."""
+    """Parse the command line and run the command."""
     parser = argparse.ArgumentParser(prog="fake_gpus")
     parser.add_argument("what", choices=["run", "set", "claims"])
     parser.add_argument("--count", type=int, default=0)

@@ -1,7 +1,7 @@
 """A driver of dynamic resource allocation: prepares the devices that the scheduler chose for a claim.
 
-What there is to be claimed tests write as a ``ResourceSlice``. Which device a claim got the driver reads from the API
-server. It tells the container runtime nothing: a device that is not there changes no container.
+Tests publish the available devices as a ``ResourceSlice``. The driver reads a claim's allocation from the API server.
+It passes nothing to the container runtime, because a fake device needs no container changes.
 """
 
 import json
@@ -28,7 +28,7 @@ class Claims:
         self._stop = threading.Event()
 
     def run(self) -> None:
-        """Serve until `stop`; the kubelet finds the first socket by itself, and is told of the second."""
+        """Serve until `stop`. The kubelet discovers the first socket, which points it to the second."""
         registry = KUBELET / "plugins_registry" / f"{DRIVER}.sock"
         own = KUBELET / "plugins" / DRIVER / "dra.sock"
         own.parent.mkdir(parents=True, exist_ok=True)
@@ -96,7 +96,7 @@ def _unprepare(request: Any, _: Any) -> Any:
 
 
 def _allocated(namespace: str, name: str) -> list[dict[str, str]]:
-    """The devices that the scheduler chose for a claim."""
+    """Return the devices that the scheduler allocated to a claim."""
     token = (ACCOUNT / "token").read_text(encoding="utf-8")
     url = f"https://kubernetes.default.svc/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims/{name}"
     request = urllib.request.Request(url, headers={"Authorization": f"Bearer {token}"})

@@ -1,4 +1,4 @@
-"""The plugin: a gRPC server at a socket beside the kubelet's, registered anew whenever the kubelet was started anew."""
+"""The plugin: a gRPC server in the kubelet's socket folder that registers again after each kubelet restart."""
 
 import threading
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from fake_gpus.devices import Devices
 LOOK_SECONDS: Final = 0.1
 CALL_SECONDS: Final = 5.0
 WATCHERS: Final = 8
-"""Calls at once: a kubelet keeps one open."""
+"""Maximum concurrent calls. A kubelet keeps one open."""
 
 
 class Plugin:
@@ -21,8 +21,8 @@ class Plugin:
 
     Args:
         resource: Name of the resource, such as ``nvidia.com/gpu``.
-        file: What there is; it may change at any time.
-        folder: Where the kubelet's socket is.
+        file: The device list, which may change at any time.
+        folder: Folder of the kubelet's socket.
     """
 
     def __init__(self, resource: str, file: Path, folder: Path) -> None:
@@ -51,7 +51,7 @@ class Plugin:
         self._stop.set()
 
     def _register(self) -> bool:
-        """Tell the kubelet of the socket; whether it listened."""
+        """Register the socket with the kubelet, and return whether that succeeded."""
         request = wire.RegisterRequest(
             version=wire.VERSION, endpoint=self._socket.name, resource_name=self._resource, options=wire.Options()
         )
@@ -81,7 +81,7 @@ class Plugin:
         )
 
     def _watch(self, _: Any, context: Any) -> Iterator[Any]:
-        """Tell what there is, and again whenever it changes."""
+        """Send the device list now and after every change."""
         told: Devices | None = None
         while context.is_active() and not self._stop.is_set():
             devices = Devices.read(self._file)
@@ -91,7 +91,7 @@ class Plugin:
             self._stop.wait(LOOK_SECONDS)
 
     def _allocate(self, request: Any, context: Any) -> Any:
-        """What a container gets: as from the real plugin, the variable by which a driver knows its devices."""
+        """Set the variable that lists a container's devices, as the real plugin does."""
         if Devices.read(self._file).refuses:
             context.abort(grpc.StatusCode.INTERNAL, f"no {self._resource} can be given")
         answer = wire.AllocateResponse()

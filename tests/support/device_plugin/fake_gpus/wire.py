@@ -11,7 +11,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 VERSION: Final = "v1beta1"
 FOLDER: Final = "/var/lib/kubelet/device-plugins"
-"""Where the kubelet and its plugins have their sockets."""
+"""Socket folder of the kubelet and its plugins."""
 REGISTRATION: Final = f"/{VERSION}.Registration/Register"
 PLUGIN: Final = f"{VERSION}.DevicePlugin"
 PLUGINS: Final = "pluginregistration.Registration"
@@ -59,7 +59,7 @@ _FIELDS: Final[dict[str, tuple[tuple[str, str, bool], ...]]] = {
     "UnpreparedEntry": (("key", "string", False), ("value", "Unprepared", False)),
     "UnprepareResponse": (("claims", "UnpreparedEntry", True),),
 }
-"""Messages: name, type and whether it is a list of each field, in the order of their numbers."""
+"""Fields of each message in field-number order: name, type, and whether it is repeated."""
 _TYPES: Final = {
     "bool": descriptor_pb2.FieldDescriptorProto.TYPE_BOOL,
     "string": descriptor_pb2.FieldDescriptorProto.TYPE_STRING,
