@@ -1,4 +1,4 @@
-"""Devices that pods claim, where nobody has one: what a driver of dynamic resource allocation puts on a cluster."""
+"""A fake dynamic resource allocation driver, for clusters without real devices."""
 
 from dataclasses import dataclass
 from typing import Any, Final
@@ -18,10 +18,10 @@ class ClaimedGpus:
     """The driver, on the node of the other fake GPUs."""
 
     kubectl: Kubectl
-    """In the namespace of the fake GPUs, which is there."""
+    """Bound to the existing namespace of the fake GPUs."""
 
     def start(self) -> None:
-        """Put the driver on the cluster; nothing can be claimed yet."""
+        """Deploy the driver, initially without devices."""
         folders = {"plugins": f"{FOLDER_OF_KUBELET}/plugins", "registry": f"{FOLDER_OF_KUBELET}/plugins_registry"}
         driver = daemon_set(NAME, ["claims"], folders, serviceAccountName=NAME)
         for document in (*_account(), _device_class(), driver):
@@ -32,7 +32,7 @@ class ClaimedGpus:
         )
 
     def set(self, count: int, *, generation: int) -> None:
-        """Say how many devices there are; each change takes a higher generation."""
+        """Set the number of devices. Each change needs a higher generation."""
         (node,) = self.kubectl.names("nodes", f"{NODE_LABEL}=true")
         spec = {
             "driver": DRIVER,
@@ -43,14 +43,14 @@ class ClaimedGpus:
         self.kubectl.apply({"apiVersion": DRA, "kind": "ResourceSlice", "metadata": {"name": NAME}, "spec": spec})
 
     def stop(self) -> None:
-        """Take all of it away."""
+        """Remove the driver and its objects."""
         for kind in ("resourceslice", "deviceclass", "clusterrolebinding", "clusterrole"):
             self.kubectl("delete", kind, CLASS if kind == "deviceclass" else NAME, "--ignore-not-found")
         self.kubectl("delete", "daemonset", NAME, "--ignore-not-found", "--cascade=foreground")
 
 
 def prepared_for(kubectl: Kubectl, pod: str) -> list[str]:
-    """Names of the devices that a pod's claims were given, and that the driver prepared for them."""
+    """Return the names of the devices allocated and prepared for a pod's claims."""
     log = Kubectl(NAMESPACE)("logs", f"daemonset/{NAME}")
     return [
         result["device"]
@@ -62,7 +62,7 @@ def prepared_for(kubectl: Kubectl, pod: str) -> list[str]:
 
 
 def claim_template() -> dict[str, Any]:
-    """What a pod names to get one device of its own."""
+    """Build a claim template for one dedicated device."""
     requests = [{"name": "gpu", "exactly": {"deviceClassName": CLASS}}]
     return {
         "apiVersion": DRA,

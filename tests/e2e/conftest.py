@@ -32,14 +32,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def cluster() -> Iterator[str]:
-    """Name of a kind cluster: the one in KIND_CLUSTER_NAME, or one that is made for the session."""
+    """Provide a kind cluster's name: KIND_CLUSTER_NAME, or a cluster created for the session."""
     with kind_cluster(OWN_CLUSTER) as name:
         yield name
 
 
 @contextmanager
 def kind_cluster(name: str, *, workers: int = 0) -> Iterator[str]:
-    """Have a kind cluster: the one in KIND_CLUSTER_NAME, or one of this name and so many further nodes."""
+    """Use the cluster in KIND_CLUSTER_NAME, or create one with the given name and extra nodes."""
     missing = [tool for tool in TOOLS if shutil.which(tool) is None]
     if missing:
         line = f"end-to-end tests need {', '.join(missing)} on PATH"
@@ -81,7 +81,7 @@ def installation(cluster: str, loaded_images: dict[str, str]) -> Iterator[Instal
 
 @pytest.fixture
 def kubectl(installation: Installation, request: pytest.FixtureRequest) -> Iterator[Kubectl]:
-    """Kubectl in a fresh namespace under the restricted profile; what was seen is printed if the test fails."""
+    """Kubectl in a fresh namespace with the restricted profile. Prints diagnostics if the test fails."""
     tool = Kubectl(f"e2e-{uuid.uuid4().hex[:8]}")
     make_namespace(tool)
     yield tool
@@ -93,7 +93,7 @@ def kubectl(installation: Installation, request: pytest.FixtureRequest) -> Itera
 
 @pytest.fixture(scope="session")
 def plugin(cluster: str) -> Iterator[Gpus]:
-    """A device plugin, not running unless a test started it; from then on to the end of the session."""
+    """A device plugin. Once a test starts it, it runs until the session ends."""
     load_plugin(cluster)
     gpus = Gpus(Kubectl(NAMESPACE))
     yield gpus
@@ -101,7 +101,7 @@ def plugin(cluster: str) -> Iterator[Gpus]:
 
 
 def make_namespace(tool: Kubectl) -> None:
-    """Make a namespace in which only pods of the restricted profile may run."""
+    """Create a namespace that enforces the restricted profile."""
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     tool.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": tool.namespace, "labels": labels}})
 
@@ -116,7 +116,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
 
 
 def diagnose(tool: Kubectl, operator_namespace: str) -> None:
-    """Print what a person would look at."""
+    """Print diagnostics for a failed test."""
     looks = [
         (tool, ("get", RESOURCE, "-o", "yaml")),
         (tool, ("get", "pods,pvc,services", "-o", "wide")),

@@ -1,4 +1,4 @@
-"""GPUs that are not there, advertised on a node by a device plugin that tests can steer."""
+"""Fake GPUs, advertised on a node by a device plugin that tests control."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -29,12 +29,12 @@ def load_plugin(cluster: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Gpus:
-    """The GPUs of a cluster: all are on one of its nodes that take pods."""
+    """The GPUs of a cluster, all on one worker node."""
 
     kubectl: Kubectl
 
     def start(self) -> None:
-        """Put the plugin on the cluster; there is no GPU yet."""
+        """Deploy the plugin, initially without GPUs."""
         labels = {"pod-security.kubernetes.io/enforce": "privileged"}
         self.kubectl.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": labels}})
         node = min(item["metadata"]["name"] for item in self.kubectl.list("nodes") if not item["spec"].get("taints"))
@@ -43,12 +43,12 @@ class Gpus:
         self.kubectl("rollout", "status", f"daemonset/{NAME}", f"--timeout={SECONDS:.0f}s")
 
     def stop(self) -> None:
-        """Take the plugin away if it is there, as when its DaemonSet is deleted; wait until the scheduler knows."""
+        """Remove the plugin, if deployed, and wait until the scheduler sees the change."""
         self.kubectl("delete", "daemonset", NAME, "--ignore-not-found", "--cascade=foreground")
         self.await_allocatable(0)
 
     def set(self, count: int, *, unhealthy: Sequence[str] = (), refuses: bool = False) -> None:
-        """Change what there is, and wait until the scheduler knows."""
+        """Change the devices and wait until the scheduler sees the change."""
         words = ["--count", str(count)]
         words += ["--unhealthy", *unhealthy] if unhealthy else []
         words += ["--refuses"] if refuses else []
@@ -57,29 +57,29 @@ class Gpus:
         self.await_allocatable(count - len(unhealthy))
 
     def await_allocatable(self, count: int) -> None:
-        """Wait until the node offers so many."""
+        """Wait until the node has this many allocatable GPUs."""
         wait_until(
             lambda: self.allocatable() == count, lambda: f"{count} GPUs; there are {self.allocatable()}", SECONDS
         )
 
     def allocatable(self) -> int:
-        """How many GPUs the scheduler may give away, those in use included."""
+        """Return the number of allocatable GPUs, including those in use."""
         nodes = self.kubectl.list("nodes")
         return sum(int(node["status"]["allocatable"].get(GPU, 0)) for node in nodes)
 
 
 def devices_of(kubectl: Kubectl, pod: str) -> str:
-    """Which devices the program of a pod sees, as the NVIDIA driver's runtime would read it."""
+    """Return the devices visible to a pod's program, as the NVIDIA runtime would read them."""
     return kubectl("exec", pod, "--", "printenv", "NVIDIA_VISIBLE_DEVICES").strip()
 
 
 def all_names(count: int) -> set[str]:
-    """Names of devices."""
+    """Return the device names."""
     return set(Devices(count).names())
 
 
 def daemon_set(name: str, arguments: Sequence[str], folders: Mapping[str, str], **spec: object) -> dict[str, object]:
-    """A program of the plugin's image on the node with the GPUs, with folders of that node by name."""
+    """Build a DaemonSet that runs the plugin's image on the GPU node, with the named host folders."""
     container = {
         "name": "plugin",
         "image": IMAGE,

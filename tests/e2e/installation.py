@@ -14,7 +14,7 @@ OPERATOR_NAMESPACE = "fedjob-system"
 RELEASE = "fedjob"
 OPERATOR_SELECTOR = "app.kubernetes.io/name=fedjob-operator"
 VALUES = {"operator": "operator.image", "client": "jobs.client.image", "aggregator": "jobs.aggregator.image"}
-"""Where the chart is told of an image."""
+"""Chart values that set each image."""
 RESOURCE_SELECTOR = "app.kubernetes.io/part-of=fedjob,app.kubernetes.io/instance"
 CLUSTER_WIDE = "clusterroles,clusterrolebindings,validatingadmissionpolicies,validatingadmissionpolicybindings"
 INSTALL_SECONDS = 180
@@ -22,18 +22,18 @@ IMAGE_SECONDS = 900
 
 
 def images(tag: str) -> dict[str, str]:
-    """Names of our images, by program."""
+    """Return the names of our images, by program."""
     return {program: f"fedjob.invalid/{program}:{tag}" for program in ("operator", "client", "aggregator")}
 
 
 def build_and_load(cluster: str, image: str, folder: Path, **arguments: str) -> None:
-    """Build an image of a folder with a Dockerfile, and put it on the nodes.
+    """Build an image from a folder with a Dockerfile and load it onto the nodes.
 
     Args:
         cluster: Name of the kind cluster.
-        image: Name that it gets.
-        folder: The context.
-        arguments: Of the build.
+        image: Image name.
+        folder: Build context.
+        arguments: Build arguments.
     """
     flags = shlex.split(os.environ.get("DOCKER_BUILD_FLAGS", ""))
     chosen = [word for name, value in arguments.items() for word in ("--build-arg", f"{name}={value}")]
@@ -42,7 +42,7 @@ def build_and_load(cluster: str, image: str, folder: Path, **arguments: str) -> 
 
 
 def load(cluster: str, image: str) -> None:
-    """Put an image that is there on the nodes."""
+    """Load an existing image onto the nodes."""
     command("kind", "load", "docker-image", "--name", cluster, image, seconds=IMAGE_SECONDS)
 
 
@@ -86,14 +86,14 @@ class Installation:
         )
 
     def uninstall(self) -> None:
-        """Remove the release; the resource's definition, and so the jobs, stay."""
+        """Uninstall the release. The CRD and the jobs remain."""
         command("helm", "uninstall", self.release, "--namespace", self.namespace, "--wait", "--ignore-not-found")
 
     def remove_leftovers(self) -> None:
-        """Remove what a release leaves behind when its namespace is deleted under it; docs/operations.md says how."""
+        """Clean up after a release whose namespace was deleted, as described in docs/operations.md."""
         roles = f"{RESOURCE_SELECTOR}={self.release}"
         self.kubectl("delete", CLUSTER_WIDE, "-l", roles)
 
     def test(self) -> None:
-        """Run the tests that the chart brings."""
+        """Run the chart's tests."""
         command("helm", "test", self.release, "--namespace", self.namespace, "--timeout=240s", seconds=300)

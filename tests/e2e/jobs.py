@@ -6,19 +6,19 @@ from tests.support.kubectl import RESOURCE, Document, Kubectl
 from tests.support.runs import manifest
 
 JOB_SECONDS = 180.0
-"""Deadline of a small job, generous: the machine may be busy."""
+"""Timeout of a small job, generous because the machine may be busy."""
 REASON_SECONDS = 60.0
-"""How soon a job must say why it waits."""
+"""Time within which a job must report why it is waiting."""
 
 
 LONG_TRAINING = {"epochs": 60, "batchSize": 16, "learningRate": 0.05}
-"""A training of some tenths of a second, by the cores of a laptop."""
+"""Training settings that take a few tenths of a second on a laptop."""
 MANY_ROUNDS = 10_000
-"""More than a test lets a job do."""
+"""More rounds than any test lets a job complete."""
 
 
 def digits(name: str, *, rounds: int = 4, clients: int = 3, group: dict[str, Any] | None = None, **spec: Any) -> Any:
-    """A job that learns to read digits; a field of the spec that is ``None`` is left out."""
+    """Build a digit classification job. Spec fields set to ``None`` are omitted."""
     defaults: dict[str, Any] = {
         "rounds": rounds,
         "seed": 1,
@@ -33,22 +33,22 @@ def digits(name: str, *, rounds: int = 4, clients: int = 3, group: dict[str, Any
 
 
 def is_complete(status: dict[str, Any]) -> bool:
-    """Whether a job is Complete."""
+    """Return whether a job is Complete."""
     return status.get("phase") == "Complete"
 
 
 def job_selector(name: str) -> str:
-    """Selects everything that was made for a job."""
+    """Return the label selector for all objects of a job."""
     return f"fedjob.dev/job={name}"
 
 
 def client_selector(name: str) -> str:
-    """Selects a job's client pods."""
+    """Return the label selector for a job's client pods."""
     return f"{job_selector(name)},fedjob.dev/role=client"
 
 
 def mend(kubectl: Kubectl, name: str, group: dict) -> None:
-    """Suspend, change the pods, resume: what describes pods may be changed while there are none."""
+    """Suspend a job, change its pod settings, and resume it. They are mutable only while suspended."""
     kubectl.patch(RESOURCE, name, {"spec": {"suspend": True}})
     kubectl.wait_for_job(name, lambda status: status.get("phase") == "Suspended", "Suspended", 60)
     groups = kubectl.job(name)["spec"]["clientGroups"]
@@ -57,16 +57,16 @@ def mend(kubectl: Kubectl, name: str, group: dict) -> None:
 
 
 def running(kubectl: Kubectl, selector: str) -> list[str]:
-    """Names of the pods whose container runs."""
+    """Return the names of the pods with a running container."""
     pods = kubectl.list("pods", selector)
     return sorted(pod["metadata"]["name"] for pod in pods if pod["status"]["phase"] == "Running")
 
 
 def uids_of(kubectl: Kubectl, selector: str) -> set[str]:
-    """UIDs of pods: another set where one was replaced."""
+    """Return the pods' UIDs, which change when a pod is replaced."""
     return {pod["metadata"]["uid"] for pod in kubectl.list("pods", selector)}
 
 
 def is_ending(pod: Document) -> bool:
-    """Whether somebody asked a pod to end."""
+    """Return whether a pod is terminating."""
     return "deletionTimestamp" in pod["metadata"]

@@ -1,4 +1,4 @@
-"""A second scheduler beside the cluster's own: the same program under another name."""
+"""A second scheduler next to the default one: the same program under another name."""
 
 import json
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ SYSTEM: Final = "kube-system"
 
 @contextmanager
 def second_scheduler() -> Iterator[str]:
-    """Run it; its name is what pods have as their ``schedulerName``."""
+    """Run the scheduler and yield the name to use as ``schedulerName``."""
     kubectl = Kubectl(SYSTEM)
     (own,) = kubectl.list("pods", "component=kube-scheduler")
     image = own["spec"]["containers"][0]["image"]

@@ -1,4 +1,4 @@
-"""The lab in containers, started by docker compose as its file says."""
+"""The lab in containers, started with docker compose."""
 
 import json
 import urllib.request
@@ -42,7 +42,7 @@ def lab(loaded_images: dict[str, str]) -> Iterator[None]:
 
 
 def get(path: str) -> str:
-    """What the server says to a terminal; empty before it listens."""
+    """Return the server's response to a terminal client, or an empty one before it listens."""
     request = urllib.request.Request(SERVER + path, headers={"Accept": "text/plain"})
     try:
         with urllib.request.urlopen(request, timeout=60) as answer:

@@ -1,4 +1,4 @@
-"""What a group's pods say beyond `gpus`: the real scheduler, kubelet and container runtime do it."""
+"""Pod settings other than `gpus`, tested with the real scheduler, kubelet and container runtime."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -68,7 +68,7 @@ def classes(kubectl: Kubectl) -> Iterator[None]:
 
 
 @pytest.mark.slow
-def test_node_runtime_priority_and_scheduler_of_the_template_are_what_the_pods_get(kubectl, gpus):
+def test_pods_get_the_node_runtime_priority_and_scheduler_of_the_template(kubectl, gpus):
     with reserved_node(kubectl), classes(kubectl), second_scheduler() as scheduler:
         spec = {
             "nodeSelector": {NODE_LABEL: "true"},
@@ -101,14 +101,14 @@ def test_node_runtime_priority_and_scheduler_of_the_template_are_what_the_pods_g
 
 @pytest.fixture
 def claimed(gpus: Gpus) -> Iterator[ClaimedGpus]:
-    """A driver, and nothing to claim."""
+    """A driver without devices."""
     driver = ClaimedGpus(gpus.kubectl)
     driver.start()
     yield driver
     driver.stop()
 
 
-def test_clients_claim_devices_wait_for_them_with_the_schedulers_words_and_give_them_back(kubectl, claimed):
+def test_clients_claim_and_release_devices_and_report_the_scheduler_message_while_waiting(kubectl, claimed):
     kubectl.apply(claim_template())
     claimed.set(1, generation=1)
     spec = {
@@ -149,7 +149,7 @@ PERSONAL = {
 
 
 @pytest.mark.slow
-def test_what_a_client_keeps_survives_on_its_volume_from_turn_to_turn(kubectl, gpus):
+def test_client_state_persists_on_its_volume_between_turns(kubectl, gpus):
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Mi"}}}
     volume = {"volumeClaimTemplates": [{"metadata": {"name": "state"}, "spec": claim}]}
     kept = {
@@ -157,7 +157,7 @@ def test_what_a_client_keeps_survives_on_its_volume_from_turn_to_turn(kubectl, g
                         "env": [{"name": "FEDJOB_STATE_DIR", "value": "/state"}]}]
     }  # fmt: skip
     kubectl.apply(digits("always", **PERSONAL))
-    # All GPUs: the pod of the one that pauses is gone before the other's starts.
+    # Request all GPUs, so that the idle client's pod is gone before the other one starts.
     group = {"gpus": 4, **volume, "template": {"spec": kept}}
     kubectl.apply(digits("turns", clientPods="PerRound", group=group, **PERSONAL))
     learned = [kubectl.wait_for_job(name, is_complete, "Complete", JOB_SECONDS) for name in ("turns", "always")]
@@ -167,14 +167,14 @@ def test_what_a_client_keeps_survives_on_its_volume_from_turn_to_turn(kubectl, g
 
 
 @pytest.mark.slow
-def test_pods_of_the_next_round_are_started_ahead_where_there_is_room(kubectl, gpus):
+def test_pods_of_the_next_round_start_early_if_there_is_capacity(kubectl, gpus):
     turns = {"clientPods": "PerRound", "roundPolicy": {"clientsPerRound": 2}}
     kubectl.apply(digits("job", clients=4, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **turns))
     kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     seen: list[Document] = []
 
     def ahead() -> bool:
-        """Whether, during one round, there is a pod of a client that the round did not select."""
+        """Return whether a pod exists for a client that the current round did not select."""
         before = kubectl.status("job").get("currentRound")
         pods = [pod for pod in kubectl.list("pods", client_selector("job")) if not is_ending(pod)]
         after = kubectl.status("job").get("currentRound")

@@ -28,14 +28,14 @@ from tests.support.kubectl import RESOURCE, Kubectl, committed, condition, wait_
 
 @pytest.fixture
 def gpus(plugin: Gpus) -> Gpus:
-    """Two GPUs, whatever the test before made of them."""
+    """Two GPUs, reset after the previous test."""
     plugin.start()
     plugin.set(2)
     return plugin
 
 
 def until_unavailable(kubectl: Kubectl, name: str) -> str:
-    """Wait until a job says that its clients get no GPU; return why."""
+    """Wait until a job reports that its clients get no GPU, and return the message."""
 
     def waits(status: dict) -> bool:
         return condition(status, "ClientsReady").get("reason") == "GpuUnavailable"
@@ -43,7 +43,7 @@ def until_unavailable(kubectl: Kubectl, name: str) -> str:
     return condition(kubectl.wait_for_job(name, waits, "GpuUnavailable", REASON_SECONDS), "ClientsReady")["message"]
 
 
-def test_clients_get_gpus_of_their_own_and_nobody_else_sees_one(kubectl, gpus):
+def test_clients_get_dedicated_gpus_and_other_pods_see_none(kubectl, gpus):
     kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING))
     status = kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     assert status["gpus"] == {"requested": 2, "held": 2, "waiting": 0}
@@ -58,7 +58,7 @@ def test_clients_get_gpus_of_their_own_and_nobody_else_sees_one(kubectl, gpus):
     assert "2/2" in shown.splitlines()[1], shown
 
 
-def test_a_job_that_waits_for_gpus_says_so_and_starts_when_they_are_free(kubectl, gpus):
+def test_a_job_reports_waiting_for_gpus_and_starts_when_they_are_free(kubectl, gpus):
     kubectl.apply(digits("first", clients=1, rounds=MANY_ROUNDS, group={"gpus": 1}))
     wait_until(lambda: bool(running(kubectl, client_selector("first"))), "a job that holds a GPU", JOB_SECONDS)
     kubectl.apply(digits("job", clients=2, rounds=2, group={"gpus": 1}, minClients=2))
@@ -77,7 +77,7 @@ def test_a_job_that_waits_for_gpus_says_so_and_starts_when_they_are_free(kubectl
 
 
 @pytest.mark.slow
-def test_a_gpu_that_becomes_unhealthy_is_not_given_to_the_next_pod_and_rounds_go_on_without_it(kubectl, gpus):
+def test_an_unhealthy_gpu_is_not_reallocated_and_rounds_continue_without_it(kubectl, gpus):
     quorum = {"minClients": 1, "joinWaitSeconds": 1, "roundPolicy": {"minReports": 1, "deadlineSeconds": 3}}
     kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **quorum))
     kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
@@ -99,7 +99,7 @@ def test_a_gpu_that_becomes_unhealthy_is_not_given_to_the_next_pod_and_rounds_go
 
 
 @pytest.mark.slow
-def test_a_plugin_that_goes_away_stops_nothing_that_runs(kubectl, gpus):
+def test_removing_the_plugin_does_not_stop_running_pods(kubectl, gpus):
     kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING))
     kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     uids = uids_of(kubectl, client_selector("job"))
@@ -120,7 +120,7 @@ def test_a_job_that_starts_without_the_plugin_waits_for_it(kubectl, plugin):
 
 
 @pytest.mark.slow
-def test_more_gpus_than_a_node_has_are_named_and_mended(kubectl, gpus):
+def test_requesting_more_gpus_than_a_node_has_is_reported_and_fixable(kubectl, gpus):
     kubectl.apply(digits("greedy", rounds=2, clients=2, group={"gpus": 3}))
 
     def waits(status: dict) -> bool:
@@ -136,7 +136,7 @@ def test_more_gpus_than_a_node_has_are_named_and_mended(kubectl, gpus):
 
 @contextmanager
 def watched(kubectl: Kubectl, name: str) -> Iterator[list[tuple[int, int]]]:
-    """How many client pods a job asks for, and how many GPUs its status says they hold, again and again."""
+    """Sample the number of client pods of a job and the number of GPUs in its status."""
     seen: list[tuple[int, int]] = []
     over = threading.Event()
 
@@ -174,7 +174,7 @@ def learned(installation: Installation) -> Iterator[str]:
     kubectl("delete", "namespace", kubectl.namespace, "--wait=false")
 
 
-def test_eight_clients_take_turns_on_two_gpus_and_learn_what_they_learn_without(kubectl, gpus, learned):
+def test_eight_clients_share_two_gpus_and_train_the_same_model_as_without_gpus(kubectl, gpus, learned):
     kubectl.apply(digits("turns", clientPods="PerRound", group={"gpus": 1}, **TURNS))
     with watched(kubectl, "turns") as seen:
         turns = kubectl.wait_for_job("turns", is_complete, "Complete", JOB_SECONDS)
@@ -184,11 +184,11 @@ def test_eight_clients_take_turns_on_two_gpus_and_learn_what_they_learn_without(
 
 
 @pytest.mark.slow
-def test_a_job_suspended_between_two_waves_gives_all_back_and_repeats_the_round(kubectl, gpus, learned):
+def test_a_job_suspended_between_two_waves_releases_its_gpus_and_repeats_the_round(kubectl, gpus, learned):
     kubectl.apply(digits("job", clientPods="PerRound", group={"gpus": 1}, **TURNS))
 
     def second_wave(status: dict) -> bool:
-        """Two clients of round 2 are trained and two hold what they held."""
+        """Return whether two clients of round 2 have finished and two others hold their GPUs."""
         current = status.get("currentRound") or {}
         return current.get("number") == 2 and current.get("reported", 0) >= 1
 
@@ -220,7 +220,7 @@ def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
 
 
 @pytest.mark.slow
-def test_a_client_that_was_given_a_gpu_it_cannot_use_says_so(kubectl, gpus):
+def test_a_client_reports_an_unusable_gpu(kubectl, gpus):
     for name, device in (("auto", "Auto"), ("gpu", "GPU")):
         group = {"gpus": 1, "device": device}
         kubectl.apply(
@@ -244,7 +244,7 @@ def test_a_client_that_was_given_a_gpu_it_cannot_use_says_so(kubectl, gpus):
     assert committed(kubectl.status("gpu")) < 1
 
 
-def test_a_resource_that_no_node_has_is_named(kubectl, gpus):
+def test_a_resource_that_no_node_has_is_reported(kubectl, gpus):
     template = {"spec": {"containers": [{"name": "client", "resources": {"limits": {"nvidia.com/mig-1g.5gb": 1}}}]}}
     kubectl.apply(digits("job", clients=1, rounds=1, group={"template": template}))
     assert "nvidia.com/mig-1g.5gb" in until_unavailable(kubectl, "job")

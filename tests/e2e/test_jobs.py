@@ -21,7 +21,7 @@ def test_five_clients_learn_to_read_digits(kubectl):
     assert condition(status, "Complete")["reason"] == "RoundsCompleted"
 
 
-def test_a_finished_job_gives_back_its_pods_and_still_serves_its_model(kubectl):
+def test_a_finished_job_releases_its_pods_and_still_serves_its_model(kubectl):
     kubectl.apply(digits("served", rounds=2))
     status = kubectl.wait_for_job("served", is_complete, "Complete", JOB_SECONDS)
     wait_until(lambda: not kubectl.names("pods", client_selector("served")), "the end of the client pods", 10)
@@ -47,19 +47,19 @@ def test_deleting_a_running_job_leaves_nothing_behind(kubectl):
         wait_until(lambda kind=kind: not kubectl.names(kind, job_selector("gone")), f"the end of its {kind}", 60)
 
 
-def test_a_volume_is_kept_by_default_and_a_new_job_of_the_name_begins_anew(kubectl):
+def test_a_volume_is_kept_by_default_and_a_new_job_with_the_same_name_starts_fresh(kubectl):
     manifest = digits("kept", rounds=2, aggregator={"storage": {"size": "64Mi"}})
     kubectl.apply(manifest)
     first = kubectl.wait_for_job("kept", is_complete, "Complete", JOB_SECONDS)
     kubectl("delete", RESOURCE, "kept", seconds=30)
     (volume,) = kubectl.names("persistentvolumeclaims", job_selector("kept"))
-    kubectl.apply(manifest)  # at once: the old job's pods are still on their way out
+    kubectl.apply(manifest)  # immediately, while the old job's pods are terminating
     again = kubectl.wait_for_job("kept", is_complete, "Complete", JOB_SECONDS)
     assert again["model"]["digest"] == first["model"]["digest"]
     assert len(kubectl.names("persistentvolumeclaims", job_selector("kept")) - {volume}) == 1
 
 
-def test_suspending_frees_all_pods_and_resuming_goes_on_with_the_next_round(kubectl):
+def test_suspending_frees_all_pods_and_resuming_continues_with_the_next_round(kubectl):
     kubectl.apply(digits("paused", rounds=60))
     kubectl.wait_for_job("paused", lambda status: committed(status) >= 2, "a second round", JOB_SECONDS)
     kubectl.patch(RESOURCE, "paused", {"spec": {"suspend": True}})

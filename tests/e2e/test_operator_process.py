@@ -46,7 +46,7 @@ def restarts(installation: Installation) -> int:
 
 @pytest.fixture
 def operator_that_hangs_once(installation: Installation) -> Iterator[None]:
-    """Lay a module over the installed operator that blocks its event loop."""
+    """Inject a module into the installed operator that blocks its event loop."""
     there = installation.kubectl
     there.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "hang"},
                  "data": {"sitecustomize.py": HANG_ONCE}})  # fmt: skip
@@ -65,7 +65,7 @@ def operator_that_hangs_once(installation: Installation) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("operator_that_hangs_once")
-def test_an_operator_whose_look_at_a_job_hangs_is_restarted_and_goes_on(kubectl, installation):
+def test_an_operator_that_hangs_in_a_reconcile_is_restarted_and_continues(kubectl, installation):
     kubectl.apply(digits("bystander", rounds=2000))
     kubectl.wait_for_job("bystander", lambda status: committed(status) >= 1, "a first round", JOB_SECONDS)
     before = restarts(installation)
@@ -78,7 +78,7 @@ def test_an_operator_whose_look_at_a_job_hangs_is_restarted_and_goes_on(kubectl,
 
 @pytest.fixture
 def no_installed_operator(installation: Installation) -> Iterator[None]:
-    """Have nobody drive jobs."""
+    """Stop the installed operator."""
     installation.kubectl("scale", DEPLOYMENT, "--replicas=0")
     wait_until(lambda: not installation.kubectl.names("pods", OPERATOR_SELECTOR), "the end of the operator", 60)
     yield

@@ -21,7 +21,7 @@ TOKEN = "an-agreed-word-of-some-length"
 
 @contextmanager
 def outsider(image: str, server: str, *options: str) -> Iterator[str]:
-    """Run a client beside the cluster's nodes; give the name of its container."""
+    """Run a client outside the cluster and yield its container name."""
     name = f"outsider-{uuid.uuid4().hex[:8]}"
     words = ["--network", NETWORK, "--env", f"SERVER_URL={server}", "--env", f"FEDJOB_REGISTRATION_TOKEN={TOKEN}"]
     words += ["--env", "FEDJOB_INSECURE=1"]  # without TLS
@@ -34,13 +34,13 @@ def outsider(image: str, server: str, *options: str) -> Iterator[str]:
 
 
 def log(container: str) -> str:
-    """What a container has printed."""
+    """Return a container's output."""
     return command("sh", "-c", f"docker logs {container} 2>&1")
 
 
 @pytest.fixture
 def server(kubectl: Kubectl) -> str:
-    """Where the aggregator of the job "external" is reached from outside: a port of the nodes."""
+    """Expose the aggregator of the job "external" on a node port."""
     kubectl.apply(
         {
             "apiVersion": "v1",
@@ -59,7 +59,7 @@ def server(kubectl: Kubectl) -> str:
     return f"http://{address}:{port}"
 
 
-def test_two_clients_elsewhere_learn_with_two_pods_vanish_and_one_comes_back(kubectl, loaded_images, server):
+def test_two_external_clients_train_with_two_pods_then_disappear_and_one_returns(kubectl, loaded_images, server):
     kubectl("create", "secret", "generic", "door", f"--from-literal=token={TOKEN}")
     document = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8"))
     document["spec"] |= {"rounds": MANY_ROUNDS, "training": {"epochs": 20, "batchSize": 16}}
@@ -108,7 +108,7 @@ def test_a_server_in_a_container_trains_with_clients_in_others(loaded_images):
 
 
 def published(url: str) -> tuple[str, str]:
-    """The option of `docker run` that leads from an address of this machine to port 5000 of a container."""
+    """Return the `docker run` option that publishes a container's port 5000 at a host address."""
     return "--publish", f"{url.removeprefix('http://')}:5000"
 
 

@@ -1,4 +1,4 @@
-"""Images that users make from ours, by the recipes of the examples."""
+"""Custom images built from ours, following the examples."""
 
 import os
 
@@ -45,7 +45,7 @@ def test_a_job_with_an_image_of_an_example(kubectl, cluster, loaded_images, exam
 
 @HAS_ROOM
 @pytest.mark.timeout(2400)
-def test_the_image_for_gpus_trains_on_the_cpu_where_there_is_none(kubectl, cluster):
+def test_the_gpu_image_falls_back_to_the_cpu(kubectl, cluster):
     make = ["make", "image-cuda", "TAG=e2e", f"DOCKER_BUILD_FLAGS={os.environ.get('DOCKER_BUILD_FLAGS', '')}"]
     command(*make, cwd=ROOT, seconds=IMAGE_SECONDS)
     load(cluster, "fedjob.invalid/client-cuda:e2e")

@@ -1,4 +1,4 @@
-"""The README's way to a first job on a cluster, as it stands there."""
+"""The README's cluster quick start, run verbatim."""
 
 import hashlib
 import re
@@ -14,18 +14,18 @@ SECONDS = 1200
 
 
 def section() -> str:
-    """The part of the README about clusters."""
+    """Return the part of the README about clusters."""
     text = (ROOT / "README.md").read_text()
     return text.split(SECTION, 1)[1].split("\n## ", 1)[0]
 
 
 def commands() -> list[str]:
-    """Its commands, block by block."""
+    """Return the section's commands, block by block."""
     return re.findall(r"```sh\n(.*?)```", section(), flags=re.DOTALL)
 
 
 def run(script: str, folder: Path) -> str:
-    """Run a block from the root of the checkout, as a reader does; files that it makes go to the root, too."""
+    """Run a block from the root of the checkout, as a reader would. It also writes its files there."""
     done = subprocess.run(
         ["sh", "-euxc", script], cwd=ROOT, capture_output=True, text=True, timeout=SECONDS, check=False
     )
@@ -36,7 +36,7 @@ def run(script: str, folder: Path) -> str:
 
 def test_the_quick_start_works_word_for_word(cluster, installation, tmp_path):
     create, *rest = commands()
-    assert create.startswith("kind create cluster")  # the cluster of these tests stands for it
+    assert create.startswith("kind create cluster")  # the test cluster is used instead
     install, apply, fetch, delete = (block.replace("--name fedjob", f"--name {cluster}") for block in rest)
     installation.uninstall()
     model = ROOT / "model.safetensors"
@@ -45,7 +45,7 @@ def test_the_quick_start_works_word_for_word(cluster, installation, tmp_path):
         shown = run(apply, tmp_path).splitlines()[-2:]
         expected = re.search(r"```text\n(NAME .*?)```", section(), flags=re.DOTALL)
         assert expected is not None
-        # All columns but the age, which is the machine's affair.
+        # All columns except the age, which depends on timing.
         assert [line.split()[:-1] for line in shown] == [line.split()[:-1] for line in expected[1].splitlines()]
         left = Kubectl("default")
         digest = left.status("digits")["model"]["digest"]

@@ -12,7 +12,7 @@ from tests.support.kubectl import RESOURCE, Kubectl, committed, wait_until
 DELETE_SECONDS = 30
 
 
-def test_an_upgrade_from_the_chart_before_leaves_a_running_job_alone(kubectl, installation, tmp_path):
+def test_an_upgrade_from_the_previous_chart_leaves_a_running_job_alone(kubectl, installation, tmp_path):
     before = Installation(images=installation.images, chart=older_chart(tmp_path))
     before.install()
     kubectl.apply(digits("upgraded", rounds=40))

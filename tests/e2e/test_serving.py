@@ -1,4 +1,4 @@
-"""A model that a cluster learned, taken away and asked by the command line."""
+"""Downloading and querying a model trained on a cluster, using the command line."""
 
 import hashlib
 import json
@@ -20,7 +20,7 @@ ROWS = 200
 
 @pytest.fixture
 def call(kubectl, tmp_path):
-    """Run `fedjob` as the user of the cluster; return what it prints."""
+    """Run `fedjob` as the cluster's user and return its output."""
 
     def run(*arguments):
         done = fedjob(*arguments, "--namespace", kubectl.namespace, cwd=tmp_path)
@@ -30,7 +30,7 @@ def call(kubectl, tmp_path):
     return run
 
 
-def test_a_model_is_submitted_asked_and_taken_away(kubectl, call, tmp_path):
+def test_a_job_is_submitted_and_its_model_is_queried_and_downloaded(kubectl, call, tmp_path):
     name = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8"))["metadata"]["name"]
     call("submit", EXAMPLE)
     status = kubectl.wait_for_job(name, is_complete, "Complete", JOB_SECONDS)

@@ -1,4 +1,4 @@
-"""Who pods run as, and whose their volumes are."""
+"""Pod user IDs and volume ownership."""
 
 import json
 
@@ -33,7 +33,7 @@ def volume_of_root(kubectl):
 
 
 @pytest.mark.usefixtures("volume_of_root")
-def test_a_job_writes_to_a_volume_of_root_and_its_clients_run_as_any_user(kubectl):
+def test_a_job_writes_to_a_root_owned_volume_and_its_clients_run_as_any_user(kubectl):
     storage = {"size": "64Mi", "storageClassName": CLASS}
     clients = {"template": {"spec": {"securityContext": ASSIGNED}}}
     kubectl.apply(digits("users", rounds=2, aggregator={"storage": storage}, group=clients))

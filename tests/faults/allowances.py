@@ -1,50 +1,50 @@
-"""What each class of faults may cost: the one place where a fault run may differ from an undisturbed one."""
+"""The only differences allowed between a fault run and an undisturbed run, by fault class."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
 WRITES_SHARE: Final = 0.2
-"""Writes may differ by this share of those of the undisturbed run, whatever the fault."""
+"""Allowed relative difference in write count from the undisturbed run, for any fault."""
 STATUS_BYTES: Final = 16 << 10
 """Largest status of the small jobs that the harness runs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Allowance:
-    """What one class of faults may change."""
+    """The deviations allowed for one fault class."""
 
     writes: int = 0
-    """Writes beyond `WRITES_SHARE`, more or fewer: claims, attempts, replaced pods."""
+    """Allowed difference in writes beyond `WRITES_SHARE`, for claims, attempts and replaced pods."""
     same_reporters: bool = True
-    """Whether in every round the same clients have to report as without the fault; then every digest is the same."""
+    """Whether every round must have the same reporters, and so the same digest, as without the fault."""
     end: tuple[str, str] | None = None
-    """Phase and reason in which the job has to end, where these are not those of the undisturbed run."""
+    """Expected final phase and reason, if they differ from the undisturbed run's."""
     status_bytes: int = STATUS_BYTES
-    """Largest status."""
+    """Maximum status size."""
 
 
 BUSY: Final = 6
-"""On a busy machine clients become ready one by one, and each is told."""
+"""On a busy machine, clients become ready one by one, each causing a write."""
 CLAIM: Final = 6
-"""A claim, the objects that pods need asked for again, an Event of its own, a request that was on its way."""
+"""A claim, repeated requests for the objects that pods need, an Event, and one in-flight request."""
 REFUSED: Final = 8
-"""So many writes are refused, which count, too."""
+"""Number of rejected writes, which also count."""
 
 ALLOWANCES: Final[Mapping[str, Allowance]] = {
-    # A claim, the wait for its programs, a new attempt at the round; how clients become ready is told in up to
-    # so many steps as there are clients.
+    # A claim, the wait for its programs, and a new attempt at the round. Client readiness adds up to one write per
+    # client.
     "operator killed": Allowance(writes=14),
     # A new attempt; the wait for it.
     "aggregator killed": Allowance(writes=10),
-    # Each client that goes and comes is told.
+    # Each client that leaves or returns causes a write.
     "client killed": Allowance(writes=14),
     # One more attempt for each time that its pod dies.
     "client lost": Allowance(writes=20, same_reporters=False),
     "client stopped or slow": Allowance(writes=10, same_reporters=False),
     "upload sent wrongly": Allowance(writes=8),
     "upload sent late": Allowance(writes=8, same_reporters=False),
-    # Each further failure of a commit is told, in steps of at least a tenth of a second.
+    # Each further commit failure causes a write, at most one every 0.1 s.
     "disk refuses": Allowance(writes=20),
     # The operator is killed there, too.
     "disk loses what is not needed": Allowance(writes=14),
@@ -54,18 +54,18 @@ ALLOWANCES: Final[Mapping[str, Allowance]] = {
     "undisturbed": Allowance(),
     "operator killed at a write": Allowance(writes=BUSY + CLAIM),
     "operator killed at a call": Allowance(writes=BUSY + CLAIM),
-    # A participant is missing for up to a minute, and what is waited for is told meanwhile.
+    # A participant is missing for up to a minute, and the status reports the wait.
     "watches frozen": Allowance(writes=BUSY + 10),
     "watches cut": Allowance(writes=BUSY),
     "watches answered with 410": Allowance(writes=BUSY),
     "events repeated": Allowance(writes=BUSY),
     "events lost": Allowance(writes=BUSY),
-    # What gets no answer meanwhile is written again, as often as it has to be.
+    # Unanswered writes are retried as often as needed.
     "server away": Allowance(writes=BUSY + REFUSED),
     "writes refused with 409": Allowance(writes=BUSY + REFUSED),
     "answers 429": Allowance(writes=BUSY),
     "answers 500": Allowance(writes=BUSY + REFUSED),
-    # Refused for their version, later and later, and a claim.
+    # Version conflicts, retried with backoff, and a claim.
     "stale answers": Allowance(writes=BUSY + CLAIM + REFUSED),
     "operator killed beside a second one": Allowance(writes=BUSY + CLAIM),
     "two operators with one Lease": Allowance(writes=BUSY),
@@ -73,4 +73,4 @@ ALLOWANCES: Final[Mapping[str, Allowance]] = {
     "two operators with a Lease each": Allowance(writes=BUSY + 5 * CLAIM),
     "paused operator wakes up": Allowance(writes=BUSY + CLAIM),
 }
-"""By class of faults."""
+"""Allowances by fault class."""

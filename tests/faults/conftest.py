@@ -1,4 +1,4 @@
-"""What fault runs share: who starts programs, undisturbed and judged runs, and the choice of a subset."""
+"""Fixtures for fault runs: the program launcher, baseline and checked runs, and subset selection."""
 
 import hashlib
 from collections import defaultdict
@@ -19,13 +19,13 @@ from tests.support.faults.local import Job, Outcome, run
 from tests.support.faults.points import Fault
 
 SUBSET_SHARE = 12
-"""With ``--subset`` one of so many calls is struck, in each class of faults at least one."""
+"""With ``--subset``, inject a fault into every n-th call, and at least one per fault class."""
 
 Undisturbed = Callable[[Job], Outcome]
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keep of the tests that strike the n-th call of something a part, always the same one, and all others."""
+    """Keep a fixed sample of the tests that target the n-th call, and all other tests."""
     if not config.getoption("--subset"):
         return
     groups: dict[str, list[pytest.Item]] = defaultdict(list)
@@ -39,14 +39,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def _sample(name: str, group: list[pytest.Item]) -> list[pytest.Item]:
-    """Every so manieth; where it begins depends on the name alone."""
+    """Return every n-th item, from an offset that depends only on the name."""
     first = int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") % min(SUBSET_SHARE, len(group))
     return group[first::SUBSET_SHARE]
 
 
 @pytest.fixture(scope="session")
 def programs() -> Iterator[Forks]:
-    """Who starts programs."""
+    """The program launcher."""
     background = Background()
     forks = Forks(background)
     yield forks
@@ -73,7 +73,7 @@ def undisturbed(programs: Forks, tmp_path_factory: pytest.TempPathFactory) -> Un
 def disturbed(
     programs: Forks, undisturbed: Undisturbed, tmp_path: Path, request: pytest.FixtureRequest
 ) -> Callable[..., Outcome]:
-    """Run a job with faults, ask all oracles about it, and count it."""
+    """Run a job with faults, check it against all oracles, and record it."""
 
     def outcome_of(
         fault_class: str,
@@ -83,7 +83,7 @@ def disturbed(
         log: Callable[[], tuple[RoundRecord, ...]] | None = None,
         **how: Any,
     ) -> Outcome:
-        """Run it as `run` does; ``calm`` is the job to compare it with, ``log`` gives the log that a fault damaged."""
+        """Run a job like `run`. ``calm`` is the baseline job; ``log`` supplies the log if a fault damaged it."""
         allowance = ALLOWANCES[fault_class]
         outcome = run(programs, tmp_path, job, *faults, **how)
         assert outcome.exit == (0 if allowance.end is None else 1), outcome.output

@@ -1,4 +1,4 @@
-"""What one run of a job leaves behind for the oracles, wherever it ran: read once, never changed."""
+"""Immutable evidence from one run of a job on any platform, as input for the oracles."""
 
 import json
 from collections import Counter
@@ -15,11 +15,11 @@ from fedjob_protocol.aggregator_api import RoundRecord
 
 NEVER: Final = float("inf")
 WEIGHTS_SEARCHED: Final = 16
-"""So many values of each tensor are looked for in logs."""
+"""Number of values per tensor to search for in logs."""
 SHORTEST_WEIGHT: Final = 8
-"""Shorter printed forms may be any number."""
+"""Shorter strings could match unrelated numbers."""
 ClientRound = tuple[int, int]
-"""A client's index, and the round that it had to do with."""
+"""A client index and a round number."""
 
 
 class StatusSeen(NamedTuple):
@@ -37,33 +37,33 @@ class Evidence:
     """One run of one job."""
 
     status: FederatedJobStatus
-    """The final one."""
+    """The final status."""
     history: tuple[StatusSeen, ...]
     """Every version of the status that was seen, in the order in which they were written."""
     rounds: tuple[RoundRecord, ...]
     """The aggregator's round log."""
     trainings: Counter[ClientRound] = field(default_factory=Counter)
-    """How often a client began to train in a round, over all its processes."""
+    """Number of times a client started training in a round, across all its processes."""
     died: Counter[ClientRound] = field(default_factory=Counter)
-    """How often a process of a client ended against its will while a round was not committed."""
+    """Number of times a client process was killed before a round was committed."""
     writes: int
-    """Writes to the API server; locally, of the file that stands for it."""
+    """Writes to the API server or, locally, to the file that replaces it."""
     leftovers: tuple[str, ...] = ()
-    """Names of what was still there after the job was deleted: processes, pods, temporary files."""
+    """Names of the processes, pods and temporary files left after the job was deleted."""
     texts: Mapping[str, str] = field(default_factory=dict)
     """Logs and Events, by name."""
     secrets: Mapping[str, str] = field(default_factory=dict)
-    """What must not be in any of the texts, by a name that may be shown: tokens, weights as they would be printed."""
+    """Tokens and printed weights that must not appear in the texts, keyed by a name that is safe to show."""
 
 
 def interrupted(
     trainings: Iterable[Mapping[str, int]], deaths: Mapping[int, float], rounds: Iterable[RoundRecord]
 ) -> Counter[ClientRound]:
-    """Count the trainings whose process ended against its will before the round was committed.
+    """Count the training runs whose process was killed before the round was committed.
 
     Args:
-        trainings: What the trainers noted: client, round and process id.
-        deaths: When processes ended so, by their id, in seconds of the wall clock.
+        trainings: The trainers' log entries: client, round and process ID.
+        deaths: Wall-clock times at which processes were killed, by process ID.
         rounds: The round log.
     """
     committed = {record.round: record.committed_at.timestamp() for record in rounds}
@@ -75,7 +75,7 @@ def interrupted(
 
 
 def logged_rounds(log: Path) -> Iterator[RoundRecord]:
-    """Records up to the first that cannot be read: a fault may have damaged the log."""
+    """Return the records before the first unreadable one, since a fault may have damaged the log."""
     for line in log.read_bytes().splitlines() if log.exists() else ():
         try:
             yield RoundRecord.model_validate_json(line)
@@ -84,14 +84,14 @@ def logged_rounds(log: Path) -> Iterator[RoundRecord]:
 
 
 def lines_of(path: Path) -> list[dict[str, Any]]:
-    """What processes noted in a file, one JSON document in each line."""
+    """Read a JSON Lines file."""
     if not path.exists():
         return []
     return [json.loads(line) for line in path.read_text(encoding="utf-8").splitlines()]
 
 
 def printed_weights(aggregator: Path) -> Iterator[tuple[str, str]]:
-    """Weights of the checkpoints that are there, as Python prints them and as hexadecimal bytes."""
+    """Return weights from the existing checkpoints, as Python prints them and as hexadecimal bytes."""
     for path in sorted(aggregator.glob("checkpoints/round-*.safetensors")):
         try:
             tensors = load_file(path)

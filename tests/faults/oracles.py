@@ -1,6 +1,6 @@
-"""The six questions that every fault run has to pass; each answer is the list of what is wrong, in sentences.
+"""The six checks that every fault run must pass. Each returns a list of violations.
 
-Pure: a run without the fault, a run with it, and what the fault may cost. Who runs the job, and where, does not matter.
+They are pure functions of a baseline run, a fault run and the fault's allowance, independent of the platform.
 """
 
 from collections import Counter
@@ -35,7 +35,7 @@ def converges(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) ->
 
 
 def rounds_once(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
-    """O2: every round is committed once, in order, by those who are recorded, and trained once by those who live."""
+    """O2: every round is committed once, in order, with the recorded clients, and surviving clients train once."""
     return [
         *_order(undisturbed, faulted, allowance),
         *_chain(faulted),
@@ -46,12 +46,12 @@ def rounds_once(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) 
 
 
 def nothing_left(_undisturbed: Evidence, faulted: Evidence, _allowance: Allowance) -> list[str]:
-    """O3: after the job was deleted nothing of it is there."""
+    """O3: nothing remains after the job is deleted."""
     return [f"{name} is still there after the job was deleted" for name in faulted.leftovers]
 
 
 def never_back(_undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
-    """O4: what the status says was committed, and its term, never go back; and it stays small."""
+    """O4: the committed round and the term in the status never decrease, and the status stays small."""
     problems = [] if faulted.history else ["no version of the status was seen"]
     for before, after in pairwise(faulted.history):
         if after.term < before.term:
@@ -65,7 +65,7 @@ def never_back(_undisturbed: Evidence, faulted: Evidence, allowance: Allowance) 
 
 
 def few_writes(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
-    """O5: the fault costs no more writes than its class may."""
+    """O5: the fault costs no more writes than its class allows."""
     if undisturbed.writes <= 0 or faulted.writes <= 0:
         return [f"{undisturbed.writes} and {faulted.writes} writes were counted: nobody counted them"]
     margin = WRITES_SHARE * undisturbed.writes + allowance.writes
@@ -96,28 +96,28 @@ ORACLES: Final[Mapping[str, Oracle]] = MappingProxyType(
         "O6 nothing told": nothing_told,
     }
 )
-"""All of them, by the names that reports use."""
+"""All oracles, by the names used in reports."""
 
 
 def violations(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
-    """Ask all oracles; each sentence begins with the name of the oracle that says it."""
+    """Run all oracles. Each violation starts with the name of its oracle."""
     return [f"{name}: {told}" for name, ask in ORACLES.items() for told in ask(undisturbed, faulted, allowance)]
 
 
 def lost_rounds(evidence: Evidence) -> int:
-    """How many rounds the status once called committed that the round log does not have."""
+    """Count the rounds that a status reported as committed but the round log lacks."""
     last = max((seen.committed for seen in evidence.history), default=-1)
     return len(set(range(last + 1)) - {record.round for record in evidence.rounds})
 
 
 def repeated_work(evidence: Evidence) -> int:
-    """How often a round was committed again, and how often a client that lived trained again."""
+    """Count repeated commits, and repeated training by surviving clients."""
     rounds = len(evidence.rounds) - len({record.round for record in evidence.rounds})
     return rounds + sum(_excess(evidence).values())
 
 
 _MOMENTARY: Final = frozenset({ConditionType.CLIENTS_READY})
-"""Conditions that say who happened to be there at the end: a job whose last round was committed waits for nobody."""
+"""Conditions that depend on which pods were up at the end. A job does not wait for pods after its last commit."""
 
 
 def _end(status: FederatedJobStatus) -> dict[str, object]:
@@ -133,7 +133,7 @@ def _end(status: FederatedJobStatus) -> dict[str, object]:
 
 
 def _learned(status: FederatedJobStatus) -> dict[str, object]:
-    """What training alone decides."""
+    """Return the values that depend only on training."""
     return {
         "the model": status.model and (status.model.round, status.model.digest),
         "the best model": status.best and (status.best.round, status.best.value, status.best.digest),
@@ -145,7 +145,7 @@ def _order(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> li
     numbers = [record.round for record in faulted.rounds]
     expected = list(range(len(undisturbed.rounds)))
     if allowance.end is not None and allowance.end[0] == Phase.FAILED:
-        expected = list(range(len(numbers)))  # it need not have come to its end, but not out of order either
+        expected = list(range(len(numbers)))  # it may end early, but must stay in order
     return [] if numbers == expected else [f"rounds {numbers} were committed, not {expected}"]
 
 
@@ -159,7 +159,7 @@ def _chain(faulted: Evidence) -> list[str]:
 
 
 def _digests(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
-    """As long as the same clients have reported in all rounds so far, the models are the same bytes."""
+    """Check that the models are identical as long as the same clients reported in every round."""
     problems = []
     alike = True
     for before, after in zip(undisturbed.rounds, faulted.rounds, strict=False):
@@ -175,7 +175,7 @@ def _digests(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> 
 
 
 def _recorded(faulted: Evidence) -> list[str]:
-    """The status says of a round what the round log says."""
+    """Check that the status agrees with the round log."""
     log = {record.round: record for record in faulted.rounds}
     problems = []
     for row in faulted.status.recent_rounds:
@@ -204,7 +204,7 @@ def _trainings(faulted: Evidence) -> list[str]:
 
 
 def _excess(faulted: Evidence) -> Counter[tuple[int, int]]:
-    """Trainings beyond one for each life of a client."""
+    """Count the training runs beyond one per client process."""
     return Counter(
         {
             where: count - 1 - faulted.died[where]

@@ -1,10 +1,10 @@
-"""How soon a job goes on after something was killed, on this machine, with programs that are started as usual.
+"""Measures a local job's recovery time after a kill, with normally started programs.
 
-One job of three clients whose trainings take a fifth of a second; a seeded moment in a round for each kill:
+The job has three clients that train for 0.2 s. Each kill happens at a seeded time within a round:
 
 - `fedjob run` is killed and started again: seconds from its start to its first write, and to the next committed round.
 - The aggregator is killed: seconds from the kill to the next committed round.
-- A client is killed that is needed: the same.
+- A required client is killed: the same.
 
     python -m tests.faults.recovery [--times 20] [--json FILE]
 """
@@ -26,9 +26,9 @@ from tests.support.faults.points import FOLDER_VARIABLE
 from tests.support.runs import LiveRun, wait_until
 
 Goals = Mapping[str, float | None]
-"""Seconds by measurement; `None` where there is no goal."""
+"""Target seconds by measurement, or `None` for no target."""
 Measure = Callable[[int, int], dict[str, list[float]]]
-"""Seconds by measurement; its arguments are how many kills of each kind, and the seed of the moments."""
+"""Takes the number of kills of each kind and a seed, and returns the seconds by measurement."""
 TRAINING_SECONDS: Final = 0.2
 ROUND_SECONDS: Final = 0.25
 JOB: Final = ALL_OF_THREE.slow(TRAINING_SECONDS).group(backoffLimit=1000).having(rounds=1_000_000)
@@ -41,13 +41,13 @@ GOALS: Final[Goals] = {
 
 
 def percentile(values: list[float], share: float) -> float:
-    """The smallest value that so large a share is not above."""
+    """Return the nearest-rank percentile."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, max(0, -int(-share * len(ordered) // 1) - 1))]
 
 
 def rows(found: dict[str, list[float]], goals: Goals) -> dict[str, dict[str, float | None]]:
-    """p50 and p95 by measurement."""
+    """Return p50 and p95 by measurement."""
     return {
         name: {
             "times": len(values),
@@ -60,7 +60,7 @@ def rows(found: dict[str, list[float]], goals: Goals) -> dict[str, dict[str, flo
 
 
 def measure_and_report(description: str, measure: Measure, goals: Goals) -> int:
-    """Measure as the command line says, print, and add to a file of JSON where asked to.
+    """Parse the arguments, measure, print the results and optionally add them to a JSON file.
 
     Returns:
         1 if a goal is missed, otherwise 0.
@@ -81,11 +81,11 @@ def measure_and_report(description: str, measure: Measure, goals: Goals) -> int:
 
 
 class Endless:
-    """A job that goes on and on.
+    """A job that runs indefinitely.
 
     Args:
         log: Its round log.
-        moments: Draws when something is killed.
+        moments: Random generator for kill times.
     """
 
     def __init__(self, log: Path, moments: random.Random) -> None:
@@ -93,28 +93,28 @@ class Endless:
         self._moments = moments
 
     def rounds(self) -> int:
-        """How many rounds it has committed."""
+        """Return the number of committed rounds."""
         return self._log.read_bytes().count(b"\n") if self._log.exists() else 0
 
     def moment(self) -> int:
-        """Wait for two more rounds, and then for some part of a round; return how many there are."""
+        """Wait for two more rounds plus part of a round, and return the round count."""
         before = self.rounds()
         wait_until(lambda: self.rounds() > before + 2, "two more rounds")
         time.sleep(self._moments.uniform(0.0, ROUND_SECONDS))
         return self.rounds()
 
     def until(self, began: float, condition: Callable[[], object]) -> float:
-        """Wait for something; return how many seconds after the beginning it is there."""
+        """Wait for a condition and return the seconds elapsed since the start time."""
         wait_until(condition, "the next write or round")
         return time.monotonic() - began
 
 
 class Measured(Endless):
-    """One on this machine.
+    """An endless job on this machine.
 
     Args:
-        folder: Where it lives.
-        seed: Of the moments.
+        folder: The job's folder.
+        seed: Seed for kill times.
     """
 
     def __init__(self, folder: Path, seed: int) -> None:
@@ -124,7 +124,7 @@ class Measured(Endless):
         self.run = self._start()
 
     def operator(self) -> tuple[float, float]:
-        """Kill `fedjob run` and start it again; seconds to its first write, and to the next round."""
+        """Kill and restart `fedjob run`. Return the seconds to its first write and to the next round."""
         self.moment()
         self.run.signal(signal.SIGKILL)
         self.run.process.wait()
@@ -135,7 +135,7 @@ class Measured(Endless):
         return wrote, self.until(began, lambda: self.rounds() > rounds)
 
     def program(self, name: str) -> float:
-        """Kill a program; seconds to the next round."""
+        """Kill a program and return the seconds to the next round."""
         rounds = self.moment()
         began = time.monotonic()
         self.run.programs()[name].kill()
@@ -152,7 +152,7 @@ class Measured(Endless):
 
 
 def measure(times: int, seed: int) -> dict[str, list[float]]:
-    """Seconds by measurement."""
+    """Return the times in seconds, by measurement."""
     first, again, aggregator, client = GOALS
     found: dict[str, list[float]] = {name: [] for name in GOALS}
     with tempfile.TemporaryDirectory(prefix="fedjob-recovery-") as folder:

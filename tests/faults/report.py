@@ -11,24 +11,24 @@ from tests.faults.evidence import Evidence
 from tests.faults.oracles import lost_rounds, repeated_work
 
 PROPERTY = "fault run"
-"""Under this name a test passes a run on to whoever counts."""
+"""Name of the property that passes a run from a test to the collector."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FaultRun:
-    """One run with a fault, as it was judged."""
+    """The checked result of one fault run."""
 
     fault_class: str
     where: str = "local"
-    """Where it took place, as the documentation groups them: ``local``, ``api``, ``e2e``."""
+    """The platform, as grouped in the documentation: ``local``, ``api`` or ``e2e``."""
     happened: bool
     """Whether the fault happened at all; there may be fewer calls than in another run."""
     lost: int
-    """Rounds that were called committed and are not there."""
+    """Rounds that were reported as committed but are missing."""
     repeated: int
     """Rounds that were committed again, and trainings by clients that had trained already."""
     violations: int
-    """Sentences of the oracles."""
+    """Violations reported by the oracles."""
     more_writes: int
     """Writes beyond those of the undisturbed run; negative where there were fewer."""
 
@@ -43,7 +43,7 @@ def count(
     happened: bool = True,
     where: str = "local",
 ) -> None:
-    """Pass one run of a test on to whoever counts."""
+    """Pass a run to the collector."""
     run = FaultRun(
         fault_class=fault_class,
         where=where,
@@ -57,10 +57,10 @@ def count(
 
 
 class Collector:
-    """A plugin of pytest that counts what tests pass on, from all workers.
+    """A pytest plugin that collects fault runs from all workers.
 
     Args:
-        path: Where the counts go; those of other places that are there already are kept.
+        path: Output file. Existing counts for other platforms are kept.
     """
 
     def __init__(self, path: Path) -> None:
@@ -69,13 +69,13 @@ class Collector:
         self._failed: Counter[str] = Counter()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """A part of a test is over."""
+        """Record the result of a test phase."""
         self._failed[_place(report.nodeid)] += report.failed
         if report.when == "call":
             self._runs += [FaultRun(**value) for name, value in report.user_properties if name == PROPERTY]
 
     def pytest_sessionfinish(self) -> None:
-        """All tests are over."""
+        """Write the counts."""
         document = json.loads(self._path.read_bytes()) if self._path.exists() else {}
         for where in {run.where for run in self._runs}:
             runs = [run for run in self._runs if run.where == where]
@@ -84,17 +84,17 @@ class Collector:
 
 
 def _place(test: str) -> str:
-    """Where the runs of a test take place, by the folder that it is in."""
+    """Return a test's platform, based on its folder."""
     return next((place for place in ("api", "e2e") if f"/{place}/" in test), "local")
 
 
 def as_property(run: FaultRun) -> tuple[str, dict[str, object]]:
-    """A run in the form in which pytest passes it on between processes."""
+    """Serialize a run so that pytest can pass it between processes."""
     return PROPERTY, asdict(run)
 
 
 def _summary(runs: list[FaultRun]) -> dict[str, dict[str, int]]:
-    """Sums by class; runs in which the fault did not happen are not counted as fault runs."""
+    """Sum the runs by class, excluding those whose fault never triggered."""
     classes = sorted({run.fault_class for run in runs})
     return {name: _sums([run for run in runs if run.fault_class == name]) for name in classes}
 

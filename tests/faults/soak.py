@@ -1,17 +1,17 @@
-"""Jobs on this machine, and every few seconds something is killed or stopped: ``make soak``.
+"""Soak test that kills or pauses a process of a local job every few seconds: ``make soak``.
 
-So many jobs at a time run until the time is over and enough of them were run; a further one is left alone beside them.
-Every few seconds a random process of the others is killed or stopped for a while; a `fedjob run` that was killed is
-resumed. At the end every job has to be Complete with the models of an undisturbed run, the memory of whoever lived long
-has to be as it was, and no process and no temporary file may be left.
+Several jobs run concurrently until the time is up and enough have finished; one extra job runs undisturbed. Every few
+seconds, a random process of the others is killed or paused, and a killed `fedjob run` is resumed. At the end, every job
+must be Complete with the models of an undisturbed run, long-lived processes must have stable memory use, and no process
+or temporary file may remain.
 
-Memory is the resident set of a process, looked at once a second. Of each that lived a minute, the median of the looks
-between its 15th and its 30th second is compared with that of its last 15 seconds.
+Memory is the resident set size, sampled once a second. For each process that ran for a minute, the median from seconds
+15 to 30 is compared with the median of its last 15 seconds.
 
     python -m tests.faults.soak [--minutes 30] [--seed 1]
 
-With ``--simulated-hours 10`` it disturbs the operator instead, on a cluster in memory and for so many hours of virtual
-time, one seed after the other (`tests.unit.controller.kube.test_simulation`).
+With ``--simulated-hours 10`` it disturbs the operator instead, on a cluster in memory and for that many hours of
+virtual time, one seed after the other (`tests.unit.controller.kube.test_simulation`).
 """
 
 import argparse
@@ -37,24 +37,24 @@ from tests.support.runs import LiveRun, is_gone, wait_until
 from tests.unit.controller.kube.test_simulation import play
 
 JOBS: Final = 10
-"""At least so many are run."""
+"""Minimum number of jobs."""
 BESIDE: Final = 2
-"""So many at a time."""
+"""Number of concurrent jobs."""
 FAULT_SECONDS: Final = 5.0
 STOP_SECONDS: Final = 3.0
 """How long a process is stopped."""
 TRAINING_SECONDS: Final = 0.4
-"""How long a training takes, so that faults find rounds in progress."""
+"""Training time, long enough for faults to hit rounds in progress."""
 ROUND_SECONDS: Final = 0.9
-"""About how long a disturbed round takes: decides how many rounds a job has."""
+"""Approximate duration of a disturbed round, used to choose the number of rounds."""
 CALM_SECONDS: Final = 300.0
 LAST_SECONDS: Final = 300.0
-"""Deadline of what still runs when the time is over."""
+"""Timeout for the jobs that are still running when the time is up."""
 SETTLED: Final = (15.0, 30.0)
 LAST: Final = 15.0
 LONG_LIFE: Final = 60.0
 FLAT_BYTES: Final = 8 << 20
-"""A process that grew by more was not flat."""
+"""Maximum allowed memory growth of a process."""
 LOOK_SECONDS: Final = 0.05
 KINDS: Final = (ALL_OF_THREE, THREE_OF_SIX)
 FAULTS: Final = (
@@ -70,7 +70,7 @@ DEATH_SECONDS: Final = 10.0
 
 @dataclass(slots=True)
 class Memory:
-    """What was seen of one process."""
+    """Memory samples of one process."""
 
     name: str
     began: float
@@ -79,15 +79,15 @@ class Memory:
 
     @property
     def life(self) -> float:
-        """Seconds from its start to the last look."""
+        """Seconds from the start to the last sample."""
         return self.looks[-1][0] if self.looks else 0.0
 
     def settled(self) -> float:
-        """Bytes once it had started."""
+        """Resident bytes after startup."""
         return statistics.median(size for age, size in self.looks if SETTLED[0] <= age <= SETTLED[1])
 
     def last(self) -> float:
-        """Bytes at its end."""
+        """Resident bytes at the end."""
         return statistics.median(size for age, size in self.looks if age >= self.life - LAST)
 
 
@@ -96,7 +96,7 @@ class Soaked:
 
     Args:
         root: Its folder.
-        job: What it is.
+        job: The job's manifest.
     """
 
     def __init__(self, root: Path, job: Job) -> None:
@@ -108,7 +108,7 @@ class Soaked:
         self.run = self._start()
 
     def code(self) -> int | None:
-        """Its exit code once it came to its end; resumes it when it was killed."""
+        """Return the exit code once the job has finished. Resume the job if it was killed."""
         code = self.run.process.poll()
         if code is not None and code < 0:
             self.resumes += 1
@@ -117,7 +117,7 @@ class Soaked:
         return code
 
     def programs(self) -> dict[str, psutil.Process]:
-        """Its processes that live, by name, `fedjob run` among them."""
+        """Return the running processes by name, including `fedjob run`."""
         programs = self.run.programs()
         with suppress(psutil.NoSuchProcess):
             programs["fedjob"] = psutil.Process(self.run.process.pid)
@@ -130,12 +130,12 @@ class Soaked:
 
 
 class Soak:
-    """The whole of it.
+    """A complete soak test.
 
     Args:
-        folder: Where jobs live.
-        minutes: How long faults go on.
-        seed: Of the faults.
+        folder: Parent folder of the jobs.
+        minutes: Duration of fault injection.
+        seed: Seed for the faults.
     """
 
     def __init__(self, folder: Path, *, minutes: float, seed: int) -> None:
@@ -156,7 +156,7 @@ class Soak:
         self.alone = Soaked(folder / "alone", self._slow(ALL_OF_THREE).having(rounds=1_000_000))
 
     def soak(self) -> None:
-        """Go on until the time is over and enough jobs came to their end."""
+        """Run until the time is up and enough jobs have finished."""
         began = time.monotonic()
         next_fault, next_look = began + FAULT_SECONDS, began
         while True:
@@ -181,7 +181,7 @@ class Soak:
         self._end()
 
     def survivors(self) -> list[Memory]:
-        """Processes that lived long enough to compare."""
+        """Return the processes that lived long enough to compare."""
         return [memory for memory in self._memory.values() if memory.life >= LONG_LIFE]
 
     def _lacks_jobs(self) -> bool:
@@ -271,7 +271,7 @@ class Soak:
 
 
 def table(soak: Soak, seconds: float) -> str:
-    """What happened, as text."""
+    """Format the results as a table."""
     done = f"{seconds / 60:.1f} min: {soak.complete} jobs Complete, {sum(soak.faults.values())} faults"
     lines = [
         f"{done}, {soak.resumes} resumes, {len(soak.problems)} problems",
@@ -290,8 +290,8 @@ def table(soak: Soak, seconds: float) -> str:
 
 
 def simulate(hours: float, seed: int) -> int:
-    """Disturb a simulated operator, and print how it went; 1 if a seed failed."""
-    logging.disable()  # what the operator says of disturbances
+    """Inject faults into a simulated operator and print the results. Return 1 if a seed failed."""
+    logging.disable()  # the operator logs every fault
     seconds, losses, first = 0.0, 0, seed
     while seconds < 3600 * hours:
         try:
@@ -307,7 +307,7 @@ def simulate(hours: float, seed: int) -> int:
 
 
 def main() -> int:
-    """Soak, print the table; 1 if there were problems."""
+    """Run the soak test and print the table. Return 1 if there were problems."""
     parser = argparse.ArgumentParser(description="Kill and stop processes of jobs on this machine for a while.")
     parser.add_argument("--minutes", type=float, default=30.0, help="how long [default: 30]")
     parser.add_argument("--seed", type=int, default=1, help="of the faults [default: 1]")

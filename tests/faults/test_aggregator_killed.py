@@ -44,7 +44,7 @@ STEPS = {
         "commit": (BEFORE_AND_AFTER, 3),
     },
 }
-"""By job and point: of which side of the call, and how many calls an undisturbed run has (of pieces, at least)."""
+"""By job and point: the side of the call, and the call count of an undisturbed run (a minimum for chunks)."""
 
 STRIKES = [
     pytest.param(job, point, when, nth, id=f"{job}-{when}-{point}-{nth}".replace(" ", "-"))
@@ -56,7 +56,7 @@ STRIKES = [
 
 
 @pytest.mark.parametrize(("job", "point", "when", "nth"), STRIKES)
-def test_a_round_whose_aggregator_is_killed_is_tried_again_and_committed_once(
+def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
     disturbed, undisturbed, job, point, when, nth
 ):
     fault = Fault(program="aggregator", point=point, when=when, nth=nth)
@@ -66,7 +66,7 @@ def test_a_round_whose_aggregator_is_killed_is_tried_again_and_committed_once(
 
 
 @pytest.mark.parametrize("job", STEPS)
-def test_every_step_of_an_undisturbed_round_is_struck(undisturbed, job):
+def test_every_step_of_an_undisturbed_round_is_covered(undisturbed, job):
     calm = undisturbed(JOBS[job])
     seen = {point: calm.count(point, program="aggregator") for point in STEPS[job] if point not in ("piece", "answer")}
     assert seen == {point: STEPS[job][point][1] for point in seen}

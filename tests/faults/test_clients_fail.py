@@ -1,4 +1,4 @@
-"""Clients are killed in each phase, stop, are slow, upload wrongly, or crash again and again."""
+"""Clients are killed in each phase, stop, are slow, send invalid uploads, or crash repeatedly."""
 
 import random
 
@@ -15,22 +15,22 @@ PHASES = {
     "trained": ("train", "after", 2),
     "uploaded": ("upload", "after", 2),
 }
-"""Point, side and call by phase: of round 2, but for the first."""
+"""Point, side and call by phase. All but the first are in round 2."""
 SHARES = (0.0, 0.1, 0.3, 0.5)
 SECONDS_TO_WAIT = 2
-"""The deadline of rounds in which somebody is not waited for."""
+"""Deadline of rounds that close without one of the clients."""
 IMPATIENT = ALL_OF_THREE.policy(deadlineSeconds=SECONDS_TO_WAIT, minReports=2)
-"""A job that goes on without its third client at the deadline."""
+"""A job that continues without its third client at the deadline."""
 
 
 def victims(share, phase):
-    """Some of ten clients; the first makes the initial model, so its uploads count differently."""
+    """Pick some of ten clients. The first creates the initial model, so its uploads count differently."""
     return random.Random(f"{phase}/{share}").sample(range(1, 10), k=round(share * 10))
 
 
 @pytest.mark.parametrize("share", SHARES)
 @pytest.mark.parametrize("phase", PHASES)
-def test_clients_that_are_killed_come_back_and_nobody_notices(disturbed, phase, share):
+def test_killed_clients_restart_without_affecting_the_result(disturbed, phase, share):
     point, when, nth = PHASES[phase]
     killed = victims(share, phase)
     faults = [Fault(program=f"client-{index}", point=point, when=when, nth=nth) for index in killed]
@@ -44,7 +44,7 @@ def test_a_client_that_is_killed_in_the_middle_of_its_upload_sends_it_again(dist
 
 
 @pytest.mark.parametrize("phase", ["training", "trained"])
-def test_a_client_that_crashes_again_and_again_is_lost_and_the_others_go_on(disturbed, phase):
+def test_a_crash_looping_client_is_lost_and_the_others_continue(disturbed, phase):
     job = ALL_OF_TEN.policy(minReports=9).group(backoffLimit=2).having(minClients=9)
     point, when, _ = PHASES[phase]
     fault = Fault(program="client-3", point=point, when=when, times=100)
@@ -77,11 +77,11 @@ def test_a_client_that_is_slow_is_not_waited_for_beyond_the_deadline(disturbed):
     assert (without.close_reason, [item.client for item in without.contributors]) == ("Deadline", [0, 1])
 
 
-def test_an_update_that_comes_late_is_refused_and_in_no_model(disturbed):
+def test_a_late_update_is_rejected_and_never_aggregated(disturbed):
     fault = Fault(program="client-1", point="upload", when="late", nth=2)
     outcome = disturbed("upload sent late", IMPATIENT, fault, calm=ALL_OF_THREE)
     (answer,) = outcome.answers("upload when the round was closed")
-    # The client gives up at its own deadline, too, and says so: whichever the aggregator heard first.
+    # The client also reports its own timeout, so the reason depends on which the aggregator sees first.
     assert answer in ("round-closed", "already-reported")
     assert [item.client for item in outcome.evidence.rounds[2].contributors] == [0, 2]
 
@@ -90,11 +90,11 @@ def test_an_update_that_comes_late_is_refused_and_in_no_model(disturbed):
 def test_an_update_that_is_sent_twice_counts_once(disturbed, nth):
     fault = Fault(program="client-1", point="upload", when="twice", nth=nth)
     (answer,) = disturbed("upload sent wrongly", ALL_OF_THREE, fault).answers("upload again")
-    # The same update of a round that is open changes nothing; it may have been committed meanwhile.
+    # A duplicate has no effect on an open round, but the round may already be committed.
     assert answer in (None, "round-closed")
 
 
-def test_an_update_for_an_older_attempt_is_refused_and_in_no_model(disturbed):
+def test_an_update_for_an_older_attempt_is_rejected_and_never_aggregated(disturbed):
     faults = [
         Fault(program="aggregator", point="fold", nth=4),  # the first of round 2
         Fault(program="client-1", point="upload", when="older", calls=100),

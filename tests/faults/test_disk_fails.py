@@ -1,4 +1,4 @@
-"""The disk is full or read-only for a while, or what was on it comes back damaged, missing, or another job's."""
+"""The disk is temporarily full or read-only, or its contents are damaged, missing, or from another job."""
 
 import os
 import shutil
@@ -14,9 +14,9 @@ from tests.support.faults.points import Fault
 ERRORS = ("ENOSPC", "EROFS", "EIO")
 """Full, read-only, broken."""
 REFUSED = {"checkpoint write": 20, "fsync": 28, "rename": 12, "log write": 4}
-"""What the aggregator's disk refuses, and how often an undisturbed run does it."""
+"""Disk operations that fail in the aggregator, and their counts in an undisturbed run."""
 REFUSALS = 3
-"""So many calls in a row are refused."""
+"""Number of consecutive failing calls."""
 SMALL_DISK, ENOUGH = "300k", "16m"
 """Less than one model of the large job, and more than it needs."""
 
@@ -32,13 +32,13 @@ SMALL_DISK, ENOUGH = "300k", "16m"
         *(("fedjob", "status fsync", nth, error) for nth in (2, 4, 6, 8) for error in ERRORS),
     ],
 )
-def test_a_disk_that_refuses_for_a_while_delays_the_job_and_loses_nothing(disturbed, program, point, nth, error):
+def test_a_disk_that_fails_temporarily_delays_the_job_and_loses_nothing(disturbed, program, point, nth, error):
     fault = Fault(program=program, point=point, nth=nth, action=error, calls=REFUSALS, times=REFUSALS)
     assert disturbed("disk refuses", ALL_OF_THREE, fault).happened
 
 
 def mounted(folder, size):
-    """A small disk of its own; ``False`` where this user may not mount one."""
+    """Mount a small file system. The result is ``False`` if this user may not mount."""
     if sys.platform != "linux" or os.geteuid() != 0:
         return False
     folder.mkdir(parents=True)
@@ -56,7 +56,7 @@ def small_disk(tmp_path):
     subprocess.run(["umount", "--lazy", str(folder)], check=True)
 
 
-def test_a_disk_that_is_really_full_is_named_and_the_job_goes_on_when_there_is_room(disturbed, small_disk):
+def test_a_full_disk_is_reported_and_the_job_continues_once_there_is_space(disturbed, small_disk):
     def make_room(live):
         live.until(lambda: live.folder.document() and live.folder.status().reason == "CheckpointFailed", "the reason")
         assert "No space left" in live.folder.status().message
@@ -65,13 +65,13 @@ def test_a_disk_that_is_really_full_is_named_and_the_job_goes_on_when_there_is_r
     disturbed("disk refuses", LARGE_UPDATES, meanwhile=make_room)
 
 
-# What was on the disk
+# Damaged disk contents
 
 LOG = "aggregator/rounds.jsonl"
 
 
 def checkpoint(number):
-    """The file of a model, in the folder of a run."""
+    """Return the file of a model, in the folder of a run."""
     return f"aggregator/checkpoints/round-{number:06}.safetensors"
 
 
@@ -104,23 +104,23 @@ NEEDED += [(LOG, damage) for damage in ("torn", "emptied", "missing")]
 
 
 def hold_round_three(live):
-    """Kill `fedjob run` once the model of round 2 is committed and nobody has finished the third round."""
+    """Kill `fedjob run` once the model of round 2 is committed and no client has finished the third round."""
     hold(live.root, 3)
     live.until(lambda: live.folder.committed() >= 2, "the commit of round 2")
     live.kill()
 
 
 class Change:
-    """Changes the folder of a run when all its programs have ended, and lets its third round go on.
+    """Modifies a run's folder after its programs have exited, and unblocks the third round.
 
     Args:
-        change: Told the folder.
+        change: Called with the folder.
     """
 
     def __init__(self, change):
         self._change = change
         self.rounds = ()
-        """The round log before."""
+        """The round log before the change."""
 
     def __call__(self, live):
         live.until_gone()
@@ -130,15 +130,15 @@ class Change:
 
 
 def contents(folder):
-    """All files of a folder but the lock."""
+    """Return all files in a folder except the lock."""
     files = sorted(path for path in folder.rglob("*") if path.is_file() and path.name != ".lock")
     return {path.relative_to(folder): path.read_bytes() for path in files}
 
 
 @pytest.mark.parametrize(("name", "damage"), NEEDED)
-def test_what_is_committed_and_damaged_fails_the_job_and_repeats_nothing(disturbed, name, damage):
+def test_damaged_committed_data_fails_the_job_without_repeating_work(disturbed, name, damage):
     change = Change(lambda folder: DAMAGE[damage](folder / name))
-    # What the disk lost is told, so it is not lost silently: the log is judged as it was before.
+    # The loss is reported, not silent, so the oracles check the log from before the damage.
     how = {"log": lambda: change.rounds, "meanwhile": hold_round_three, "between": change}
     outcome = disturbed("disk loses what is committed", ALL_OF_THREE, **how)
     assert name.rpartition("/")[2] in outcome.evidence.status.message

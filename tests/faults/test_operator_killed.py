@@ -12,13 +12,13 @@ MOST = {
     "pod create": {ALL_OF_THREE.name: 5, THREE_OF_SIX.name: 7},
     "pod delete": {ALL_OF_THREE.name: 4, THREE_OF_SIX.name: 6},
 }
-"""No undisturbed run has more calls."""
+"""Upper bound on the calls in an undisturbed run."""
 CERTAIN = 0.6
-"""This share of the calls is in every run; how often progress is looked at, and told, depends on time."""
+"""Share of the calls that every run makes. The number of progress polls and reports depends on timing."""
 
 
 def most(point, job):
-    """As many calls as are struck."""
+    """Return the number of calls to inject faults into."""
     found = MOST[point]
     return found if isinstance(found, int) else found[job]
 
@@ -43,6 +43,6 @@ def test_a_job_whose_operator_is_killed_is_resumed_as_if_nothing_had_happened(
 
 
 @pytest.mark.parametrize("job", [ALL_OF_THREE.name, THREE_OF_SIX.name])
-def test_every_call_of_an_undisturbed_run_is_struck(undisturbed, job):
+def test_every_call_of_an_undisturbed_run_is_covered(undisturbed, job):
     calm = undisturbed(JOBS[job])
     assert {point: calm.count(point) for point in MOST if calm.count(point) > most(point, job)} == {}

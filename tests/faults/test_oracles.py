@@ -1,4 +1,4 @@
-"""Each oracle accepts a run that nothing disturbed, and refuses each thing that it is there to refuse."""
+"""Each oracle accepts an undisturbed run and detects the violations that it is designed for."""
 
 from collections import Counter
 from dataclasses import replace
@@ -68,7 +68,7 @@ def the_only_problem(problems):
     return problems[0]
 
 
-def test_a_run_that_was_not_disturbed_passes_all():
+def test_an_undisturbed_run_passes_all_oracles():
     assert violations(CALM, CALM, STRICT) == []
     assert (lost_rounds(CALM), repeated_work(CALM)) == (0, 0)
 
@@ -79,7 +79,7 @@ def test_every_violation_begins_with_the_name_of_its_oracle():
 
 
 def told_in(row):
-    """The calm status with another last round."""
+    """Return the baseline status with a different last round."""
     return CALM.status.model_copy(update={"recent_rounds": (*CALM.status.recent_rounds[:2], row)})
 
 
@@ -111,11 +111,11 @@ OTHER = digest_of("other")
         (nothing_told, replace(CALM, secrets={}), "nobody looked"),
     ],
 )
-def test_what_an_oracle_is_there_to_refuse_is_refused(oracle, run, what):
+def test_each_oracle_detects_its_violations(oracle, run, what):
     assert what in the_only_problem(oracle(CALM, run, STRICT))
 
 
-def test_who_is_there_at_the_end_may_differ():
+def test_final_readiness_may_differ():
     absent = Condition(type="ClientsReady", status=Is.FALSE, reason="WaitingForClients", last_transition_time=EPOCH)
     assert converges(CALM, having(conditions=(complete(), absent)), STRICT) == []
 
@@ -125,7 +125,7 @@ def test_another_model_is_accepted_where_others_may_report():
     assert converges(CALM, other, OTHERS_MAY_REPORT) == []
 
 
-def test_a_fault_that_has_to_end_the_job_has_to_end_it_with_its_reason():
+def test_a_fatal_fault_must_end_the_job_with_its_reason():
     allowance = Allowance(end=("Failed", "CheckpointLost"))
     assert converges(CALM, having(phase=Phase.FAILED, reason="CheckpointLost"), allowance) == []
     assert converges(CALM, CALM, allowance)
@@ -137,12 +137,12 @@ def test_a_fault_that_has_to_end_the_job_has_to_end_it_with_its_reason():
     [(0, 1), (0, 2, 1), (0, 1, 1, 2), (1, 2), ()],
     ids=["lost", "reordered", "repeated", "begun late", "none"],
 )
-def test_rounds_that_are_not_one_after_the_other_are_refused(numbers):
+def test_non_consecutive_rounds_are_rejected(numbers):
     rounds = [record(number, *(CLIENTS if number else (0,))) for number in numbers]
     assert any("were committed" in told for told in rounds_once(CALM, logged(*rounds), OTHERS_MAY_REPORT))
 
 
-def test_a_failed_job_may_end_early_and_not_out_of_order():
+def test_a_failed_job_may_end_early_but_not_out_of_order():
     allowance = Allowance(end=("Failed", "CheckpointLost"))
     status = CALM.status.model_copy(update={"recent_rounds": CALM.status.recent_rounds[:2]})
     assert rounds_once(CALM, logged(*CALM.rounds[:2], status=status), allowance) == []
@@ -165,7 +165,7 @@ def test_other_reporters_are_accepted_where_the_fault_may_keep_some_from_reporti
     assert rounds_once(CALM, fewer, OTHERS_MAY_REPORT) == []
 
 
-def test_a_status_that_tells_another_story_than_the_round_log_is_refused():
+def test_a_status_that_contradicts_the_round_log_is_rejected():
     rows = CALM.status.recent_rounds
     assert rounds_once(CALM, having(recent_rounds=(*rows[:2], recent(2, 0, 1))), STRICT)
     assert rounds_once(CALM, having(recent_rounds=(*rows, recent(3, *CLIENTS))), STRICT)

@@ -1,4 +1,4 @@
-"""What is counted of fault runs, and of recoveries."""
+"""Statistics of fault runs and recovery times."""
 
 import json
 
@@ -9,7 +9,7 @@ from tests.faults.report import Collector, FaultRun, as_property
 
 
 class Report:
-    """A part of a test, as pytest tells of it."""
+    """A stand-in for pytest's report of a test phase."""
 
     def __init__(self, *runs, when="call", failed=False, nodeid="tests/faults/test_something.py::test_it"):
         self.nodeid = nodeid
@@ -50,7 +50,7 @@ def test_the_largest_differences_in_writes_are_kept(tmp_path):
     assert (found["mostWritesMore"], found["mostWritesFewer"]) == (4, 3)
 
 
-def test_a_run_whose_fault_did_not_happen_is_no_fault_run(tmp_path):
+def test_a_run_whose_fault_did_not_trigger_is_not_counted(tmp_path):
     told = counted(tmp_path, Report(a_run(happened=False)))
     assert told["classes"]["client killed"]["runs"] == 0
     assert told["classes"]["client killed"]["notReached"] == 1
@@ -64,7 +64,7 @@ def test_a_test_that_fails_anywhere_is_counted_and_its_run_only_once(tmp_path):
     assert told["classes"]["client killed"]["runs"] == 1
 
 
-def test_places_are_counted_each_for_itself_and_those_that_were_not_run_are_kept(tmp_path):
+def test_platforms_are_counted_separately_and_those_not_run_are_kept(tmp_path):
     file = tmp_path / "report.json"
     file.write_text(json.dumps({"e2e": {"failedTests": 0, "classes": {}}}))
     here, there = Report(a_run()), Report(a_run(where="api"), failed=True, nodeid="tests/faults/api/test_x.py::test_it")
@@ -77,7 +77,7 @@ def test_places_are_counted_each_for_itself_and_those_that_were_not_run_are_kept
 @pytest.mark.parametrize(
     ("count", "share", "expected"), [(1, 0.5, 1), (2, 0.5, 1), (20, 0.5, 10), (20, 0.95, 19), (100, 0.95, 95)]
 )
-def test_a_percentile_is_the_smallest_value_that_so_many_are_not_above(count, share, expected):
+def test_percentiles_use_the_nearest_rank(count, share, expected):
     assert percentile([float(number) for number in range(count, 0, -1)], share) == expected
 
 

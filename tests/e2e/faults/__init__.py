@@ -1,1 +1,1 @@
-"""What a real cluster does to a job: killed containers, restarted kubelets, drained and stopped nodes."""
+"""Fault tests on a real cluster: killed containers, restarted kubelets, drained and stopped nodes."""

@@ -1,4 +1,4 @@
-"""A kind cluster with two workers, and the judge of runs on it."""
+"""A kind cluster with two workers, and fixtures that check runs on it."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -19,13 +19,13 @@ HERE = Path(__file__).resolve().parent
 OWN_CLUSTER = "fedjob-faults"
 WORKERS = 2
 UNCOUNTED = "O5 few writes"
-"""Nobody counts the writes of an operator in its pod; the fault runs on an API server do."""
+"""Writes are not counted for an in-cluster operator; the API server fault runs cover them."""
 
 Judge = Callable[[str, Run], None]
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """With ``--subset`` keep the first moment of the tests that are marked for it."""
+    """With ``--subset``, keep only the first fault time of the marked tests."""
     if config.getoption("--subset"):
         dropped = [item for item in items if item.path.parent == HERE and not _is_of_subset(item)]
         config.hook.pytest_deselected(items=dropped)
@@ -49,7 +49,7 @@ def cluster() -> Iterator[str]:
 
 @pytest.fixture
 def nodes(kubectl: Kubectl) -> Iterator[Nodes]:
-    """The cluster's nodes; all of them are ready, and take pods, when the test is over."""
+    """The cluster's nodes, restored to ready and schedulable after the test."""
     nodes = Nodes(kubectl)
     yield nodes
     for node in nodes.workers():
@@ -68,7 +68,7 @@ def undisturbed(installation: Installation) -> Evidence:
 
 @pytest.fixture
 def judge(undisturbed: Evidence, request: pytest.FixtureRequest) -> Judge:
-    """Let a run come to its end, ask the oracles about it, and count it."""
+    """Wait for a run to finish, check it against the oracles, and record it."""
 
     def ask(fault_class: str, run: Run) -> None:
         run.until_complete()

@@ -1,4 +1,4 @@
-"""Follows the logs of all containers of a job while pods and nodes come and go: what is gone cannot be read later."""
+"""Streams the logs of a job's containers, because logs are lost when a pod or node disappears."""
 
 import json
 import subprocess
@@ -10,34 +10,34 @@ from tests.support.kubectl import CommandError, Document, Kubectl
 
 LOOK_SECONDS: Final = 0.5
 Key = tuple[str, str, int]
-"""Name of a pod, its unique id, and how often its container was restarted."""
+"""Pod name, pod UID and container restart count."""
 
 
 @dataclass(slots=True)
 class JobLogs:
-    """Follows the logs of a job from a thread of its own.
+    """Follows the logs of a job in a background thread.
 
     Args:
-        kubectl: In the job's namespace.
+        kubectl: Kubectl bound to the job's namespace.
         selector: Selects the job's pods.
     """
 
     kubectl: Kubectl
     selector: str
     lines: dict[Key, dict[str, None]] = field(default_factory=dict)
-    """What was read of each container: lines with their time, so that one that is read again is not counted twice."""
+    """Lines read from each container, with timestamps for deduplication."""
     _followers: dict[Key, tuple[subprocess.Popen[str], threading.Thread]] = field(default_factory=dict)
-    """Each ``kubectl logs --follow``, which ends with its container or the connection to its node, and who reads it."""
+    """Each ``kubectl logs --follow`` process and its reader. It exits with its container or node connection."""
     _stop: threading.Event = field(default_factory=threading.Event)
     _thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Begin."""
+        """Start following the logs."""
         self._thread = threading.Thread(target=self._run, name=f"logs of {self.selector}", daemon=True)
         self._thread.start()
 
     def stop(self) -> None:
-        """End, with all processes."""
+        """Stop following and terminate all processes."""
         self._stop.set()
         if self._thread is not None:
             self._thread.join()
@@ -47,7 +47,7 @@ class JobLogs:
             reader.join()
 
     def texts(self) -> dict[str, str]:
-        """What every container said, by pod and restart."""
+        """Return the log of every container, by pod and restart."""
         return {f"{name}#{restart}": "\n".join(lines) for (name, _, restart), lines in self.lines.items()}
 
     def _run(self) -> None:
@@ -55,7 +55,7 @@ class JobLogs:
             try:
                 pods = self.kubectl.list("pods", self.selector)
             except (CommandError, subprocess.TimeoutExpired, json.JSONDecodeError):
-                continue  # the API server is asked again
+                continue  # retry on the next poll
             for pod in pods:
                 self._follow(pod)
 

@@ -1,4 +1,4 @@
-"""The nodes of a kind cluster, which are containers: what can be done to them from outside."""
+"""Fault injection for the nodes of a kind cluster, which are containers."""
 
 import os
 import shlex
@@ -9,9 +9,9 @@ from typing import Any, Final
 from tests.support.kubectl import Kubectl, command, wait_until
 
 NODE_SECONDS: Final = 180.0
-"""How long a node may take to be ready again, or to be missed."""
+"""Timeout for a node to become ready or not ready."""
 NETWORK_COMMAND: Final = "FEDJOB_E2E_NETWORK_COMMAND"
-"""Environment variable: repairs the network after a node was started, where no DaemonSet of the cluster does that."""
+"""Environment variable with a command that repairs a restarted node's network, if no DaemonSet does."""
 ROLE: Final = "node-role.kubernetes.io/control-plane"
 
 _KILL: Final = """\
@@ -21,7 +21,7 @@ for folder in /proc/[0-9]*; do
 done
 exit 1
 """
-"""Run on a node: kill the program of a container, by its id and a word of its command line."""
+"""Node script that kills a container's program, given the container ID and part of its command line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,16 +31,16 @@ class Nodes:
     kubectl: Kubectl
 
     def workers(self) -> list[str]:
-        """Names of the nodes that take pods."""
+        """Return the names of the worker nodes."""
         nodes = self.kubectl.list("nodes")
         return sorted(node["metadata"]["name"] for node in nodes if ROLE not in node["metadata"]["labels"])
 
     def kill(self, pod: dict[str, Any], word: str) -> None:
-        """End the program of a pod by SIGKILL; its container is started again in the same pod.
+        """Send SIGKILL to a pod's program. Its container restarts in the same pod.
 
         Args:
-            pod: The pod as the API server holds it.
-            word: What the command line of the program contains.
+            pod: The pod object.
+            word: Substring of the program's command line.
         """
         (container,) = pod["status"]["containerStatuses"]
         identity = container["containerID"].partition("://")[2]
@@ -51,15 +51,15 @@ class Nodes:
         command("docker", "exec", node, "systemctl", "restart", unit)
 
     def drain(self, node: str) -> None:
-        """Evict all pods of a node and keep new ones away."""
+        """Cordon a node and evict its pods."""
         self.kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=120s")
 
     def uncordon(self, node: str) -> None:
-        """Let a node take pods again."""
+        """Mark a node as schedulable."""
         self.kubectl("uncordon", node)
 
     def stop(self, node: str) -> None:
-        """Stop a node, with everything that runs on it, at once."""
+        """Stop a node abruptly."""
         command("docker", "kill", node)
         wait_until(lambda: not self.is_ready(node), f"{node} is missed", NODE_SECONDS)
 
@@ -71,6 +71,6 @@ class Nodes:
         wait_until(lambda: self.is_ready(node), f"{node} is ready", NODE_SECONDS)
 
     def is_ready(self, node: str) -> bool:
-        """Whether a node reports that it is ready."""
+        """Return whether a node reports that it is ready."""
         conditions = self.kubectl.get("node", node)["status"]["conditions"]
         return any(item["type"] == "Ready" and item["status"] == "True" for item in conditions)

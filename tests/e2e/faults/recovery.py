@@ -1,8 +1,7 @@
-"""How soon a job on a kind cluster goes on after its aggregator was killed; as `tests.faults.recovery`.
+"""Measures recovery time on a kind cluster after the aggregator is killed, like `tests.faults.recovery`.
 
-Needs the installed chart with its images on the nodes, and kubectl and docker on PATH. Every kill has a job of its own,
-of four clients and rounds of about a second, and a seeded moment in a round. What is timed is what a watch of the
-status sees.
+Needs the installed chart with its images on the nodes, and kubectl and docker on PATH. Each kill uses a new job with
+four clients and rounds of about a second, at a seeded time within a round. Times come from a watch on the status.
 
     python -m tests.e2e.faults.recovery [--times 20] [--json FILE]
 """
@@ -30,7 +29,7 @@ ROUND_SECONDS: Final = 1.0
 
 
 def seconds_to_go_on(kubectl: Kubectl, aggregators: int, moments: random.Random) -> float:
-    """Start a job, kill the aggregator that leads, wait for the next round, delete the job."""
+    """Start a job, kill the leading aggregator, wait for the next round, and delete the job."""
     with running(kubectl, "job", aggregators=aggregators) as run:
         run.until_committed(2)
         leader = kubectl.get("pod", kubectl.status(run.name)["aggregator"]["leader"])
@@ -38,7 +37,7 @@ def seconds_to_go_on(kubectl: Kubectl, aggregators: int, moments: random.Random)
         rounds = _rounds(run)
         began = time.monotonic()
         Nodes(kubectl).kill(leader, "fedjob-aggregator")
-        # One that was being committed may still be; the next one has been worked for.
+        # A commit in progress may still complete, so only the next round proves recovery.
         wait_until(lambda: _rounds(run) > rounds + 1, "the next round")
         return time.monotonic() - began
 
@@ -48,7 +47,7 @@ def _rounds(run: Run) -> int:
 
 
 def measure(times: int, seed: int) -> dict[str, list[float]]:
-    """Seconds by measurement."""
+    """Return the times in seconds, by measurement."""
     moments = random.Random(seed)
     found: dict[str, list[float]] = {name: [] for name in AGGREGATORS}
     for _ in range(times):

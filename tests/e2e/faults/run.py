@@ -1,4 +1,4 @@
-"""One run of a job on the cluster, with what goes wrong meanwhile, and what it leaves behind for the oracles."""
+"""Runs a job on the cluster with injected faults and collects evidence for the oracles."""
 
 import base64
 import json
@@ -19,7 +19,7 @@ from tests.faults.evidence import Evidence, StatusSeen
 from tests.support.kubectl import RESOURCE, Document, Kubectl, committed, condition, wait_until
 
 END_SECONDS: Final = 420.0
-"""Deadline of a job with a fault: a node that is gone is missed after most of a minute only."""
+"""Timeout of a job with a fault. Detecting a lost node takes almost a minute."""
 ROUNDS: Final = 10
 CLIENTS: Final = 4
 KINDS: Final = ("pods", "services", "secrets", "networkpolicies", "persistentvolumeclaims")
@@ -27,7 +27,7 @@ _TRAINING: Final = re.compile(r"round (\d+): training begins")
 
 
 def manifest(name: str, *, aggregators: int = 1) -> Document:
-    """A job whose rounds take about a second, so that something can go wrong in them."""
+    """Build a job whose rounds take about a second, long enough to inject faults."""
     return digits(
         name,
         aggregator={
@@ -44,7 +44,7 @@ def manifest(name: str, *, aggregators: int = 1) -> Document:
 
 @dataclass(slots=True)
 class Run:
-    """A run that is going on."""
+    """A run in progress."""
 
     kubectl: Kubectl
     name: str
@@ -60,7 +60,7 @@ class Run:
         """Wait until the job is Complete, its clients are gone, and its model is served."""
         self.kubectl.wait_for_job(self.name, is_complete, "Complete", END_SECONDS)
         wait_until(lambda: len(self.pods()) == 1, "the release of the clients", 60)
-        # a kubelet that starts again calls every pod unready at first, also that of a job that ended meanwhile
+        # a restarted kubelet briefly reports every pod as not ready, even if its job has finished
         self.kubectl.wait_for_job(self.name, _is_served, "its model's aggregator", 60)
 
     def until_reason(self, reason: str) -> str:
@@ -69,13 +69,13 @@ class Run:
         return str(found["message"])
 
     def pods(self, role: str | None = None) -> list[Document]:
-        """Return the job's pods by name, but for failed ones, which are kept for their logs."""
+        """Return the job's pods by name, except failed ones, which are kept for their logs."""
         selector = job_selector(self.name) + (f",fedjob.dev/role={role}" if role else "")
         pods = [pod for pod in self.kubectl.list("pods", selector) if pod["status"].get("phase") != "Failed"]
         return sorted(pods, key=lambda pod: str(pod["metadata"]["name"]))
 
     def evidence(self) -> Evidence:
-        """Read what the oracles ask for, and delete the job."""
+        """Collect the evidence for the oracles and delete the job."""
         document = self.kubectl.job(self.name)
         (aggregator,) = self.pods("aggregator")
         log = self.kubectl("exec", aggregator["metadata"]["name"], "--", "cat", f"/data/{ROUND_LOG_NAME}")
@@ -101,7 +101,7 @@ class Run:
         )
 
     def _processes(self) -> Iterator[tuple[int, list[int], bool]]:
-        """Of each process of a client: its index, the rounds that it trained in, whether another one followed it."""
+        """Return each client process's index, the rounds it trained in, and whether it was replaced."""
         found: dict[int, list[tuple[str, list[int]]]] = {}
         for (pod, _, _), lines in self.logs.lines.items():
             if place := re.fullmatch(rf"{self.name}-client-(\d+)-\d+", pod):
@@ -117,7 +117,7 @@ class Run:
             yield from ((client, number) for number in rounds)
 
     def _deaths(self) -> Iterator[tuple[int, int]]:
-        """A process that another one followed died in the last round that it trained in, as far as can be known."""
+        """Count crashes, assuming that a replaced process died in the last round it trained in."""
         for client, rounds, was_followed in self._processes():
             if was_followed and rounds:
                 yield client, rounds[-1]

@@ -1,6 +1,6 @@
-"""Programs and leaders killed, services restarted, nodes drained and stopped, at seeded moments.
+"""Kills programs and leaders, restarts services, and drains and stops nodes, at seeded times.
 
-The model is that of the undisturbed run.
+The final model must match the undisturbed run's.
 """
 
 import random
@@ -11,11 +11,11 @@ from tests.e2e.faults.run import CLIENTS, ROUNDS, running
 from tests.support.kubectl import wait_until
 
 SEEDS = range(3)
-"""How often each is killed, in runs of their own."""
+"""Number of kills per program, each in a separate run."""
 
 
 def moment(*parts: object) -> random.Random:
-    """What is drawn for one run."""
+    """Return the random source for one run."""
     return random.Random(" ".join(map(str, parts)))
 
 
@@ -63,12 +63,12 @@ def test_clients_are_killed(kubectl, nodes, judge, seed):
 
 
 def node_of(run, role):
-    """The node of a job's first pod of a role."""
+    """Return the node of a job's first pod of a role."""
     return run.pods(role)[0]["spec"]["nodeName"]
 
 
 def early(seed):
-    """A round that is committed when something happens."""
+    """Pick an early round after which to inject the fault."""
     return random.Random(seed).randrange(ROUNDS // 2)
 
 
@@ -84,7 +84,7 @@ def test_a_service_of_every_worker_is_restarted(kubectl, nodes, judge, unit, see
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_node_of_clients_is_drained_and_they_move(kubectl, nodes, judge, seed):
+def test_clients_move_when_their_node_is_drained(kubectl, nodes, judge, seed):
     with running(kubectl, "job") as run:
         run.until_committed(early(seed))
         (home,) = {node_of(run, "aggregator")}
@@ -95,7 +95,7 @@ def test_the_node_of_clients_is_drained_and_they_move(kubectl, nodes, judge, see
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_aggregator_waits_for_its_drained_node_and_goes_on(kubectl, nodes, judge, seed):
+def test_the_aggregator_waits_for_its_drained_node_and_resumes(kubectl, nodes, judge, seed):
     with running(kubectl, "job") as run:
         run.until_committed(early(seed))
         home = node_of(run, "aggregator")
@@ -119,7 +119,7 @@ def test_a_node_stops_and_is_started_again(kubectl, nodes, judge, which, seed):
 
 
 def leader_of(run):
-    """The pod that leads."""
+    """Return the leader's pod."""
     return run.kubectl.get("pod", run.kubectl.status(run.name)["aggregator"]["leader"])
 
 
@@ -133,7 +133,7 @@ def test_the_leader_is_killed(kubectl, nodes, judge, seed):
 
 @pytest.mark.subset
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_leader_is_gone_with_its_volume(kubectl, judge, seed):
+def test_the_leader_and_its_volume_are_lost(kubectl, judge, seed):
     with running(kubectl, "job", aggregators=3) as run:
         run.until_committed(0)
         pod = leader_of(run)
@@ -143,7 +143,7 @@ def test_the_leader_is_gone_with_its_volume(kubectl, judge, seed):
             if "persistentVolumeClaim" in volume
         ]
         gone = [f"pvc/{claim}", f"pod/{pod['metadata']['name']}"]
-        # In one call and early: a complete job keeps one copy, and nobody takes the place of the leader.
+        # Delete early and in one call: a complete job keeps one copy, so no standby would take over.
         run.until_committed(random.Random(seed).randrange(ROUNDS // 2))
         kubectl("delete", *gone, "--wait=false", "--grace-period=0", "--force")
         judge("leader of three aggregators gone with its volume", run)

@@ -1,4 +1,4 @@
-"""All fault runs of a session, several at once: each test asks for the outcome of its own."""
+"""Runs the fault cases of a session concurrently. Each test waits for the outcome of its case."""
 
 import random
 from collections.abc import Callable, Iterable
@@ -17,12 +17,12 @@ AT_ONCE: Final = 6
 WAITING_AT_ONCE: Final = 12
 """Runs that wait most of the time."""
 REQUESTS: Final = {(ALL, "write"): 26, (ALL, "call"): 29, (SOME, "write"): 30, (SOME, "call"): 25}
-"""How many an undisturbed run makes."""
+"""Request counts of an undisturbed run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Case:
-    """A fault that happens to a job. Equal names are equal runs."""
+    """A fault injected into a job. Cases with the same name share a run."""
 
     fault_class: str
     """A key of `ALLOWANCES`."""
@@ -31,31 +31,31 @@ class Case:
     arm: Callable[[Run], None]
     """Called when the first operator is ready and the job was not created yet; may create it."""
     name: str = ""
-    """Which one of its class."""
+    """Identifies the case within its class."""
     reach: Literal["direct", "api-proxy"] = "direct"
     """How operators reach pods; calls can be disturbed only on their way through the API server."""
     waits: bool = False
     """Whether most of the run is waiting."""
 
     def __str__(self) -> str:
-        """Tell its kind, of which ``--subset`` keeps a part."""
+        """Return the kind of case, which ``--subset`` samples by."""
         return f"{self.fault_class.replace(' ', '-')}-{self.job}"
 
     @property
     def key(self) -> str:
-        """Its name among all."""
+        """The unique name of the case."""
         return f"{self}-{self.name}".removesuffix("-")
 
 
 def moments(seed: str, job: str, of: Literal["write", "call"], count: int) -> list[Moment]:
-    """Moments of a run, drawn by a seed, in order; the same for the same arguments."""
+    """Return seeded fault times for a run, in order."""
     last = REQUESTS[job, of] - 4  # the last ones only release the clients
     numbers = random.Random(f"{seed} {job} {of}").sample(range(2, last), count)
     return [Moment(of, number) for number in sorted(numbers)]
 
 
 def _nothing(_: Run) -> None:
-    """Undisturbed."""
+    """Inject no fault."""
 
 
 UNDISTURBED: Final = {
@@ -65,23 +65,23 @@ UNDISTURBED: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """How a run ended."""
+    """The result of a run."""
 
     evidence: Evidence
     happened: list[str]
     problems: list[str]
     missed: list[Moment]
-    """Moments that this run did not have; what was meant for them happened at its end."""
+    """Moments that the run never reached. Their faults were injected at the end."""
     writes: int
     calls: int
 
 
 class Campaign:
-    """Runs cases, as many at once as is good for the machine.
+    """Runs cases concurrently, within the machine's capacity.
 
     Args:
-        stage: Where.
-        cases: All that will be asked for, in that order.
+        stage: The shared test environment.
+        cases: All cases, in the order in which tests request them.
     """
 
     def __init__(self, stage: Stage, cases: Iterable[Case]) -> None:
@@ -90,7 +90,7 @@ class Campaign:
         self._waiting = ThreadPoolExecutor(WAITING_AT_ONCE)
         self._outcomes: dict[str, Future[Outcome]] = {}
         for case in UNDISTURBED.values():
-            # Alone: on a busy machine clients become ready one by one, and each is told.
+            # Run alone: on a busy machine, clients become ready one by one, each causing a write.
             self._outcomes[case.key] = self._busy.submit(self._run, case)
             wait([self._outcomes[case.key]])
         for case in cases:
@@ -98,12 +98,12 @@ class Campaign:
             self._outcomes[case.key] = pool.submit(self._run, case)
 
     def close(self) -> None:
-        """Drop what has not begun."""
+        """Cancel the cases that have not started."""
         for pool in (self._busy, self._waiting):
             pool.shutdown(cancel_futures=True)
 
     def outcome(self, case: Case) -> Outcome:
-        """Wait for the end of a case."""
+        """Wait for a case to finish."""
         return self._outcomes[case.key].result()
 
     def _run(self, case: Case) -> Outcome:

@@ -1,4 +1,4 @@
-"""The fault runs on a real API server: all that were asked for begin with the first test, several at once."""
+"""Fault runs on a real API server. All selected runs are queued with the first test and run concurrently."""
 
 from collections.abc import Callable, Iterator
 
@@ -14,11 +14,11 @@ from tests.support.repository import ROOT
 
 FOLDER = ROOT / "tests/faults/api"
 SECONDS = 900
-"""Deadline of each test: the run that it asks for may have to wait for others."""
+"""Timeout of each test, whose run may be queued behind others."""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark every test of this folder; one that needs the processors for itself comes before the runs of all others."""
+    """Mark the tests in this folder, and run those that need exclusive CPU access first."""
     items.sort(key=lambda item: item.path != FOLDER / "test_freezes.py")
     for item in items:
         if item.path.is_relative_to(FOLDER):
@@ -28,7 +28,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    """The API server and what is around it."""
+    """The API server and its supporting processes."""
     with Stage.open(tmp_path_factory.mktemp("faults"), find_assets()) as stage:
         yield stage
 
@@ -45,7 +45,7 @@ def campaign(stage: Stage, request: pytest.FixtureRequest) -> Iterator[Campaign]
 
 @pytest.fixture
 def judge(campaign: Campaign, request: pytest.FixtureRequest) -> Callable[[Case], None]:
-    """Ask all oracles about a run with a fault, and count it."""
+    """Check a fault run against all oracles and record it."""
 
     def ask(case: Case) -> None:
         outcome = campaign.outcome(case)

@@ -1,4 +1,4 @@
-"""What a run on the API server leaves behind, read for the oracles."""
+"""Collects evidence for the oracles from a run on the API server."""
 
 import base64
 import json
@@ -17,11 +17,11 @@ from tests.support.cluster.access import Document
 from tests.support.cluster.cluster import OWNED, eventually
 
 GONE_SECONDS: Final = 30.0
-"""How long what belongs to a deleted job may take to go."""
+"""Timeout for the garbage collection of a deleted job's objects."""
 
 
 def gather(run: Run, job: Document) -> Evidence:
-    """Delete the job of a settled run, and return what was seen of it.
+    """Delete the job of a settled run and return the evidence.
 
     Args:
         run: The run.
@@ -51,7 +51,7 @@ def gather(run: Run, job: Document) -> Evidence:
 
 
 def volume_of(run: Run) -> Path:
-    """The aggregator's."""
+    """Return the aggregator's volume."""
     claims = run.cluster.api.list("persistentvolumeclaims", run.namespace)
     (uid,) = [claim["metadata"]["uid"] for claim in claims if "-aggregator-" in claim["metadata"]["name"]]
     return run.cluster.folder / "node" / "volumes" / str(uid)

@@ -1,8 +1,8 @@
-"""How soon a job on a real API server goes on after something was killed; as `tests.faults.recovery`.
+"""Measures recovery time on a real API server after a kill, like `tests.faults.recovery`.
 
-Jobs of three clients, an evaluator and many rounds; a seeded moment for each kill. The operator is
-started as usual, imports included; the programs of pods are copies of a process that has imported them, so from the
-seconds of theirs the start of a container and of Python are missing.
+Each job has three clients, an evaluator and many rounds, and each kill has a seeded time. The operator starts normally,
+including imports. Pod programs are forked from a preloaded process, so their times exclude container and Python
+startup.
 
     python -m tests.faults.api.recovery [--times 20] [--json FILE]
 """
@@ -29,15 +29,15 @@ AGAIN: Final = f"{WHERE}operator killed, from its start to the next committed ro
 AGGREGATOR: Final = f"{WHERE}aggregator killed, from the kill to the next committed round"
 CLIENT: Final = f"{WHERE}client killed, from the kill to the next committed round"
 GOALS: Final[Goals] = {OPERATOR: 5.0, AGAIN: None, AGGREGATOR: 15.0, CLIENT: 60.0}
-"""The goal of a client is the deadline of a round."""
+"""The target for a client is the round deadline."""
 
 
 class Measured(Endless):
-    """A job that goes on and on, in which each program is killed once: so the node starts it again at once.
+    """A long-running job in which each program is killed only once, so that it restarts without backoff.
 
     Args:
         run: Its run.
-        moments: Draws the moments.
+        moments: Random generator for kill times.
     """
 
     def __init__(self, run: Run, moments: random.Random) -> None:
@@ -49,11 +49,11 @@ class Measured(Endless):
 
     @property
     def namespace(self) -> str:
-        """Where it is."""
+        """The job's namespace."""
         return self._run.namespace
 
     def operator(self) -> tuple[float, float]:
-        """Kill the operator and start it again; seconds to its first request, and to the next round."""
+        """Kill and restart the operator. Return the seconds to its first request and to the next round."""
         rounds = self.moment()
         self._run.restart_operator()
         began, _ = self._run.restarts[-1]
@@ -63,19 +63,19 @@ class Measured(Endless):
         return first, again
 
     def pod(self, name: str) -> float:
-        """Kill a pod's program; seconds to the next round."""
+        """Kill a pod's program and return the seconds to the next round."""
         rounds = self.moment()
         began = time.monotonic()
         self._run.kill_pod(name)
         return self._until_more(rounds, began)
 
     def _until_more(self, rounds: int, began: float) -> float:
-        # One that was being committed may still be; the next one has been worked for.
+        # A commit in progress may still complete, so only the next round proves recovery.
         return self.until(began, lambda: self.rounds() > rounds + 1)
 
 
 def measure(times: int, seed: int) -> dict[str, list[float]]:
-    """Seconds by measurement."""
+    """Return the times in seconds, by measurement."""
     moments = random.Random(seed)
     found: dict[str, list[float]] = {name: [] for name in GOALS}
     with tempfile.TemporaryDirectory(prefix="fedjob-recovery-") as folder, ExitStack() as whole:

@@ -1,4 +1,4 @@
-"""One run of one job on the API server, with what goes wrong meanwhile."""
+"""One run of a job on the API server, with injected faults."""
 
 import asyncio
 import time
@@ -16,9 +16,9 @@ from tests.support.cluster.operators import OperatorProcess, Operators
 from tests.support.cluster.proxy import CALL, Call, Proxy
 
 END_SECONDS: Final = 120.0
-"""Deadline of a job, generous: the machine may be busy, and some faults make everybody wait."""
+"""Timeout of a job, generous because the machine may be busy and some faults stall the run."""
 QUIET_SECONDS: Final = 0.5
-"""A job is settled when nothing was written for so long after its pods were gone."""
+"""A job is settled after this long without writes, once its pods are gone."""
 Act = Callable[[], None]
 NAME = "j"
 ALL = "all"
@@ -29,12 +29,12 @@ CLIENTS = {ALL: 3, SOME: 6}
 
 
 def manifest(which: str, folder: Path, **spec: Any) -> Document:
-    """A job.
+    """Build a job manifest.
 
     Args:
         which: `ALL` or `SOME`.
-        folder: Where its trainers note what they do.
-        spec: Fields in the place of the usual ones.
+        folder: Folder that the trainers log to.
+        spec: Overrides for the spec.
     """
     return a_steered_job(
         NAME,
@@ -54,20 +54,20 @@ def manifest(which: str, folder: Path, **spec: Any) -> Document:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """A request of the operator that is started first."""
+    """A point in a run, identified by a request of the first operator."""
 
     of: Literal["write", "call"]
     """A write to the API server, or a call to a pod."""
     nth: int
     """Its number, from 1."""
     side: Literal["before", "after"] = "before"
-    """Of what is asked for being done."""
+    """Position relative to the execution of the request."""
 
     def __str__(self) -> str:
         return f"{self.side}-{self.of}-{self.nth}"
 
     def is_now(self, call: Call, side: str) -> bool:
-        """Whether this is it."""
+        """Return whether a request matches this moment."""
         return self.side == side and self.nth == call.nth and (self.of == CALL) == (call.verb == CALL)
 
 
@@ -80,13 +80,13 @@ class _Trigger:
 
 
 class Run:
-    """A run that is going on.
+    """A run in progress.
 
     Args:
-        stage: Its surroundings.
-        which: Which job.
-        reach: How operators reach pods: ``direct``, or ``api-proxy`` and so through the run's own proxy.
-        stack: Closes what the run opens.
+        stage: The shared test environment.
+        which: The job variant.
+        reach: Route from operators to pods: ``direct``, or ``api-proxy``, which uses the run's proxy.
+        stack: Releases the run's resources.
     """
 
     def __init__(self, stage: Stage, which: str, reach: str, stack: ExitStack) -> None:
@@ -97,11 +97,11 @@ class Run:
         self.folder = stage.folder / "runs" / self.namespace
         self.folder.mkdir(parents=True)
         self.happened: list[str] = []
-        """What went wrong, in words."""
+        """Descriptions of the injected faults."""
         self.harmed: dict[int, float] = {}
-        """When processes of pods were made to end, by their id, in seconds of the wall clock."""
+        """Wall-clock times at which pod processes were killed, by process ID."""
         self.restarts: list[tuple[float, Counter[str]]] = []
-        """When the first operator was started again, on the monotonic clock, and how much had been asked for before."""
+        """Monotonic time of the first operator's restart, and the request count at that time."""
         self.is_submitted = False
         self.proxies: list[Proxy] = []
         self.operators: list[OperatorProcess] = []
@@ -115,20 +115,20 @@ class Run:
 
     @property
     def proxy(self) -> Proxy:
-        """What the first operator reaches the API server through."""
+        """The first operator's API server proxy."""
         return self.proxies[0]
 
     @property
     def operator(self) -> OperatorProcess:
-        """The one that is started first."""
+        """The first operator."""
         return self.operators[0]
 
     def start_operator(self, *, beside: OperatorProcess | None = None, is_copy: bool = True) -> OperatorProcess:
         """Start an operator of this namespace, with a proxy of its own.
 
         Args:
-            beside: Another one whose Lease and key it shares; else it has its own, as another release has.
-            is_copy: Whether it is a copy of a process that has imported it, or started as usual.
+            beside: An operator to share the Lease and key with. By default it has its own, like a separate release.
+            is_copy: Whether to fork it from a preloaded process instead of starting it normally.
         """
         proxy = self._stack.enter_context(self.cluster.proxy())
         self.proxies.append(proxy)
@@ -142,7 +142,7 @@ class Run:
         return operator
 
     def restart_operator(self) -> None:
-        """Kill the first operator and start it again at once, as a container that is restarted in its pod."""
+        """Kill the first operator and restart it immediately, like a container restart."""
         self.operator.kill()
         self.happened.append("the operator was killed")
         before = Counter(self.proxy.numbered)
@@ -150,22 +150,22 @@ class Run:
         self.operator.start(wait=False)
 
     def seconds_to_act(self) -> float | None:
-        """Seconds from the last restart of the first operator to its first request that is more than a look."""
+        """Return the seconds from the first operator's last restart to its first request other than a read."""
         began, before = self.restarts[-1]
         kinds = ((call, CALL if call.verb == CALL else "write") for call in self.proxy.calls if call.nth)
-        # What the dead one asked for may be answered later.
+        # Requests of the killed operator may still be answered later.
         later = [call.at for call, kind in kinds if call.nth > before[kind]]
         return min(later) - began if later else None
 
     # Moments
 
     def at(self, moment: Moment, act: Act, *, cuts: bool = False) -> None:
-        """Do something at a moment, once; the request waits until that is done.
+        """Run an action once at a given moment, blocking the request until it completes.
 
         Args:
-            moment: When.
-            act: What.
-            cuts: Whether the request, or its answer, goes no further: whoever asked is no more.
+            moment: The trigger.
+            act: The action.
+            cuts: Whether to drop the request or its response because the caller is dead.
         """
         self._triggers.append(_Trigger(moment, act, cuts))
 
@@ -180,22 +180,22 @@ class Run:
         return not any(trigger.cuts for trigger in due)
 
     def missed(self) -> list[Moment]:
-        """Moments that did not come: this run had fewer requests."""
+        """Return the moments that were not reached because the run made fewer requests."""
         return [trigger.moment for trigger in self._triggers if trigger.is_armed]
 
     def catch_up(self) -> None:
-        """Let happen now what its moment did not come for."""
+        """Run the actions of the missed moments now."""
         for trigger in self._triggers:
             if trigger.is_armed:
                 trigger.is_armed = False
                 trigger.act()
 
     def at_end(self, look: Callable[[], list[str]]) -> None:
-        """Look for problems when the run is over."""
+        """Register a check to run at the end."""
         self._looks.append(look)
 
     def problems(self) -> list[str]:
-        """What was found wrong besides what the oracles ask for."""
+        """Return the problems found by checks other than the oracles."""
         return self._failed + [problem for look in self._looks for problem in look()]
 
     # The job
@@ -206,15 +206,15 @@ class Run:
         self.cluster.submit(self.namespace, manifest(self.which, self.folder, **spec))
 
     def until_training(self, round_number: int) -> None:
-        """Wait until somebody trains in a round."""
+        """Wait until a client is training in a round."""
         eventually(lambda: has_trained(self.folder, round_number), f"training in round {round_number}")
 
     def _remaining(self) -> list[Document]:
-        """Return the job's pods but for failed ones, which are kept for their logs."""
+        """Return the job's pods, except failed ones, which are kept for their logs."""
         return [pod for pod in self.cluster.pods(self.namespace, NAME) if pod["status"].get("phase") != "Failed"]
 
     def until_committed(self, round_number: int) -> None:
-        """Wait until the status says that a round is committed."""
+        """Wait until the status shows that a round is committed."""
         self.cluster.until_committed(self.namespace, NAME, round_number, END_SECONDS)
 
     def settle(self) -> Document:
@@ -228,7 +228,7 @@ class Run:
         return time.monotonic() - max(call.at for call in self.writes()) > QUIET_SECONDS
 
     def writes(self) -> list[Call]:
-        """All writes of all operators that have to do with the job."""
+        """Return all operators' writes that concern the job."""
         return [
             call for proxy in self.proxies for call in proxy.calls if call.is_write and call.namespace == self.namespace
         ]
@@ -236,11 +236,11 @@ class Run:
     # Pods
 
     def pod_names(self, role: str | None = None) -> list[str]:
-        """Names of the job's pods."""
+        """Return the names of the job's pods."""
         return self.cluster.pod_names(self.namespace, NAME, role)
 
     def kill_pod(self, name: str) -> None:
-        """Kill a pod's program; the node starts it again in its place."""
+        """Kill a pod's program. The node restarts it in place."""
         self._harm(name)
         self.happened.append(f"the program of {name} was killed")
         self.cluster.crash((self.namespace, name))

@@ -1,4 +1,4 @@
-"""What all fault runs of a session share: one API server with its fake node, and a recorder."""
+"""The environment shared by a session's fault runs: an API server, its fake node and a recorder."""
 
 import asyncio
 import json
@@ -19,14 +19,14 @@ from tests.support.repository import ROOT
 
 BUFFER_BYTES = 1 << 22
 HANDS = 64
-"""Most faults that are being dealt at the same moment."""
+"""Maximum number of faults injected concurrently."""
 
 
 class Recorder:
-    """Remembers every version of the status of every job, by a watch of its own; it ends with the cluster.
+    """Watches all jobs and records every status version until the cluster stops.
 
     Args:
-        cluster: Where jobs are.
+        cluster: The cluster to watch.
     """
 
     def __init__(self, cluster: Cluster) -> None:
@@ -36,10 +36,10 @@ class Recorder:
         self._watching = cluster.background.run(self._begin())
 
     def history(self, namespace: str, *, until: str) -> tuple[StatusSeen, ...]:
-        """The statuses of the job of a namespace in the order in which they were written.
+        """Return the statuses of a namespace's job in write order.
 
         Args:
-            namespace: Has one job.
+            namespace: A namespace with one job.
             until: The ``resourceVersion`` that must have been seen.
         """
         eventually(lambda: self._versions.get(namespace, 0) >= int(until), f"version {until} on the recorder's watch")
@@ -71,19 +71,19 @@ class Recorder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stage:
-    """The surroundings of fault runs."""
+    """The shared environment of fault runs."""
 
     cluster: Cluster
     recorder: Recorder
     folder: Path
     hands: ThreadPoolExecutor
-    """What a fault does is done here, while the request that provoked it waits."""
+    """Runs fault actions while the triggering request waits."""
     _numbers: "count[int]" = field(default_factory=lambda: count(1))
 
     @classmethod
     @contextmanager
     def open(cls, folder: Path, assets: Path) -> Iterator["Stage"]:
-        """Start everything; nothing of it is left afterwards."""
+        """Start the environment and clean it up afterwards."""
         with (
             ApiServer.start(folder / "server", assets) as server,
             ThreadPoolExecutor(HANDS) as hands,
@@ -98,7 +98,7 @@ class Stage:
             assert cluster.node_errors() == []
 
     def namespace(self) -> str:
-        """A new namespace."""
+        """Create a namespace."""
         name = f"run-{next(self._numbers)}"
         self.cluster.server.create_namespace(name)
         return name

@@ -1,4 +1,4 @@
-"""The API server is away, slow to tell, behind, or refuses, while a job runs."""
+"""The API server is unavailable, delays events, serves stale data or rejects requests while a job runs."""
 
 import threading
 
@@ -11,19 +11,19 @@ from tests.support.cluster.proxy import CALL
 
 AWAY_SECONDS = 30.0
 SHORT_SECONDS = 3.0
-"""At more moments: requests are tried again meanwhile, and the operator's Lease is kept."""
+"""A short outage, tested at more moments. Requests are retried and the operator keeps its Lease."""
 STALE_SECONDS = 4.0
 BURST = 8
-"""Requests that are refused one after the other."""
+"""Number of consecutive rejected requests."""
 
 
 def later(seconds, act):
-    """Do something after a while, and do not wait for it."""
+    """Run an action in the background after a delay."""
     threading.Timer(seconds, act).start()
 
 
 def case_at(fault_class, moment, act, *, job, waits=False):
-    """A case whose act is told of its run."""
+    """Build a case whose action receives the run."""
     return Case(
         fault_class=fault_class,
         job=job,
@@ -77,7 +77,7 @@ def lose(every):
 
 
 def freeze_and_delete_a_client(run):
-    """The operator is not told that a participant is gone and another one has come."""
+    """Replace a participant while the operator receives no watch events."""
     hold(run.folder, 2)
     run.submit()
     run.until_training(2)
@@ -138,7 +138,7 @@ def go_stale(run):
 
 
 def go_stale_and_restart(run):
-    """A new operator begins with what is no longer true."""
+    """Restart the operator against stale data."""
     go_stale(run)
     later(STALE_SECONDS / 4, run.restart_operator)
 
@@ -164,10 +164,10 @@ REQUESTS_FAIL = [
 
 
 @pytest.mark.parametrize("case", [pytest.param(case, id=case.key) for case in WATCHES])
-def test_watches_that_tell_nothing_or_too_much_lose_and_repeat_nothing(judge, case):
+def test_dropped_or_duplicate_watch_events_cause_no_lost_or_repeated_work(judge, case):
     judge(case)
 
 
 @pytest.mark.parametrize("case", [pytest.param(case, id=case.key) for case in REQUESTS_FAIL])
-def test_an_api_server_that_fails_for_a_while_loses_and_repeats_nothing(judge, case):
+def test_a_temporary_api_server_failure_causes_no_lost_or_repeated_work(judge, case):
     judge(case)

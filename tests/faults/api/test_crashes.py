@@ -6,7 +6,7 @@ from tests.faults.api.campaign import REQUESTS, UNDISTURBED, Case
 from tests.faults.api.run import ALL, SOME, Moment
 
 MORE = 3
-"""A run may have so many requests more than the undisturbed one usually has."""
+"""Margin for requests beyond the usual count of an undisturbed run."""
 
 
 def killed(job, moment):
@@ -33,7 +33,7 @@ def test_an_operator_that_dies_before_or_after_a_request_loses_and_repeats_nothi
 
 
 @pytest.mark.parametrize("job", [ALL, SOME])
-def test_no_request_of_an_undisturbed_run_is_left_out(campaign, job):
+def test_every_request_of_an_undisturbed_run_is_covered(campaign, job):
     outcome = campaign.outcome(UNDISTURBED[job])
     assert outcome.writes <= REQUESTS[job, "write"] + MORE
     assert outcome.calls <= REQUESTS[job, "call"] + MORE

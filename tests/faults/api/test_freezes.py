@@ -1,4 +1,4 @@
-"""The API server stands still again and again, while the operator has 50 jobs and half a core."""
+"""The API server freezes repeatedly while the operator has 50 jobs and half a core."""
 
 import random
 import threading
@@ -23,13 +23,13 @@ FREEZE_SECONDS = (1.0, 40.0)
 STATUS_SECONDS = 20.0
 """How long after a freeze a new job may be without a status."""
 STALL_SECONDS = 60.0
-"""How long the Lease is not renewed by an operator that has stalled."""
+"""Time without a Lease renewal after which an operator counts as stalled."""
 SLICE_SECONDS = 0.01
 MAX_EXITS = 1
 
 
 class Frozen:
-    """An API server that stands still now and then, and an operator that has to live with it."""
+    """An API server that freezes periodically, and an operator that runs against it."""
 
     def __init__(self, server, folder):
         self.server = server
@@ -41,7 +41,7 @@ class Frozen:
         self.api.create("federatedjobs", "lab", a_job(name, **spec))
 
     def finish(self, name):
-        """Let a job be complete since long ago."""
+        """Mark a job as completed long ago."""
         ended = {"lastTransitionTime": "2026-01-01T00:00:00Z", "reason": "RoundsCompleted", "message": "2 rounds"}
         conditions = [{"type": "Complete", "status": "True", **ended}]
         status = {"phase": "Complete", "conditions": conditions, "rounds": {"committed": 2, "total": 2}}
@@ -59,13 +59,13 @@ class Frozen:
             process.resume()
 
     def freeze_briefly(self, operator, seconds):
-        """Freeze for what is long to a hurried operator; it renews its Lease again."""
+        """Freeze long enough for the shortened timeouts, and check that Lease renewal resumes."""
         self.freeze(seconds / FACTOR)
         before = self.renewed()
         self.until(operator, lambda: self.renewed() != before, "a new renewal of the Lease", STALL_SECONDS)
 
     def freeze_really(self, operator, seconds, name):
-        """Freeze; a new job gets its first status soon."""
+        """Freeze, then check that a new job gets its first status promptly."""
         self.freeze(seconds)
         self.apply(name)
         self.until(operator, lambda: self.phase(name), f"a status of {name}", STATUS_SECONDS)
@@ -75,7 +75,7 @@ class Frozen:
         return lease["spec"].get("renewTime")
 
     def until(self, operator, look, what, seconds):
-        """Wait; an operator that ended is started again, as a kubelet does."""
+        """Wait for a condition, restarting the operator if it exits, as a kubelet would."""
 
         def kept():
             if not operator.is_running:
@@ -88,7 +88,7 @@ class Frozen:
 
 @contextmanager
 def half_a_core(operator):
-    """Stop a process half of the time: that needs no rights."""
+    """Throttle a process by pausing it half of the time, which needs no privileges."""
     is_over = threading.Event()
 
     def alternate():
@@ -118,7 +118,7 @@ def frozen(tmp_path):
 
 
 @pytest.mark.timeout(1200)
-def test_the_operator_goes_on_after_every_freeze(frozen, request):
+def test_the_operator_recovers_after_every_freeze(frozen, request):
     rng = random.Random(5)
     jobs = [f"job-{number}" for number in range(JOBS)]
     for number, name in enumerate(jobs):

@@ -1,4 +1,4 @@
-"""Two operators at once, one that takes over, and one that wakes up when another has taken over."""
+"""Multiple operators: running concurrently, failing over, and waking up after a takeover."""
 
 import time
 
@@ -15,7 +15,7 @@ TAKEN_SECONDS = 60.0
 
 
 def patches(proxy, *, since=0.0):
-    """Statuses that were written through a proxy."""
+    """Return the statuses that were written through a proxy."""
     return [
         call for call in proxy.calls if call.resource == "federatedjobs/status" and call.code == 200 and call.at > since
     ]
@@ -43,7 +43,7 @@ def two_apart(run):
 
 
 def pause_at(moment):
-    """The operator stands still with a request on its way, until another one has taken over."""
+    """Pause the operator with a request in flight until another one has taken over."""
 
     def arm(run):
         def stand_still():
@@ -61,7 +61,7 @@ def pause_at(moment):
 
 
 def no_effect(run, since):
-    """The one that was paused holds no Lease: of what it writes nothing is taken."""
+    """Check that no write of the paused operator is accepted after it loses the Lease."""
     return [f"{call} of the operator that was paused was taken" for call in patches(run.proxy, since=since)]
 
 
