@@ -79,7 +79,7 @@ def reference(**changes):
 
 
 class Driver:
-    """Feeds events to the machine and keeps what it asked for; performs nothing by itself."""
+    """Feeds events to the machine and records its requested actions without performing them."""
 
     def __init__(self, state=None):
         self.state = state or State(boot_id=BOOT)
@@ -172,5 +172,5 @@ def opened(round_number=1, **changes):
 
 
 def restarted(state, **changes):
-    """What a new run of the program knows."""
+    """Return the state after a restart."""
     return replace(state, boot_id="another boot", current=None, **changes)

@@ -41,7 +41,7 @@ def spec(base, *, clients=3, **changes):
 
 
 def full(*_):
-    """A function of a disk without room."""
+    """Fail like a full disk."""
     raise OSError(28, "No space left on device")
 
 

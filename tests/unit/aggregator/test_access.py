@@ -1,4 +1,4 @@
-"""Who may use which route of an aggregator."""
+"""Access control for the aggregator's routes."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The folder: digests and their chain, and that a crash at any operation leaves what was before or what comes after."""
+"""The checkpoint folder: digests, their chain, and atomicity under a crash at any operation."""
 
 import hashlib
 import json
@@ -95,7 +95,7 @@ def test_equal_runs_have_equal_digests_whatever_the_job_and_the_term(tmp_path):
     assert digests[0] == digests[1]
 
 
-def test_what_is_there_is_found_again(tmp_path):
+def test_stored_checkpoints_are_found_again(tmp_path):
     store = opened(tmp_path)
     store.claim("job", 4)
     commit(store, 0)

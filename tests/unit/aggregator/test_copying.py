@@ -21,7 +21,7 @@ class CrashError(OSError):
 
 
 class CrashingDisk(Disk):
-    """Does so many operations, and none any more after that."""
+    """Crashes after a given number of operations."""
 
     def __init__(self, operations):
         self.left = operations

@@ -1,4 +1,4 @@
-"""What holds for all of the API: token, protocol, problems, models in parts, OpenAPI, the command's help."""
+"""API-wide behaviour: token, protocol, problem responses, partial downloads, OpenAPI and command help."""
 
 import hashlib
 import json

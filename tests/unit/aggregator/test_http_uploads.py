@@ -1,4 +1,4 @@
-"""Uploads over HTTP: what is refused, with which code, whether its client is out, and that nothing hangs."""
+"""Uploads over HTTP: rejections, their codes and effect on the client, and the absence of hangs."""
 
 import asyncio
 import json
@@ -110,7 +110,7 @@ async def test_a_body_of_unknown_length_is_refused(api):
 
 
 @pytest.mark.parametrize("model", [MODEL, LARGE])
-async def test_a_sender_that_asks_first_is_told_to_go_on(api, model):
+async def test_a_sender_that_uses_expect_gets_continue(api, model):
     await open_round(api, model)
     reader, writer = await connect(api)
     body = encode({name: np.ones(array.shape, np.float32) for name, array in model.items()})

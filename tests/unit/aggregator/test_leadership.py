@@ -1,4 +1,4 @@
-"""Who leads and what counts, of several aggregators."""
+"""Leadership and commit rules for replicated aggregators."""
 
 from types import SimpleNamespace
 
@@ -52,7 +52,7 @@ def progress(newest=COMMIT, *, term=1, **changes):
     return Progress(**({"job_uid": JOB, "term": term, "boot_id": BOOT, "newest": newest} | changes))
 
 
-def test_only_who_was_told_so_leads_and_only_until_it_sees_a_higher_term():
+def test_only_the_appointed_replica_leads_until_it_sees_a_higher_term():
     assert code_of(standing().check_leads, seen(0)) is ErrorCode.NOT_LEADER
     assert leader().leads(seen(1))
     assert not leader().leads(seen(2))
@@ -144,7 +144,7 @@ def test_the_leader_hears_its_own_standbys_only(name, said, code):
     assert code_of(leader(term=2).hear, name, said, seen(2)) is code
 
 
-def test_what_was_heard_is_forgotten_when_another_one_leads():
+def test_reports_are_discarded_when_the_leader_changes():
     who = leader()
     who.hear(NAMES[1], progress(), seen(1))
     for said, committed in ((leadership(term=2), 3), (leadership(NAMES[1], term=3), None), (leadership(term=4), -1)):

@@ -142,7 +142,7 @@ def test_an_unknown_attempt_is_opened_after_a_restart():
     assert driver.current.state is RoundState.OPEN
 
 
-# Who may upload
+# Upload admission
 
 
 @pytest.mark.parametrize(
@@ -214,7 +214,7 @@ def test_a_round_closes_at_clients_per_round_and_others_come_too_late():
     assert (commit.attempt.closing, driver.current.failed) == ("ClientsPerRound", {})
 
 
-def test_a_round_closes_when_everybody_reported_or_failed_or_sent_what_is_refused():
+def test_a_round_closes_when_all_clients_reported_failed_or_were_rejected():
     driver = opened()
     driver.report(0)
     driver.fail(1)

@@ -202,7 +202,7 @@ class History:
         last = self.log[-1] if closed and record is not None else record
         self.driver.state = restored(replace(self.driver.state, boot_id=f"boot-{self.boots}"), last, is_closed=closed)
 
-    # What always holds
+    # Invariants
 
     def check(self):
         assert [record.round for record in self.disk] == list(range(len(self.disk)))
@@ -227,7 +227,7 @@ def test_every_round_is_committed_once_and_in_order_with_what_was_folded(block):
         history = History(seed)
         history.run()
         seen += history.seen
-    # The histories have to be worth something: rounds get to their end, and whatever can be refused is.
+    # Check the coverage of the histories: rounds finish, and every possible rejection occurs.
     assert seen["commits"] > HISTORIES / 4
     assert seen["crashes"] > HISTORIES / 4
     for code in ("stale-term", "stale-attempt", "wrong-base", "round-conflict", "round-closed", "already-reported"):

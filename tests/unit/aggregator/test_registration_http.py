@@ -80,7 +80,7 @@ async def test_a_request_that_its_caller_has_given_up_is_not_passed_on(api):
             await asyncio.sleep(0.01)
 
 
-async def test_who_is_away_cannot_be_asked(api, monkeypatch):
+async def test_an_absent_member_cannot_be_called(api, monkeypatch):
     await register(api)
     status, answer, _ = await api.call("GET", "/v1/members/7/v1/info")
     assert (status, answer["code"], answer["detail"]) == (503, "unavailable", "no client 7 is registered")
@@ -96,7 +96,7 @@ async def test_a_request_that_no_member_takes_is_refused(api):
     assert (status, answer["code"]) == (413, "too-large")
 
 
-async def test_who_leaves_is_away_at_once_even_if_its_last_poll_ends_later(api):
+async def test_a_leaving_member_is_absent_at_once_even_if_its_last_poll_ends_later(api):
     await register(api)
     last = asyncio.create_task(poll(api, wait=1))
     await asyncio.sleep(0.2)

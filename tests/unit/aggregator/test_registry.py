@@ -1,4 +1,4 @@
-"""Who is registered, under which index, for how long, and how many there may be."""
+"""The registry: indices, expiry and capacity."""
 
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Clients that somebody had replaced: asked once or twice, remembered over a restart, refused when it cannot be."""
+"""Client replacement requests: repetition, persistence across restarts, and rejection."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Orders for training sessions: one at a time, taken by whoever drives them, or refused with the reason."""
+"""Session requests: one at a time, picked up by the driver or rejected with a reason."""
 
 import asyncio
 

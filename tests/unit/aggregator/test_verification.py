@@ -1,4 +1,4 @@
-"""What an upload is refused for, and that damage on the way comes before everything else."""
+"""Reasons for rejecting an upload. Corruption in transit takes precedence."""
 
 import math
 from itertools import pairwise
@@ -96,7 +96,7 @@ def test_a_header_without_padding_is_refused_with_what_to_do():
 
 @settings(max_examples=60)
 @given(st.data())
-def test_damage_on_the_way_is_said_first_since_it_may_look_like_anything(data):
+def test_corruption_in_transit_is_reported_first(data):
     body = bytearray(encode(update()))
     announced = xxh3_of(bytes(body))
     body[data.draw(st.integers(0, len(body) - 1))] ^= 1 << data.draw(st.integers(0, 7))

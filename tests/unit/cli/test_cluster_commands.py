@@ -1,4 +1,4 @@
-"""Commands for a cluster, without one: which cluster is meant, and what is said where there is no kubectl."""
+"""Cluster commands without a cluster: context selection, and the error when kubectl is missing."""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""What `fedjob describe` says of a job."""
+"""The output of `fedjob describe`."""
 
 import re
 from datetime import timedelta

@@ -1,4 +1,4 @@
-"""Flower apps without Flower: what is said when there is none. Real ones run in `tests/adapters`."""
+"""Flower apps without Flower: the error messages. Real ones run in `tests/adapters`."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Files that are no manifest, and how problems are told."""
+"""Invalid manifest files and their error messages."""
 
 import json
 
@@ -72,7 +72,7 @@ def test_a_byte_order_mark_and_windows_line_ends_do_no_harm(tmp_path):
     assert load_manifest(path).spec.rounds == 3
 
 
-def test_everything_that_is_wrong_is_told_at_once_in_the_order_of_the_fields(refused):
+def test_all_errors_are_reported_together_in_field_order(refused):
     spec = """\
 spec:
   model: {nam: mlp}

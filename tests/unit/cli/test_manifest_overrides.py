@@ -98,13 +98,13 @@ def test_null_takes_a_field_out(load, override):
         ("spec.rounds='3'", 'spec.rounds: "3" is not an integer'),
     ],
 )
-def test_what_cannot_be_set_is_told_in_one_line(load, override, line):
+def test_an_invalid_override_gives_a_one_line_error(load, override, line):
     with pytest.raises(ManifestError) as caught:
         load(override)
     assert str(caught.value) == line
 
 
-def test_all_wrong_overrides_are_told_at_once(load):
+def test_all_invalid_overrides_are_reported_together(load):
     with pytest.raises(ManifestError) as caught:
         load("spec.rounds", "spec.seed=1", "status.x=1")
     assert [problem.path for problem in caught.value.problems] == ["--set spec.rounds", "--set status.x"]

@@ -1,4 +1,4 @@
-"""What is printed of a job that waits."""
+"""Progress output for a waiting job."""
 
 import pytest
 
@@ -26,11 +26,11 @@ def test_a_reason_is_told_once():
 
 
 @pytest.mark.parametrize("ordinary", sorted(ORDINARY))
-def test_what_passes_by_itself_is_not_told_again(ordinary):
+def test_a_transient_problem_is_not_reported_again(ordinary):
     assert said(a_status(f"1 of 2 are ready; client 1: {ordinary}"), a_status(WAITING)) == []
 
 
-def test_what_does_not_pass_by_itself_is_told_though_the_reason_stays():
+def test_a_persistent_problem_is_reported_even_if_the_reason_is_unchanged():
     unreachable = "1 of 2 are ready; client 1: at http://127.0.0.1:9: nobody answers"
     assert said(a_status(unreachable), a_status(WAITING)) == [f"Starting: {unreachable}"]
     more = unreachable.replace("1 of 2", "0 of 2").replace("client 1", "client 0: starting; client 1")

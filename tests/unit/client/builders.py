@@ -34,7 +34,7 @@ def a_context(
     path: str | None = None,
     **parameters: Any,
 ) -> ClientContext:
-    """What a client is told; with a Dirichlet partition if there are ``clients``."""
+    """Build a client context, with a Dirichlet partition if ``clients`` is given."""
     partition = None
     if clients is not None:
         partition = PartitionConfig(scheme=PartitionScheme.DIRICHLET, index=index, count=clients, alpha=0.5, seed=seed)

@@ -139,7 +139,7 @@ async def test_a_client_says_what_labels_it_has_only_where_one_data_set_is_divid
     assert sum(count > 0 for count in info["labels"]) <= 4
 
 
-async def test_a_client_says_what_it_holds_also_while_its_trainer_is_made_anew():
+async def test_a_client_describes_its_data_while_its_trainer_is_rebuilt():
     job = a_job()
     async with serving(Settings(), job) as call:
         before = (await call("GET", "/v1/info")).json

@@ -28,7 +28,7 @@ def load(path, **values):
 
 
 def places(tmp_path, version):
-    """Everywhere where the files of a version may lie."""
+    """Return all supported locations of a version's files."""
     short = {"binary": "bin", "python": "py"}[version]
     folder = write_folder(tmp_path / f"cifar-10-batches-{short}", RECORDS, version=version)
     (tmp_path / "a").mkdir()

@@ -103,7 +103,7 @@ def test_a_file_saved_by_a_spreadsheet_is_read(tmp_path):
         ("1,2,3\n", {"delimiter": ";;"}, "delimiter: String should have at most 1 character"),
     ],
 )
-def test_what_is_no_table_is_refused_with_what_was_seen(tmp_path, content, parameters, complaint):
+def test_an_invalid_table_is_rejected_with_details(tmp_path, content, parameters, complaint):
     with pytest.raises(DataError, match=complaint):
         load(tmp_path, content, **parameters)
 

@@ -1,4 +1,4 @@
-"""What the driver says, played at its border: a library that answers as a real one would."""
+"""GPU driver queries, against a fake library that responds like a real one."""
 
 from email.message import Message
 from urllib.error import HTTPError
@@ -53,7 +53,7 @@ def test_a_driver_with_a_gpu_is_described():
         (None, "the machine has no GPU, or the container was started without one"),
     ],
 )
-def test_what_is_missing_is_named_with_what_to_do(library, message):
+def test_a_missing_component_is_reported_with_a_remedy(library, message):
     def load(name):
         if library is None:
             raise OSError(f"{name}: cannot open shared object file")

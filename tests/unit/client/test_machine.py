@@ -143,7 +143,7 @@ def test_a_training_that_failed_is_repeated_in_a_new_attempt_and_only_then():
         (a_post(target=a_target(term=2, attempt=3), base="b"), ErrorCode.ROUND_CONFLICT),
     ],
 )
-def test_what_is_older_than_what_was_accepted_is_refused(older, code):
+def test_commands_older_than_the_accepted_one_are_rejected(older, code):
     run = Run()(a_post(target=a_target(term=2, attempt=3)))
     with pytest.raises(Refusal) as raised:
         run(older)

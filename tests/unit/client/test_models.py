@@ -27,7 +27,7 @@ each_model = pytest.mark.parametrize("case", CASES)
 
 
 def shape_of(model, dataset):
-    """Of one example as the model takes it."""
+    """Return the shape of one input example."""
     return dataset.image if model.takes_images else dataset.train.x.shape[1:]
 
 

@@ -23,7 +23,7 @@ def batches_of(dataset, batch_size, *, seed=5, epochs=3):
 
 
 def linear_gradient(w, x, y):
-    """Of the mean squared error; w has the intercept last."""
+    """Return the gradient of the mean squared error; w has the intercept last."""
     error = x @ w[:-1] + w[-1] - y
     return np.append(2 * x.T @ error, 2 * error.sum()) / len(y)
 

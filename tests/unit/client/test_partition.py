@@ -70,7 +70,7 @@ def test_a_small_alpha_is_skewed_and_a_large_one_is_not():
     labels = some_labels(5000)
 
     def largest_share(alpha: float) -> float:
-        """Of a class in one client's hands, mean over the classes."""
+        """Return the largest share of a class held by one client, averaged over the classes."""
         owner = owners(labels, a_config(PartitionScheme.DIRICHLET, alpha=alpha))
         return float(
             np.mean([np.bincount(owner[labels == label]).max() / (labels == label).sum() for label in range(10)])

@@ -98,7 +98,7 @@ def test_a_model_of_an_earlier_round_forgets_what_came_after(store):
         train(trainer, number)
     train(trainer, 3)
     assert sorted(store) == [2, 3]
-    train(trainer, 2)  # the round before was taken back; what was trained before it is gone, so it begins anew
+    train(trainer, 2)  # the previous round was rolled back and older state is gone, so it starts fresh
     assert sorted(store) == [2]
 
 

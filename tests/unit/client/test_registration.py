@@ -1,4 +1,4 @@
-"""A client that registers with a server elsewhere: who may call it, and the job that it is told."""
+"""A client that registers with a remote server: access control and job assignment."""
 
 import asyncio
 import json
@@ -57,7 +57,7 @@ async def test_no_web_page_may_use_it_under_a_name_of_its_own(outside):
         assert (await ask("POST", "/train", "{}", Host="page.example:2")).status == 403
 
 
-async def test_it_works_for_the_job_that_its_server_tells_and_takes_another_one_in_its_place(outside):
+async def test_it_runs_the_assigned_job_and_accepts_a_replacement(outside):
     async with serving(outside) as ask:
 
         async def told(text):

@@ -1,4 +1,4 @@
-"""What is accepted, what waits to be mended, and what an accepted job does when its spec is edited."""
+"""Job acceptance, waiting for fixes, and edits to an accepted job's spec."""
 
 import pytest
 
@@ -37,7 +37,7 @@ def test_pods_that_the_cluster_would_refuse_keep_the_job_pending_in_the_clusters
     assert (job.status.phase, job.status.reason) == (Phase.PENDING, Reason.INVALID_POD_TEMPLATE)
     assert job.status.message == words
     assert of_type(decision, CreatePod) == []
-    assert only(decision, CheckPods)  # asked again from time to time: what is mended may be the namespace
+    assert only(decision, CheckPods)  # rechecked periodically, because the fix may be in the namespace
 
 
 def test_a_mended_template_is_looked_at_again():

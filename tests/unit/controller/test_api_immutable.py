@@ -1,4 +1,4 @@
-"""What may be changed in a job that is there."""
+"""Allowed changes to an existing job."""
 
 import pytest
 from hypothesis import given
@@ -25,7 +25,7 @@ def test_what_may_not_be_changed(change):
 
 
 @pytest.mark.parametrize("change", [change for change in ALLOWED if change.before is SUSPENDED], ids=str)
-def test_what_describes_pods_may_be_changed_only_while_there_are_none(change):
+def test_pod_settings_are_mutable_only_while_suspended(change):
     running = {**change.old, "suspend": False}
     assert changes(running, {**running, **change.after}) != []
 

@@ -233,7 +233,7 @@ def test_with_a_trainer_of_ones_own_names_are_free():
     ]
 
 
-def test_what_is_about_pods_is_noted_and_not_refused():
+def test_pod_settings_are_noted_and_not_rejected():
     fields = {
         **group(image="x", gpus=1, template={"spec": {}}, volumeClaimTemplates=[{}]),
         "aggregator": {"storage": {"size": "5Gi"}, "template": {"spec": {}}},

@@ -1,4 +1,4 @@
-"""What a client process is told about its job."""
+"""The job configuration passed to a client process."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Evaluation by the clients: who is asked, what their answers make together, and what is recorded."""
+"""Client-side evaluation: selection, aggregation of the results, and recording."""
 
 import pytest
 
@@ -116,7 +116,7 @@ def test_when_no_client_can_evaluate_the_round_is_closed_without_metrics_unless_
     assert of_type(decision, RecordEvaluation) == []
 
 
-def test_a_metric_that_is_finite_nowhere_is_told_as_the_evaluator_tells_it():
+def test_a_metric_with_no_finite_value_is_reported_as_by_the_evaluator():
     nan = {"metrics": {"accuracy": 0.1}, "examples": 5, "message": NON_FINITE_METRICS + "loss"}
     evaluation = only(settled(IN_ROUND, answering(committed(), c0=nan, c1=nan, c2=nan))[1], RecordEvaluation).evaluation
     assert evaluation.problem == NON_FINITE_METRICS + "loss"
@@ -145,7 +145,7 @@ def test_the_order_of_the_answers_does_not_matter():
     assert forwards == backwards
 
 
-def test_an_aggregator_of_the_release_before_is_told_nothing_that_it_does_not_know():
+def test_an_older_aggregator_receives_no_unknown_fields():
     plain = EvaluationReport(job_uid=UID, term=1, digest=chain_digest(1), metrics={"loss": 1.0})
     assert "clients" not in plain.model_dump_json(by_alias=True)
     assert "spread" not in plain.model_dump_json(by_alias=True)

@@ -1,4 +1,4 @@
-"""What holds of every decision, whatever was written and whatever is seen.
+"""Properties of every decision, for any status and any observations.
 
 FEDJOB_DECIDE_EXAMPLES sets how many scenes there are.
 """
@@ -87,7 +87,7 @@ def the_order_of_pods_does_not_matter(job, seen, now, platform, decision):
 
 
 def it_comes_to_rest(job, seen, now, platform):
-    """Nobody writes without end: with the same world and time there is soon nothing left to change or to wake for."""
+    """Check that with fixed observations and time, decisions soon stop causing writes and wakeups."""
     for _ in range(12):
         decision = decide(job, seen, now, platform=platform)
         what_is_written_can_be_read_again(decision)

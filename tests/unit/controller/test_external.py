@@ -1,4 +1,4 @@
-"""Clients that register themselves in the decision: made by nobody, proved before they get work, not waited for."""
+"""Decisions about self-registering clients: never created, verified before they get work, not waited for."""
 
 from fedjob_operator.core.actions import (
     ConfigureClient,
@@ -53,7 +53,7 @@ def test_the_start_waits_for_those_who_registered_in_time_and_still_load_the_job
     assert settled(JOB.accepted(), joining, now=at(40))[0].status.start_time is not None
 
 
-def test_who_is_not_there_or_has_not_proved_itself_is_not_chosen():
+def test_absent_or_unverified_clients_are_not_selected():
     there = seen().aggregator(committed=0).ready(0).configured(1).members(2)
     committed = there.round(0, "Evaluated", reported=[0])
     assert settled(JOB.in_round(0, 0), committed, now=at(20))[0].status.current_round.selected == (0, 1)
@@ -83,7 +83,7 @@ def test_the_initial_model_is_made_by_a_client_of_ours_where_there_is_one():
     assert begun.status.current_round.selected == (2,)
 
 
-def test_who_finds_all_places_taken_is_told_so_though_late_joiners_are_accepted():
+def test_a_late_joiner_is_notified_when_all_slots_are_taken():
     there = seen().aggregator().ready(0).configured(1, 2)
     begun = settled(JOB.accepted(), there, now=at(10))[0]
     assert begun.status.start_time is not None
@@ -105,7 +105,7 @@ def test_one_of_a_group_for_gpus_that_has_none_is_not_ready():
     assert "client 1: GpuUnavailable" in decision.status.message
 
 
-def test_who_had_registered_before_the_job_began_is_waited_beside_for_as_long_as_anybody():
+def test_early_registration_does_not_shorten_the_wait_for_other_clients():
     groups = [{"name": "outside", "external": {"minClients": 3}}]
     job = a_job().having(clientGroups=groups, minClients=2, joinWaitSeconds=10).policy(minReports=2)
     since_yesterday = seen().aggregator().configured(0, 1, since=-86_400)

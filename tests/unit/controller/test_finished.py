@@ -1,4 +1,4 @@
-"""A finished job on a cluster: what it gives back, what it serves, and when it goes."""
+"""A finished job on a cluster: releasing resources, serving, and deletion."""
 
 from dataclasses import replace
 
@@ -176,7 +176,7 @@ def test_of_several_the_one_that_led_is_run_again():
     assert CreatePod(role=PodRole.AGGREGATOR, index=2, ordinal=0) in decision.actions
 
 
-def test_what_keeps_it_from_running_again_is_told():
+def test_an_obstacle_to_running_again_is_reported():
     gone = seen().waiting(0, Reason.VOLUME_UNAVAILABLE, 'persistentvolumeclaim "c" not found', PodRole.AGGREGATOR)
     job, _ = settled(over(), gone, platform=CLUSTER)
     ready = job.status.condition(ConditionType.AGGREGATOR_READY)

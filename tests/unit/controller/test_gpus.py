@@ -28,7 +28,7 @@ def test_a_pod_that_ended_holds_none():
     assert gpus(MIXED, seen().pod(ended)).gpus.held == 0
 
 
-def test_where_none_are_asked_for_or_given_nothing_is_said():
+def test_nothing_is_reported_if_no_gpus_are_requested_or_assigned():
     status = gpus(a_job(), seen().ready(0))
     assert (status.gpus, status.summary.gpus) == (None, "")
     assert gpus(MIXED, seen().ready(0), LOCAL).gpus is None
@@ -40,7 +40,7 @@ def computing(backend, **group):
     return settled(a_job().clients(3, **group).in_round(1, 0, 1, 2), what.round(1), platform=CLUSTER)[0].status
 
 
-def test_who_was_given_a_gpu_and_computes_without_says_so_and_goes_on():
+def test_an_unused_gpu_is_reported_and_the_job_continues():
     status = computing("cpu", gpus=1)
     condition = status.condition(ConditionType.CLIENTS_READY)
     assert (condition.status, condition.reason) == (ConditionStatus.TRUE, Reason.GPU_UNAVAILABLE)
@@ -65,7 +65,7 @@ def test_gpus_of_a_template_count_as_those_that_a_group_asks_for():
     assert gpus(job, seen()).gpus == Gpus(requested=9, held=0, waiting=0)
 
 
-def test_who_computes_on_its_gpu_says_nothing():
+def test_a_gpu_in_use_causes_no_warning():
     status = computing("gpu", gpus=1)
     assert status.condition(ConditionType.CLIENTS_READY).reason == Reason.CLIENTS_READY
     assert "CPU" not in status.message

@@ -180,7 +180,7 @@ HOLDERS = {
     "POST /v1/init": "client/0",
     "POST /v1/evaluate?wait=25": "evaluator/0",
 }
-"""Who is called, where that is no aggregator."""
+"""The callee, if it is not an aggregator."""
 
 
 @pytest.mark.parametrize(("action", "line", "body", "answer"), CALLS, ids=[call[1] for call in CALLS])
@@ -232,7 +232,7 @@ async def test_an_error_that_is_no_problem_has_no_word(body):
     [b"", b"nonsense", b"{", b"null", b"[]", b'{"protocol": 1}', b"\xff\xfe", b"[" * 100_000, b'{"bootId": NaN}'],
     ids=["empty", "nonsense", "cut off", "null", "a list", "incomplete", "no text", "deep", "no number"],
 )
-async def test_an_answer_that_is_none_is_an_error_that_says_so(body):
+async def test_an_invalid_response_is_a_descriptive_error(body):
     error = await failure_of(answering("200 OK", body))
     assert error.code is None
     assert "the answer is not a valid AggregatorState" in str(error)
@@ -244,7 +244,7 @@ async def test_fields_of_a_newer_release_are_ignored():
         assert await programs.perform(read_state(peer)) == STATE
 
 
-async def test_nobody_there_is_an_error():
+async def test_an_unreachable_peer_is_an_error():
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{unused.getsockname()[1]}"

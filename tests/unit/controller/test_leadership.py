@@ -69,7 +69,7 @@ def commit(number, *, term=1, digest=None, parent=None):
 def holding(
     newest, *, index=0, boot=None, term=TERM, told=TERM, leader=None, role=ReplicaRole.STANDBY, view=None, closed=-1
 ):
-    """What an aggregator says: what it holds, which term it has seen, and who leads as far as it knows."""
+    """Build an aggregator's state: its stored rounds, its highest term, and the leader that it knows."""
     replica = ReplicaView(name=f"aggregator-{index}", role=role, leader=leader, term=told, newest=newest, closed=closed)
     info = None
     if newest is not None:
@@ -87,7 +87,7 @@ def holding(
 
 
 def world(*said, clients=(0, 1)):
-    """Aggregators in the order of their index, each with what it said; `None` for one that has not said anything."""
+    """Build observations of the aggregators' states in index order; `None` for one that has not responded."""
     what = seen().ready(*clients)
     replicas = {}
     for index, item in enumerate(said):
@@ -179,7 +179,7 @@ def running_round(job, number=2):
     ],
     ids=["a round behind", "empty", "another model", "on top of another model", "too far ahead"],
 )
-def test_who_does_not_hold_what_is_committed_is_never_promoted(behind):
+def test_a_replica_that_lacks_committed_rounds_is_never_promoted(behind):
     job = running_round(electing())
     said = [holding(behind, index=0), holding(behind, index=1), None]
     waiting = decided(job, world(*said))
@@ -189,7 +189,7 @@ def test_who_does_not_hold_what_is_committed_is_never_promoted(behind):
     assert (all_of_them.status.phase, all_of_them.status.reason) == (Phase.FAILED, Reason.CHECKPOINT_LOST)
 
 
-def test_the_status_says_why_nobody_is_promoted():
+def test_the_status_explains_why_no_replica_is_promoted():
     what = world(holding(commit(0), index=0), holding(commit(0), index=1))
     what = what.pod(pod(PodRole.AGGREGATOR, 2, phase=PodPhase.STARTING))
     behind = decided(electing(), what).status.condition(ConditionType.AGGREGATOR_READY)

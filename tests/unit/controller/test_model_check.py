@@ -56,7 +56,7 @@ pytestmark = pytest.mark.timeout(900)  # the number of steps is limited; a timeo
 CLUSTER: Final = Platform(images=Images(client="client:1", aggregator="aggregator:1"))
 SCHEDULES: Final = int(os.environ.get("FEDJOB_MODEL_CHECK_SCHEDULES", "520"))
 FURTHER: Final = 2
-"""How many times as many schedules follow where time is not short: 1,560 in all."""
+"""Multiplier for the number of schedules in the long run: 1,560 in all."""
 
 
 def unclaimed() -> JobBuilder:
@@ -182,7 +182,7 @@ def test_taking_turns_changes_no_model_and_asks_for_no_more_than_one_round_needs
 
 
 def test_a_successor_in_the_middle_of_a_wave_lets_nobody_train_again():
-    """Whoever has reported is at home by then, and its work is in the sums."""
+    """Clients that have reported have no pod by then, and their work is in the sums."""
     turns = setting(
         "in turns", unclaimed().rounds(4).clients(6).policy(clientsPerRound=4).having(clientPods="PerRound")
     )
@@ -211,7 +211,7 @@ def test_a_successor_in_the_middle_of_a_wave_lets_nobody_train_again():
 
 
 def seen_in(outcome: Outcome) -> Iterator[str]:
-    """What a schedule came to see, so that a model check that never gets anywhere is noticed."""
+    """Return the events that a schedule covered, to detect a model check that makes no progress."""
     records, rounds = outcome.records[1:], outcome.status.recent_rounds
     if outcome.status.term > 1:
         yield "a new operator"
@@ -263,7 +263,7 @@ def first_failure(**rules) -> FailedScheduleError | None:
 
 
 def without_compare_and_set(state: State, event: Event) -> Step:
-    """Believes whoever opens a round about what was committed before, instead of comparing it with what it holds."""
+    """Trust the caller's last committed round instead of comparing it with the stored one."""
     if isinstance(event, Open) and event.spec.base and state.last and event.round <= state.committed:
         believed = state.last.record.model_copy(
             update={"round": event.spec.base.round, "digest": event.spec.base.digest}
@@ -273,7 +273,7 @@ def without_compare_and_set(state: State, event: Event) -> Step:
 
 
 def without_term_fence(state: State, event: Event) -> Step:
-    """Takes what a lower term asks for, too."""
+    """Accept commands from lower terms too."""
     if isinstance(event, Claim):
         return Step(state=replace(state, job_uid=event.job_uid, term=max(state.term, event.term)))
     return real_step(state, event)

@@ -9,12 +9,12 @@ FAULTS = [Fault("request lost", nth) for nth in range(1, 13)]
 
 
 @given(st.sets(st.sampled_from(FAULTS)))
-def test_what_is_left_is_what_it_takes(needed):
+def test_shrinking_keeps_the_necessary_faults(needed):
     assert set(shrunk(FAULTS, lambda faults: needed <= set(faults))) == needed
 
 
 @given(st.lists(st.sets(st.sampled_from(FAULTS), min_size=1), min_size=1, max_size=4))
-def test_none_of_what_is_left_can_be_left_out(causes):
+def test_the_shrunk_schedule_is_minimal(causes):
     """Where several causes make it fail, one of them is left."""
 
     def fails(faults):

@@ -36,7 +36,7 @@ def with_aggregators(replicas: int, ack: str = "Majority") -> JobBuilder:
 
 
 REACHES: Final = {"aggregator killed", "aggregator frozen", "volume lost", "operator doubled", "another leader"}
-"""What schedules of each kind have to come to see."""
+"""Events that the schedules of each kind must cover."""
 
 SETTINGS: Final = (
     setting("three aggregators", with_aggregators(3).clients(3)),
@@ -77,7 +77,7 @@ def leaders_lost(rng: Random) -> Faults:
 
 
 def without_term_fence(state: State, event: Event) -> Step:
-    """Believes whoever speaks last, whatever term that is."""
+    """Accept the latest command regardless of its term."""
     if isinstance(event, Claim):
         return Step(state=replace(state, job_uid=event.job_uid, term=event.term))
     return real_step(state, event)

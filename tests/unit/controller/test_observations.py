@@ -79,7 +79,7 @@ def test_answers_come_back_with_the_pods_of_now():
     assert looked.infos == {"client-0-0": info(0)}
 
 
-def test_another_aggregator_makes_what_the_one_before_said_worthless():
+def test_a_new_aggregator_invalidates_observations_of_the_old_one():
     observations = knowing_state()
     observations.learn(WATCH, view())
     assert observations.look((pod(PodRole.AGGREGATOR, ordinal=1), CLIENT)).replicas == {}

@@ -80,7 +80,7 @@ def test_a_round_does_not_open_while_one_is_still_starting():
     assert decision.wake_at == at(900)
 
 
-def test_while_there_is_room_for_nobody_no_attempt_is_used_up():
+def test_no_attempt_is_used_while_no_client_can_be_scheduled():
     what = queued(seen().aggregator(committed=0), *ONE)
     job, _ = settled(JOB.in_round(1, *ONE, state="Provisioning", deadline=None), what, now=at(100_000))
     assert (job.status.current_round.attempt, job.status.failed_attempts) == (1, 0)
@@ -94,7 +94,7 @@ def test_too_few_that_could_ever_be_ready_end_the_attempt():
     assert late.status.current_round.attempt == 2
 
 
-def test_whoever_has_reported_gives_its_pod_back_at_once():
+def test_a_client_releases_its_pod_as_soon_as_it_has_reported():
     what = queued(seen().aggregator(committed=0).ready(A, B), C, D).round(1, reported=[A], failed=[failure(B)])
     _, decision = settled(IN_ROUND, what)
     assert released(decision) == {A, B}
@@ -114,7 +114,7 @@ def test_a_successor_hands_over_its_term_although_half_of_the_round_is_home():
     assert made(decision) == set()
 
 
-def test_an_attempt_that_is_opened_again_says_the_same_whoever_is_there():
+def test_a_reopened_attempt_is_the_same_regardless_of_running_pods():
     def spec(what):
         return only(settled(IN_ROUND, what)[1], OpenRound).spec
 
@@ -160,7 +160,7 @@ def test_one_that_is_selected_again_keeps_its_pod():
     assert released(settled(JOB.rounds(50).in_round(again, *this), hungry)[1]) == {stays}
 
 
-def test_who_was_made_ahead_makes_way_for_one_of_the_round_that_waits_but_not_for_one_that_starts():
+def test_a_prestarted_pod_yields_to_a_waiting_participant_but_not_a_starting_one():
     there = seen().aggregator(committed=0).ready(B, C, *FOLLOWING[:1])
     assert released(settled(IN_ROUND, queued(there, D).round(1, reported=[A]))[1]) == {FOLLOWING[0]}
     decision = settled(IN_ROUND, there.starting(D).round(1, reported=[A]))[1]
@@ -186,7 +186,7 @@ def test_the_evaluator_is_the_first_to_get_what_the_round_has_given_back():
     assert made(decision) == set()
 
 
-def test_an_evaluator_that_waits_for_room_is_given_what_was_made_ahead():
+def test_prestarted_pods_yield_to_a_waiting_evaluator():
     what = seen().aggregator(committed=0).ready(*TWO).round(1, RoundState.COMMITTED, reported=ONE)
     what = what.waiting(0, Reason.GPU_UNAVAILABLE, SCHEDULER, PodRole.EVALUATOR)
     assert released(settled(EVALUATED.in_round(1, *ONE), what)[1]) == set(TWO)
@@ -264,7 +264,7 @@ def test_a_job_that_waits_for_lost_clients_leaves_its_gpus_to_others():
     assert A in released(decision)
 
 
-# What people are told
+# Status messages
 
 
 def test_gpus_are_those_of_whose_turn_it_is():
@@ -275,7 +275,7 @@ def test_gpus_are_those_of_whose_turn_it_is():
     assert job.status.summary.gpus == "1/2"
 
 
-def test_who_waits_for_its_turn_is_told_of_while_others_train():
+def test_waiting_clients_are_reported_while_others_train():
     what = queued(seen().aggregator(committed=0).ready(A, B), C, D).round(1)
     job, _ = settled(IN_ROUND, what, platform=CLUSTER)
     condition = job.status.condition(ConditionType.CLIENTS_READY)

@@ -152,7 +152,7 @@ async def test_pods_are_created_and_deleted_once_until_that_can_be_seen():
 
 
 @in_virtual_time
-async def test_closing_cancels_what_is_under_way_and_what_is_held_back():
+async def test_closing_cancels_running_and_deferred_calls():
     stage = Stage()
     other = ReadState(pod=callee(PodRole.AGGREGATOR, "http://a", "another"))
     await stage.start(other)

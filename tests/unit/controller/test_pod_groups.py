@@ -40,7 +40,7 @@ def test_outside_a_queue_and_in_turns_there_are_no_groups():
     assert set(made(queued(turns), seen()).values()) == {None}
 
 
-def test_who_is_replaced_while_others_go_on_joins_them():
+def test_a_replacement_pod_joins_the_running_group():
     what = seen().pod(pod(index=0, pod_group=BEGAN)).pod(pod(index=2, phase=PodPhase.STARTING, pod_group=BEGAN))
     assert made(queued(a_job().committed(0)), what.exited(index=1), now=at(90))[PodRole.CLIENT, 1] == BEGAN
 

@@ -100,7 +100,7 @@ def test_the_aggregator_is_replaced_for_ever_and_the_evaluator_three_times():
     assert not any(isinstance(action, CreatePod) and action.role is PodRole.EVALUATOR for action in planned.actions)
 
 
-def test_who_became_ready_is_asked_what_it_is():
+def test_a_newly_ready_pod_is_queried():
     what = seen().pod(pod(PodRole.AGGREGATOR)).pod(pod(PodRole.CLIENT, 1)).starting(2)
     planned = plan(STARTED, what)
     assert [action.key for action in planned.actions if isinstance(action, ReadState | FetchInfo)] == [

@@ -21,7 +21,7 @@ playing = partial(playing_here, platform=CLUSTER)
 
 
 @within(playing)
-async def test_what_a_watch_says_of_our_own_writes_costs_no_read(stage):
+async def test_watch_events_for_our_own_writes_cause_no_read(stage):
     stage.pods.views = READY
     stage.reconciler.wake()
     await settle()
@@ -152,7 +152,7 @@ async def test_a_finished_job_costs_nothing(stage):
 
 
 @within(playing, pods=READY)
-async def test_what_only_counts_on_is_written_after_a_while_and_what_matters_at_once(stage):
+async def test_counter_updates_are_delayed_and_important_changes_are_written_at_once(stage):
     view = seen().round(0, reported=[]).view
     stage.programs.answer("open/aggregator-0-0/0/1/1", view)
     await settle()

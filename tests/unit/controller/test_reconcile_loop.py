@@ -36,7 +36,7 @@ READY = seen().aggregator().ready(0, 1, 2).observed.pods
 
 
 def introduce(action: Action):
-    """Everybody says what it is; nobody answers anything else."""
+    """Answer the initial query to each program, and no other call."""
     match action:
         case ReadState():
             return seen().aggregator().state
@@ -142,14 +142,14 @@ def introduce_in_a_round(action):
 
 
 @within(playing, job=RUNNING, pods=READY, answer=introduce_in_a_round)
-async def test_a_successor_says_nothing_of_pods_that_it_has_not_heard_yet(stage):
+async def test_a_successor_does_not_report_on_pods_that_have_not_responded_yet(stage):
     await asyncio.sleep(10)
     told = [(status.phase, status.reason, status.clients.ready) for status in stage.store.written]
     assert set(told) == {(Phase.RUNNING, Reason.ROUND_IN_PROGRESS, 3)}
 
 
 @within(playing, job=RUNNING, pods=READY, answer=lambda _: None)
-async def test_a_successor_does_not_wait_for_who_is_silent(stage):
+async def test_a_successor_does_not_wait_for_unresponsive_pods(stage):
     await asyncio.sleep(HEAR_SECONDS + 1)
     assert stage.status.clients.ready == 0
 
@@ -206,7 +206,7 @@ async def test_a_call_that_hangs_holds_nobody_up(stage):
 
 
 @within(playing, pods=READY)
-async def test_who_meets_a_higher_term_stands_down_then_begins_anew(stage):
+async def test_an_operator_that_sees_a_higher_term_stands_down_and_restarts(stage):
     """What was seen before may be older than what the other one wrote; calls under way are cancelled."""
     assert "open/aggregator-0-0/0/1/1" in stage.programs.called()
     stage.store.change(stage.status.model_copy(update={"term": 5}))
@@ -250,7 +250,7 @@ FEW_TRIES = 30
 
 
 @in_virtual_time
-async def test_a_claim_that_is_answered_with_what_was_true_before_is_made_again_later_and_later():
+async def test_a_claim_with_a_stale_response_is_retried_with_backoff():
     stage = Stage()
     stage.store.stale = stage.store.job
     stage.store.edit(rounds=7)
@@ -264,7 +264,7 @@ async def test_a_claim_that_is_answered_with_what_was_true_before_is_made_again_
 
 
 @within(playing)
-async def test_who_is_answered_with_what_was_true_before_tries_later_and_later(stage):
+async def test_stale_responses_are_retried_with_backoff(stage):
     """An API server that is behind: a write is held against the newest version, a read answers an older one."""
     stage.store.stale = stage.store.job
     stage.store.edit(rounds=7)

@@ -147,7 +147,7 @@ def test_a_failed_pod_outlives_the_turn_of_its_client():
     assert CreatePod(role=failed_pod().role, index=0, ordinal=1) in decision.actions
 
 
-# Clients that somebody had replaced: the next pod takes the index, once, and with a fresh count
+# Requested replacements: the next pod takes the index, once, and with a fresh count
 
 JOB = a_job().clients(3).committed(0)
 TWO = seen().aggregator(committed=0).ready(0, 1)
@@ -206,11 +206,11 @@ def test_a_client_with_a_volume_of_its_own_is_replaced_once_the_old_pod_is_gone(
 
 
 @pytest.mark.parametrize("wish", [{"client_7": 1}, {"client_2": 0}], ids=["no such client", "never"])
-def test_what_means_nobody_changes_nothing(wish):
+def test_a_request_that_matches_no_client_changes_nothing(wish):
     assert noted(settled(JOB, asked(LOST, **wish))[0]) == []
 
 
-def test_who_replaces_is_asked_while_clients_are_missing_and_told_by_an_open_round():
+def test_replacements_are_polled_while_clients_are_missing_and_reported_by_an_open_round():
     waiting = settled(JOB, LOST)[1]
     assert only(waiting, ListReplaced).incarnation == "aggregator-0-0"
     everybody = settled(JOB, TWO.ready(2))[1]

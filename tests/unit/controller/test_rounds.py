@@ -278,7 +278,7 @@ def test_a_checkpoint_that_cannot_be_written_is_shown():
     assert job.status.reason == Reason.ROUND_IN_PROGRESS
 
 
-# Somebody died
+# Crashes
 
 
 def test_when_the_aggregator_was_restarted_the_same_participants_try_again():

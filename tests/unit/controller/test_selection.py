@@ -1,4 +1,4 @@
-"""Who takes part: a function of seed, round, redraw and who is lost; nothing else."""
+"""Participant selection depends only on the seed, round, redraw and lost clients."""
 
 from collections import Counter
 from itertools import pairwise

@@ -1,4 +1,4 @@
-"""Servers of a complete job's model: wished for in the status first, then made, and scaled as the spec says."""
+"""Servers of a complete job's model: recorded in the status first, then created and scaled to match the spec."""
 
 import pytest
 
@@ -30,7 +30,7 @@ def test_the_wish_is_in_the_status_before_anything_is_made():
     assert of_type(then, ServeModel) == [ServeModel(replicas=2)]
 
 
-def test_what_was_made_is_looked_at_again_after_a_while():
+def test_created_objects_are_rechecked_periodically():
     written, decision = settled(job(), having(2), platform=CLUSTER)
     assert (of_type(decision, ServeModel), decision.wake_at) == ([], at(60))
     later = decided(written, having(2), now=at(60), platform=CLUSTER)

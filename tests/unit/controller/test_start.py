@@ -93,7 +93,7 @@ def test_the_initial_model_has_one_participant_and_no_base():
     assert not spec.expects_evaluation
 
 
-def test_when_whoever_made_the_initial_model_is_lost_another_one_does_as_soon_as_it_is_ready():
+def test_another_client_creates_the_initial_model_if_the_first_is_lost():
     lost = seen().aggregator().lost(0).round(0, RoundState.ABANDONED)
     current = settled(a_job().in_round(0, 0), lost.ready(1, 2))[0].status.current_round
     assert (current.selected, current.attempt, current.redraw) == ((1,), 2, 1)
@@ -117,7 +117,7 @@ def given_up(platform=CLUSTER):
     return settled(started(platform=platform), HALF, now=at(60), platform=platform)
 
 
-def test_after_its_time_a_job_releases_everything_and_says_who_was_missing():
+def test_a_job_that_times_out_releases_everything_and_names_the_missing_clients():
     job, decision = settled(started(), HALF, now=at(59), platform=CLUSTER)
     assert (job.status.reason, decision.wake_at) == (Reason.UNSCHEDULABLE, at(60))
     job, decision = given_up()
@@ -169,8 +169,8 @@ def test_a_command_that_somebody_waits_for_gives_up_in_the_end():
     assert "given up after 3 attempts" in job.status.message
 
 
-def test_who_takes_a_job_over_gives_it_its_time_anew():
-    """Nobody looked after it meanwhile: its pods may be as ready as can be."""
+def test_a_takeover_restarts_the_start_timeout():
+    """No operator managed it in the meantime, so its pods may well be ready."""
     status = claimed(started().status, at(5000))
     assert (status.term, status.startup.began_at) == (2, at(5000))
     waiting = given_up()[0].status

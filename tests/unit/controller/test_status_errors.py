@@ -1,4 +1,4 @@
-"""A status that somebody else wrote: whatever it says, the decision answers, and says what is wrong.
+"""A status from another writer: the decision handles any content and reports the error.
 
 FEDJOB_FORGED_EXAMPLES sets how many there are.
 """

@@ -129,7 +129,7 @@ def test_the_time_of_a_job_runs_from_its_first_round():
     assert written.status.phase is Phase.STARTING
 
 
-def test_a_job_that_ends_says_of_its_programs_what_was_seen_last():
+def test_a_finished_job_reports_the_last_observed_state_of_its_programs():
     # Found by the fault harness: killed after the last commit, it was Complete with "the aggregator is starting".
     job = a_job().rounds(2).in_round(2, 0, 1, 2)
     resumed, _ = settled(job, seen().pod(pod(PodRole.AGGREGATOR, phase=PodPhase.STARTING)))

@@ -1,4 +1,4 @@
-"""Beginning with a checkpoint of another job: which one, what is held meanwhile, and what a client is told."""
+"""Warm start from another job: checkpoint selection, waiting, and the client's task."""
 
 import pytest
 
@@ -62,7 +62,7 @@ def test_the_newest_the_best_and_the_one_before_of_a_finished_job_can_be_begun_w
         ({"checkpoint": "Round", "round": 9}, "does not keep the checkpoint of round 9"),
     ],
 )
-def test_what_a_finished_job_does_not_keep_never_comes(ask, complaint):
+def test_a_checkpoint_that_a_finished_job_lacks_is_permanently_unavailable(ask, complaint):
     found = choose_checkpoint(JobCheckpoint(name="job", **ask), another())
     assert found.is_final
     assert complaint in found.message
@@ -115,7 +115,7 @@ def opened():
     return settled(warm(), begun)[0], begun
 
 
-def test_whoever_makes_the_initial_model_is_told_where_it_is_and_given_a_credential_for_it():
+def test_the_initializing_client_gets_the_model_location_and_a_credential():
     written, begun = opened()
     served = OriginSeen(attempt=1, origin=ORIGIN, url="http://before", token="secret")
     _, decision = settled(written, finding(served, begun))

@@ -25,7 +25,7 @@ def test_no_two_pods_share_a_value_but_aggregators_their_key():
     assert not any(KEY in value for value in values)
 
 
-def test_what_aggregators_hold_makes_no_token_that_a_pod_obeys():
+def test_aggregator_credentials_cannot_produce_a_token_that_pods_accept():
     held = pod_environment(KEY, "aggregator", 0).values()
     for place in PODS[1:]:
         demanded = pod_environment(KEY, *place)["FEDJOB_TOKEN"]

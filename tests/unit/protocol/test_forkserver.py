@@ -46,7 +46,7 @@ async def start(server, folder, *arguments, own="x"):
 
 
 async def end_of(program):
-    """Read what it says until its end; return its exit code."""
+    """Read all output and return the exit code."""
     await program.stdout.read()
     return await program.wait()
 

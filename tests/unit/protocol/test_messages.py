@@ -79,7 +79,7 @@ def test_names_are_camel_case_and_every_field_of_a_request_is_checked(model):
     ],
     ids=lambda message: type(message).__name__,
 )
-def test_what_is_sent_is_what_arrives(message):
+def test_messages_round_trip(message):
     assert type(message).model_validate_json(message.model_dump_json(by_alias=True)) == message
 
 

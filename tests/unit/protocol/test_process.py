@@ -28,7 +28,7 @@ def test_the_url_of_all_addresses_is_one_that_can_be_connected_to():
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "::", "192.0.2.7", "::ffff:192.0.2.7"])
-def test_what_anybody_may_use_listens_on_loopback_unless_the_user_allows_more(host):
+def test_an_unauthenticated_server_listens_on_loopback_by_default(host):
     with pytest.raises(CannotListenError, match=r"anyone may register without X; --insecure \(FEDJOB_INSECURE=1\)"):
         check_reach(host, "anyone may register without X", is_insecure=False)
     check_reach(host, "", is_insecure=True)

@@ -31,7 +31,7 @@ def test_an_open_round_goes_through_these_states(history):
 
 @pytest.mark.parametrize("state", list(RoundState))
 @pytest.mark.parametrize("event", list(RoundEvent))
-def test_what_the_table_does_not_have_is_a_bug_of_ours(state, event):
+def test_a_transition_missing_from_the_table_is_a_bug(state, event):
     if (state, event) in TRANSITIONS:
         assert advance(state, event) is TRANSITIONS[state, event]
     else:

@@ -1,4 +1,4 @@
-"""Which peers are talked to."""
+"""Version compatibility between peers."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The compose files: what they start is ours, reachable, and told what it knows."""
+"""The compose files start our programs, make them reachable, and set only variables that they read."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-"""What the documentation says is there, is there."""
+"""Everything that the documentation refers to exists."""
 
 import re
 import shlex

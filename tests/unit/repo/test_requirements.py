@@ -54,7 +54,7 @@ def test_there_is_no_lock_file_that_records_addresses():
 
 
 def test_what_runs_is_what_is_tested():
-    """Both files pin the same version of what is in both. What stands beside Flower is older by its wish."""
+    """Both files pin shared packages to the same version. Flower's environment has older ones, as Flower requires."""
     run, dev = pins(RUN), pins(DEV)
     assert {name: versions for name, versions in run.items() if name in dev and dev[name] != versions} == {}
 

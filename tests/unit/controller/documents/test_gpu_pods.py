@@ -38,7 +38,7 @@ def test_a_claim_of_a_device_is_passed_on_and_nothing_is_hidden_from_it():
 
 
 @pytest.mark.parametrize("action", [AGGREGATOR, CLIENT, EVALUATOR])
-def test_who_asks_for_none_sees_none(action):
+def test_a_pod_that_requests_no_gpu_sees_none(action):
     assert (
         variables(build_pod(a_job(evaluation={"modes": ["Evaluator"]}), action, SETTINGS))["NVIDIA_VISIBLE_DEVICES"]
         == "void"
@@ -84,7 +84,7 @@ def test_which_resources_are_gpus(name, expected):
     assert is_gpu(name) == expected
 
 
-def test_a_gpu_is_found_in_what_a_kubelet_says():
+def test_a_gpu_is_recognized_in_a_kubelet_message():
     assert names_gpu("Allocate failed due to no healthy devices present; cannot allocate nvidia.com/gpu, which is bad")
     assert not names_gpu("cannot allocate example.com/nic")
 
@@ -94,5 +94,5 @@ def test_a_gpu_is_found_in_what_a_kubelet_says():
     [None, 7, [], {}, {"spec": 7}, {"spec": {"containers": 7}}, {"spec": {"containers": [7, {"resources": []}]}}]
     + [asking(limits={"nvidia.com/gpu": value}) for value in ("x", -1, "1.5", None, "9" * 40)],
 )
-def test_what_is_no_number_of_gpus_counts_as_none(pod):
+def test_an_invalid_gpu_count_is_treated_as_none(pod):
     assert gpus_of(pod) == 0

@@ -1,4 +1,4 @@
-"""Who may talk to a job's pods."""
+"""Network policies for a job's pods."""
 
 from fedjob_operator.api.status import Origin
 from fedjob_operator.build.access import network_policy

@@ -17,7 +17,7 @@ def condition(kind, status, **more):
 
 
 def pod(role=PodRole.CLIENT, index=3, ordinal=0, *, job_uid=JOB_UID, uid=POD_UID, job="mnist", gpus=0, **parts):
-    """A pod that nobody has looked at yet; parts are laid over metadata, spec and status."""
+    """Build a new pod, with overrides for metadata, spec and status."""
     container = "aggregator" if role is PodRole.AGGREGATOR else "client"
     limits = {"cpu": "4", "memory": "4Gi"} | ({"nvidia.com/gpu": str(gpus)} if gpus else {})
     document = {

@@ -27,7 +27,7 @@ def numbered(index, document=pod):
     return document(index=index, uid=f"uid-{index}")
 
 
-def test_what_says_nothing_new_wakes_nobody(cache, woken):
+def test_an_event_without_changes_triggers_no_wakeup(cache, woken):
     cache.put(numbered(0))
     again = numbered(0)
     again["metadata"]["resourceVersion"] = "900"
@@ -43,7 +43,7 @@ def test_what_is_gone_stays_gone_although_older_news_arrives_late(cache, woken):
     assert woken == [JOB, JOB]
 
 
-def test_an_answer_to_our_own_request_does_not_undo_what_was_heard_since_it_was_asked(cache):
+def test_a_response_does_not_overwrite_newer_watch_events(cache):
     mark = cache.mark()
     cache.put(numbered(0, ready))
     cache.answered(numbered(0), mark=mark)
@@ -59,7 +59,7 @@ def test_a_list_brings_what_the_watch_lost(cache, woken):
     assert woken == [JOB]
 
 
-def test_a_list_does_not_undo_what_was_heard_since_it_was_asked_for(cache):
+def test_a_list_does_not_overwrite_newer_watch_events(cache):
     cache.put(numbered(0))
     mark = cache.mark()
     cache.put(numbered(0, ready))
@@ -68,7 +68,7 @@ def test_a_list_does_not_undo_what_was_heard_since_it_was_asked_for(cache):
     assert places(cache) == [(0, PodPhase.READY), (1, PodPhase.STARTING)]
 
 
-def test_a_list_that_says_nothing_new_wakes_nobody_but_the_first_time(cache, woken):
+def test_an_unchanged_list_triggers_a_wakeup_only_the_first_time(cache, woken):
     assert not cache.listed.is_set()
     cache.replace([], mark=cache.mark())
     assert cache.listed.is_set()

@@ -1,4 +1,4 @@
-"""What the command makes of its flags and environment, and what the log looks like."""
+"""The command's flags, environment variables and log format."""
 
 import pytest
 from click.testing import CliRunner
@@ -60,7 +60,7 @@ def test_a_misspelt_setting_of_jobs_is_named():
 
 
 @pytest.mark.parametrize("error", [LoginError("no kubeconfig"), OSError("port 8080 is in use")])
-def test_what_it_cannot_do_without_is_said_in_one_line(monkeypatch, error):
+def test_a_missing_requirement_gives_a_one_line_error(monkeypatch, error):
     async def run(_):
         raise error
 

@@ -1,4 +1,4 @@
-"""What is told of a job, and that telling holds nothing up."""
+"""The Events of a job. Emitting them never blocks."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def test_a_phase_that_needs_somebody_is_a_warning(phase):
     assert (reason, is_warning) == ("QuorumLost", True)
 
 
-def test_a_reason_that_needs_somebody_is_told_without_a_change_of_phase():
+def test_a_reason_that_needs_attention_is_reported_without_a_phase_change():
     after = status(Phase.STARTING, Reason.UNSCHEDULABLE, "0/1 nodes are available")
     before = status(Phase.STARTING, Reason.WAITING_FOR_CLIENTS)
     assert told(after, before) == [("Unschedulable", "0/1 nodes are available", True)]
@@ -106,7 +106,7 @@ async def test_a_job_that_keeps_changing_does_not_flood_the_cluster():
     assert telling.results.count(True) == BURST + 1
 
 
-async def test_what_nobody_writes_does_not_pile_up():
+async def test_unwritten_events_do_not_pile_up():
     telling = Telling()
     for number in range(2 * MAX_WAITING):
         telling.seconds += WINDOW_SECONDS

@@ -1,4 +1,4 @@
-"""What probes are told, and that they are told it by a thread of its own."""
+"""Health probe responses, which a separate thread serves."""
 
 import asyncio
 import http.client
@@ -75,7 +75,7 @@ async def test_the_heart_beats_while_the_loop_turns():
     await asyncio.wait({task})
 
 
-async def test_a_blocked_loop_is_noticed_by_who_asks():
+async def test_a_probe_detects_a_blocked_loop():
     clock = Clock()
     beating = heart(clock)
     server = HealthServer("127.0.0.1", 0, alive=beating.verdict, ready=beating.verdict)

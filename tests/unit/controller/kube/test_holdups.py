@@ -1,4 +1,4 @@
-"""Pods that have a node and do not begin: who is asked about, how often, and what is made of the answers."""
+"""Scheduled pods that do not start: which are queried, how often, and how the results are used."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -189,7 +189,7 @@ NO_CLASS = 'storageclass.storage.k8s.io "fast-ssd" not found'
 @pytest.mark.parametrize("conditions", [(), (UNSCHEDULED,)], ids=["being-provisioned", "refused"])
 @pytest.mark.parametrize("warning", [None, NO_CLASS])
 @in_virtual_time
-async def test_a_pod_whose_claim_has_no_volume_names_the_claim_and_what_is_said_of_it(conditions, warning):
+async def test_a_pod_whose_claim_has_no_volume_names_the_claim_and_its_message(conditions, warning):
     async with watching(unbound(*conditions)) as world:
         claim = {"metadata": {"name": "c", "namespace": "lab", "uid": "uid-c"}, "status": {"phase": "Pending"}}
         world.api.put(CLAIMS, claim)
@@ -219,7 +219,7 @@ async def test_the_aggregator_is_asked_about_first():
 
 
 @within(watching, creating())
-async def test_the_reason_goes_with_what_held_it_up(world):
+async def test_the_reason_clears_with_its_cause(world):
     world.api.put(EVENTS, event())
     await asyncio.sleep(11)
     world.cache.put(creating(sandbox="True"))
@@ -229,7 +229,7 @@ async def test_the_reason_goes_with_what_held_it_up(world):
 
 
 @within(watching, creating())
-async def test_the_reason_stays_when_the_pod_is_heard_of_again_and_goes_when_nobody_says_so_any_more(world):
+async def test_the_reason_survives_pod_updates_and_clears_when_no_longer_reported(world):
     held = world.api.put(EVENTS, event())
     await asyncio.sleep(11)
     again = creating()

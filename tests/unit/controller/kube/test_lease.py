@@ -22,7 +22,7 @@ LONG = 1000
 
 
 class Operator:
-    """One that wants the Lease, and whether it drives jobs."""
+    """A candidate for the Lease that tracks whether it drives jobs."""
 
     def __init__(self, api, identity):
         self.changes = []
@@ -79,7 +79,7 @@ async def test_when_the_holder_dies_the_other_takes_it_after_its_duration():
 
 
 @in_virtual_time
-async def test_who_gives_it_back_is_followed_at_once():
+async def test_a_released_lease_is_taken_over_immediately():
     async with operators("a", "b") as (_, first, second):
         await first.die()
         await first.keeper.release()
@@ -88,7 +88,7 @@ async def test_who_gives_it_back_is_followed_at_once():
 
 
 @in_virtual_time
-async def test_nobody_gives_back_what_another_holds():
+async def test_only_the_holder_can_release_the_lease():
     async with operators("a", "b") as (api, first, second):
         await second.keeper.release()
         assert api.find(LEASES, "lease")["spec"]["holderIdentity"] == "a"
@@ -152,7 +152,7 @@ async def test_an_api_server_that_hangs_is_one_that_does_not_answer():
 
 
 @in_virtual_time
-async def test_who_is_overtaken_while_renewing_stands_down():
+async def test_a_holder_replaced_during_renewal_stands_down():
     async with operators("a") as (api, first):
         lease = api.find(LEASES, "lease")
         await api.replace(LEASES, "ops", {**lease, "spec": {**lease["spec"], "holderIdentity": "b"}})

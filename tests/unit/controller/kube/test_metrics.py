@@ -1,4 +1,4 @@
-"""What is counted, and that its labels are bounded."""
+"""The operator's metrics and their bounded labels."""
 
 import http.client
 import re

@@ -1,4 +1,4 @@
-"""A job's pods on the API server: what is made, in which order, and what stands in the way."""
+"""A job's pods on the API server: the objects created, their order, and obstacles."""
 
 import pytest
 
@@ -72,7 +72,7 @@ def made(api):
     return [(plural, name) for verb, plural, name in api.calls if verb == "create"]
 
 
-async def test_before_the_aggregator_is_made_what_it_needs(api, place):
+async def test_dependencies_are_created_before_the_aggregator(api, place):
     await place.pods.create(job(), AGGREGATOR)
     assert made(api) == [
         ("services", "job-aggregator"),
@@ -87,7 +87,7 @@ async def test_before_the_aggregator_is_made_what_it_needs(api, place):
     assert place.woken == [NEW]
 
 
-async def test_where_networks_are_to_be_closed_a_policy_is_there_before_the_first_pod(api):
+async def test_with_network_isolation_a_policy_precedes_the_first_pod(api):
     place = Place(api, settings=JobSettings(network=NetworkSettings(operator={}, monitoring={})))
     await place.pods.create(job(), CLIENT)
     assert made(api)[-2:] == [("networkpolicies", "job-22222222-pods"), ("pods", "job-client-1-0")]
@@ -144,7 +144,7 @@ async def test_no_pod_is_made_on_a_volume_that_is_going_away(api, place):
         await place.pods.create(with_standbys(), CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=1))
 
 
-async def test_what_somebody_took_away_is_made_again_for_the_next_pod(api, place):
+async def test_deleted_objects_are_recreated_for_the_next_pod(api, place):
     await place.pods.create(job(), AGGREGATOR)
     api.remove(SECRETS, "job-22222222-pods-0")
     await place.pods.refresh(None)
@@ -275,7 +275,7 @@ async def test_what_cannot_even_be_built_is_a_problem_of_its_template(place):
     assert (await place.pods.check(spec)).problem.startswith("spec.aggregator.template: ")
 
 
-async def test_a_pod_that_is_there_or_has_no_room_now_says_nothing_against_the_template(api, place):
+async def test_an_existing_pod_or_lack_of_capacity_does_not_invalidate_the_template(api, place):
     await place.pods.create(job(), AGGREGATOR)
     api.fail("dry-run", refused(QUOTA), times=1)
     assert (await place.pods.check(job())).problem is None

@@ -111,7 +111,7 @@ def remembered():
 
 
 def play(seed, scenario=disturbed):
-    """Let one seed happen; return its virtual seconds, and what the scenario returns."""
+    """Run one seed and return its virtual seconds and the scenario's result."""
     rng = Random(seed)
     random.seed(seed)
     loop = MemoryLoop(rng)

@@ -1,4 +1,4 @@
-"""The resource on the API server: what is read, what is written, and what stands in the way."""
+"""Reading and writing the resource on the API server, including errors."""
 
 import asyncio
 import copy
@@ -73,7 +73,7 @@ async def test_what_is_written_is_read(api, store):
     ],
     ids=["deleted", "made anew under its name", "being deleted"],
 )
-async def test_what_is_gone_is_none(api, store, gone):
+async def test_a_deleted_job_reads_as_none(api, store, gone):
     gone(api)
     assert await store.read() is None
 
@@ -113,7 +113,7 @@ async def test_who_did_not_see_a_change_may_not_write(api, store):
 @pytest.mark.parametrize(
     "error", [unavailable(), refused("the server is shutting down"), refused("status.x: Invalid", 422)]
 )
-async def test_what_cannot_be_read_or_written_now_is_said_to_be_so(api, store, error):
+async def test_transient_read_and_write_errors_are_reported(api, store, error):
     api.fail("get", error)
     with pytest.raises(StoreUnavailableError, match="job lab/mnist cannot be read"):
         await store.read()
@@ -138,7 +138,7 @@ async def test_a_field_that_an_older_crd_drops_is_not_written_again_and_again(ap
     assert (await store.read()).status == wanted
 
 
-# What cannot be read
+# Unparsable jobs
 
 
 def nonsense(api, **spec):
@@ -150,7 +150,7 @@ def accepted(api):
     return next(item for item in api.find(JOBS, "mnist")["status"]["conditions"] if item["type"] == "Accepted")
 
 
-async def test_what_cannot_be_read_is_said_once_in_its_status_with_the_field(api, store):
+async def test_a_parse_error_is_reported_once_in_the_status_with_its_field(api, store):
     nonsense(api, rounds="many", weather=1)
     for _ in range(3):
         with pytest.raises(UnreadableJobError, match=r"spec\.rounds"):

@@ -1,4 +1,4 @@
-"""One task per job, whatever is heard and whatever breaks."""
+"""One task per job, regardless of events and failures."""
 
 import asyncio
 import itertools
@@ -161,7 +161,7 @@ async def test_a_driver_that_finds_its_job_gone_ends_it(world):
 
 
 @within(leading)
-async def test_what_breaks_one_job_begins_it_anew_later_and_later_and_leaves_the_others_alone(world, caplog):
+async def test_a_failing_job_restarts_with_backoff_without_affecting_others(world, caplog):
     world.hear(document(), document("other", "uid-2"))
     await settle()
     world.end(error=RuntimeError("boom"), times=12)
@@ -201,7 +201,7 @@ async def test_after_a_long_good_time_the_pause_is_short_again(world):
 
 
 @within(leading)
-async def test_a_job_deleted_while_it_waits_to_begin_anew_does_not_begin(world):
+async def test_a_job_deleted_during_backoff_does_not_restart(world):
     world.hear(document())
     await settle()
     world.end(error=RuntimeError("boom"))
@@ -212,7 +212,7 @@ async def test_a_job_deleted_while_it_waits_to_begin_anew_does_not_begin(world):
 
 
 @in_virtual_time
-async def test_who_does_not_lead_drives_nothing_and_knows_everything():
+async def test_a_standby_tracks_all_jobs_but_drives_none():
     world = World()
     world.hear(document(status={"phase": "Running"}), document("other", "uid-2", status="nonsense"))
     await settle()

@@ -64,7 +64,7 @@ def test_an_address_of_the_newer_kind_is_put_in_brackets():
 
 
 @pytest.mark.parametrize("address", ["", "127.0.0.1/../evil", "evil.example", "10.0.0.1:80", None, 7])
-def test_what_is_no_address_is_none(address):
+def test_an_invalid_address_is_none(address):
     assert view(ready(ip=address)).url is None
 
 
@@ -142,7 +142,7 @@ CPU = "0/1 nodes are available: 1 Insufficient cpu. no new claims to deallocate,
         (waiting("RunContainerError", "exec failed"), Reason.CONTAINER_CANNOT_RUN, "exec failed"),
     ],
 )
-def test_what_holds_a_pod_up_is_said_in_the_clusters_words(document, reason, words):
+def test_a_blocked_pod_reports_the_cluster_message(document, reason, words):
     seen = view(document)
     assert seen.phase is PodPhase.STARTING
     assert seen.waiting.reason is reason
@@ -152,7 +152,7 @@ def test_what_holds_a_pod_up_is_said_in_the_clusters_words(document, reason, wor
 @pytest.mark.parametrize(
     "document", [waiting("ContainerCreating"), waiting("PodInitializing"), scheduled(state=RUNNING), ready()]
 )
-def test_what_takes_its_course_is_not_held_up(document):
+def test_normal_progress_does_not_count_as_blocked(document):
     assert view(document).waiting is None
 
 
@@ -263,7 +263,7 @@ def test_a_program_cannot_make_up_its_end(message):
     assert len(end.message) < 1100
 
 
-def test_what_a_program_says_is_harmless_on_a_terminal():
+def test_program_messages_are_safe_for_a_terminal():
     message = view(terminated(1, message=left("TrainerError", "\x1b[2J\x07a\nb\u202e" + "c" * 1500))).exit.message
     assert message.isprintable()
     assert message.startswith("[2J a b")
@@ -352,7 +352,7 @@ def test_no_end_of_a_container_breaks_it(value, key):
 
 
 def lost_node(**more):
-    """What the node controller makes of a pod that was ready: its kubelet's word of the containers stays."""
+    """Build a once-ready pod as the node controller leaves it, with its container statuses unchanged."""
     document = ready(**more)
     for item in document["status"]["conditions"]:
         if item["type"] == "Ready":
