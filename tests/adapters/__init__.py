@@ -1,1 +1,1 @@
-"""Beside libraries that the programs do not need: PyTorch and Flower, in an environment of their own."""
+"""Tests with the optional libraries PyTorch and Flower, run in a separate environment."""

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 with warnings.catch_warnings():
-    warnings.simplefilter("ignore")  # of its libraries about each other, once, when they are imported
+    warnings.simplefilter("ignore")  # its dependencies warn about each other on import
     import flwr.serverapp  # noqa: F401
 
 HERE = Path(__file__).resolve().parent
@@ -18,6 +18,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if HERE in item.path.parents:
             item.add_marker(pytest.mark.adapters)
             item.add_marker(pytest.mark.timeout(300))
-            # Of the libraries about each other; what they say of our code is for these versions only.
+            # The libraries warn about each other; their warnings about our code are specific to these versions.
             item.add_marker(pytest.mark.filterwarnings("ignore::DeprecationWarning"))
             item.add_marker(pytest.mark.filterwarnings("ignore::FutureWarning"))

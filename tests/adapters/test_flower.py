@@ -162,7 +162,7 @@ def small(tmp_path):
     return tmp_path
 
 
-def test_a_numpy_client_makes_the_model_and_a_strategy_of_ones_own_is_named(small):
+def test_a_numpy_client_creates_the_model_and_a_custom_strategy_is_reported(small):
     status, printed = run(small, "--run-config", "lr=0.25")
     assert status["rounds"]["committed"] == 2
     assert metrics(status) == {"loss": 0.25, "accuracy": 1.0}
@@ -190,7 +190,7 @@ def test_the_documented_commands_work(small):
     assert "COPY small.py /opt/trainer/\n" in dockerfile
 
 
-def test_the_manifest_of_the_example_is_the_one_that_is_made_of_it():
+def test_the_example_manifest_matches_the_generated_one():
     example = ROOT / "examples" / "52-flower"
     assert app_document(example) == read_document(example / "job.yaml")
 

@@ -1,4 +1,4 @@
-"""What is read of a Flower app: its strategy, its model, its evaluation."""
+"""Reading the strategy, model and evaluation of a Flower app."""
 
 import numpy as np
 import pytest
@@ -35,14 +35,14 @@ ADAPTIVE = {"serverLearningRate": 0.1, "beta1": 0.9, "beta2": 0.99, "tau": 0.001
         (older.Krum(num_malicious_clients=2), "Krum", {"byzantine": 2}),
     ],
 )
-def test_a_strategy_of_flower_is_the_same_one_here(theirs, name, parameters):
+def test_flower_strategies_map_to_ours(theirs, name, parameters):
     found, notes = _strategy(theirs)
     assert (found["name"], found.get("parameters", {})) == (name, parameters)
     assert len(notes) == (name == "FedAdam"), "Flower's corrects the bias of its averages"
     STRATEGIES[name].model_validate(parameters)
 
 
-def test_a_strategy_that_nothing_can_stand_in_for_is_refused():
+def test_a_strategy_without_an_equivalent_is_rejected():
     private = strategy.DifferentialPrivacyServerSideFixedClipping(strategy.FedAvg(), 1.0, 1.0, 2)
     with pytest.raises(TrainerError, match="DifferentialPrivacyServerSideFixedClipping of the app's ServerApp has no"):
         _strategy(private)

@@ -1,4 +1,4 @@
-"""The built-in networks by PyTorch: on a GPU, and where there is none on the CPU, which computes the same."""
+"""The built-in networks in PyTorch, on a GPU or, without one, equivalently on the CPU."""
 
 import importlib
 import logging
@@ -22,7 +22,7 @@ from tests.unit.client.builders import a_context, some_images
 
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
 CLOSE = 1e-4 if DEVICE == "cpu" else networks.CLOSE
-"""Of the largest value of an array."""
+"""Tolerance, relative to the largest value of an array."""
 MODELS = {
     "mlp": Mlp(MlpParameters(hidden_sizes=(7, 5))),
     "cnn": Cnn(CnnParameters(channels=(3, 4), kernel_size=3, hidden_size=6)),
@@ -33,7 +33,7 @@ IMAGE = (9, 8, 2)
 
 @pytest.fixture(params=MODELS)
 def both(request):
-    """The same model on the CPU, as it is without PyTorch, and by PyTorch."""
+    """Build the same model with the CPU code and with PyTorch."""
     model, data = MODELS[request.param], some_images(image=IMAGE, examples=23)
     reference = BuiltinTrainer(model, data)
     return reference, GpuNetwork(model, reference._train, device=DEVICE)
@@ -88,7 +88,7 @@ def test_the_same_seed_gives_the_same_bits(both):
     }
 
 
-def test_it_is_tried_out_and_what_computes_something_else_is_not_used(both, monkeypatch):
+def test_a_backend_that_fails_the_self_check_is_not_used(both, monkeypatch):
     _, network = both
     network.try_out()
     right = networks._forward
@@ -98,7 +98,7 @@ def test_it_is_tried_out_and_what_computes_something_else_is_not_used(both, monk
 
 
 def limited_to(rows, monkeypatch):
-    """Play a memory in which so many examples fit; returns how many were tried each time."""
+    """Simulate memory for a limited number of examples, and return the attempted sizes."""
     tried, right = [], networks._forward
 
     def forward(tensors, x):
@@ -111,7 +111,7 @@ def limited_to(rows, monkeypatch):
     return tried
 
 
-def test_memory_that_runs_out_in_mid_epoch_is_met_with_smaller_parts_of_each_batch(both, monkeypatch):
+def test_running_out_of_memory_mid_epoch_splits_the_batches(both, monkeypatch):
     reference, network = both
     config = TrainConfig(round=1, seed=9, batch_size=10, learning_rate=0.05)
     expected = reference.train(reference.init(3), config)
@@ -122,10 +122,10 @@ def test_memory_that_runs_out_in_mid_epoch_is_met_with_smaller_parts_of_each_bat
     assert metrics == pytest.approx(expected.metrics, rel=CLOSE)
 
 
-def test_memory_that_does_not_suffice_for_one_example_is_named(both, monkeypatch):
+def test_memory_that_does_not_suffice_for_one_example_is_reported(both, monkeypatch):
     reference, network = both
     limited_to(0, monkeypatch)
-    for _ in range(2):  # what was learned from the first failure does not break the second
+    for _ in range(2):  # state from the first failure does not affect the second
         with pytest.raises(GpuOutOfMemoryError, match="training on the GPU: the GPU has too little memory left"):
             network.train(reference.init(3), TrainConfig(round=1, seed=9))
 
@@ -158,7 +158,7 @@ def on_a_gpu(**parameters):
 
 
 @pytest.mark.parametrize("model", ["mlp", "cnn"])
-def test_a_built_in_network_trains_by_it_where_a_gpu_is_found(monkeypatch, caplog, model):
+def test_a_built_in_network_uses_pytorch_if_a_gpu_is_found(monkeypatch, caplog, model):
     caplog.set_level(logging.INFO)
     monkeypatch.setattr(choice, "check_gpu_for_networks", lambda: None)
     monkeypatch.setattr(choice, "NETWORKS_DEVICE", DEVICE)
@@ -173,14 +173,14 @@ def test_a_built_in_network_trains_by_it_where_a_gpu_is_found(monkeypatch, caplo
     assert update.metrics == pytest.approx(plain.metrics, rel=0.02)
 
 
-def test_a_pytorch_that_finds_no_gpu_is_named(monkeypatch):
+def test_a_pytorch_that_finds_no_gpu_is_reported(monkeypatch):
     monkeypatch.setattr(choice, "ask_driver", lambda: None)
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
     with pytest.raises(GpuUnavailableError, match=f"PyTorch {torch.__version__.split('+')[0]}.* finds none"):
         BuiltinTrainer.from_context(on_a_gpu())
 
 
-def test_the_bench_compares_two_that_learn_the_same(monkeypatch):
+def test_the_benchmarked_implementations_agree(monkeypatch):
     monkeypatch.syspath_prepend(str(ROOT / "bench"))
     gpu, compared = importlib.import_module("gpu"), importlib.import_module("gpu_networks")
     ways = {"fedjob": compared.ours(120, 50, DEVICE), "plain": compared.plain(120, 50, DEVICE)}

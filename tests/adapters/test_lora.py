@@ -1,4 +1,4 @@
-"""A language model is fine-tuned with LoRA: what travels, what is stored, and that PEFT loads the result."""
+"""LoRA fine-tuning of a language model: transfer, storage, and loading the result with PEFT."""
 
 import json
 
@@ -42,7 +42,7 @@ def test_only_the_adapter_travels_and_is_stored_and_peft_loads_it(tmp_path, monk
         scores = model(input_ids=tokens[:, :-1]).logits
     loss = cross_entropy(scores.flatten(0, 1), tokens[:, 1:].flatten()).item()
     assert loss == pytest.approx(reported, rel=1e-5)
-    assert loss < 2.5  # 3.47, ln 32, is that of a model that knows nothing
+    assert loss < 2.5  # ln 32 = 3.47 is the loss of uniform guessing
 
 
 class Small(TorchTrainer):
@@ -63,7 +63,7 @@ def test_names_are_those_that_peft_saves():
     assert sorted(trainer.init(7)) == sorted(get_peft_model_state_dict(trainer.model, save_embedding_layers=False))
 
 
-def test_a_trainable_parameter_that_peft_does_not_save_is_named():
+def test_a_trainable_parameter_that_peft_does_not_save_is_reported():
     class Larger(Small):
         def make_model(self):
             model = super().make_model()

@@ -57,7 +57,7 @@ def test_a_run_has_settings_curves_digest_and_the_best_model(server, tmp_path):
     assert model.path == f"model/round-{status.best.round:06}.safetensors"
 
 
-def test_a_job_continues_without_a_server_that_does_not_answer(tmp_path):
+def test_a_job_continues_if_the_server_does_not_respond(tmp_path):
     (port,) = free_ports(1)
     uri = f"http://127.0.0.1:{port}"
     done = fedjob("run", write_manifest(tmp_path, SMALL), "--dir", "run", "--mlflow", uri, cwd=tmp_path)

@@ -47,7 +47,7 @@ def normalized():
 
 
 def half_frozen(kind):
-    """A network of one type whose first layer is frozen."""
+    """Build a network of one type whose first layer is frozen."""
     net = perceptron().to(kind)
     net[0].requires_grad_(False)
     return net
@@ -138,7 +138,7 @@ def test_the_optimizers_of_the_manifest_train(settings):
     assert bits(before) != bits(after)
 
 
-def test_an_unknown_optimizer_or_parameter_is_named():
+def test_an_unknown_optimizer_or_parameter_is_reported():
     trainer = trainer_of(perceptron)
     with pytest.raises(SettingsError, match="'Lion' is not known; known: SGD, Adam, AdamW"):
         learn(trainer, optimizer=Optimizer(name="Lion"))
@@ -146,7 +146,7 @@ def test_an_unknown_optimizer_or_parameter_is_named():
         learn(trainer, optimizer=Optimizer(name="SGD", parameters={"beta1": 0.9}))
 
 
-def test_fedprox_keeps_a_training_near_where_it_began():
+def test_fedprox_keeps_the_model_near_its_starting_point():
     def distance(mu):
         trainer = trainer_of(perceptron)
         update = trainer.train(trainer.init(7), TrainConfig(round=1, learning_rate=0.1, epochs=3, proximal_mu=mu))
@@ -168,7 +168,7 @@ def test_one_step_of_fedprox_is_plain_and_the_second_is_pulled_back():
 
 
 class OwnLoop(TorchTrainer):
-    """A loop as people have it, with an optimizer and a schedule of its own."""
+    """A typical custom training loop with its own optimizer and schedule."""
 
     def make_model(self):
         return perceptron()
@@ -188,7 +188,7 @@ class OwnLoop(TorchTrainer):
 
 
 @pytest.mark.parametrize("mu", [0.0, 1.0], ids=["FedAvg", "FedProx"])
-def test_a_loop_of_ones_own_gives_the_same_bits_as_ours(mu):
+def test_a_custom_loop_gives_the_same_bits_as_ours(mu):
     config = TrainConfig(round=1, seed=5, epochs=2, learning_rate=0.1, proximal_mu=mu)
     own, ours = OwnLoop(a_context()), trainer_of(perceptron)
     found, expected = (trainer.train(trainer.init(7), config) for trainer in (own, ours))
@@ -197,7 +197,7 @@ def test_a_loop_of_ones_own_gives_the_same_bits_as_ours(mu):
     assert isinstance(found.metrics["loss"], float)
 
 
-def test_a_loop_of_ones_own_ends_when_it_is_cancelled():
+def test_a_custom_loop_ends_when_it_is_cancelled():
     def cancelled():
         raise Cancelled("nobody wants it")
 
@@ -206,7 +206,7 @@ def test_a_loop_of_ones_own_ends_when_it_is_cancelled():
         trainer.train(trainer.init(7), TrainConfig(round=1, check_cancelled=cancelled))
 
 
-def test_a_loop_that_returns_no_pair_is_told_what_it_has_to_return():
+def test_a_loop_that_returns_no_pair_gets_a_clear_error():
     class Silent(OwnLoop):
         def fit(self, config):
             super().fit(config)
@@ -239,7 +239,7 @@ def test_only_trainable_parameters_are_the_model_and_the_rest_is_the_same_at_eac
     config = TrainConfig(round=1, seed=5, learning_rate=0.1)
     once, again, other = (trainer.train(params, config).delta for trainer in (first, first, second))
     assert once["3.weight"].any()
-    assert bits(once) == bits(again) == bits(other)  # running means of BatchNorm begin anew each time
+    assert bits(once) == bits(again) == bits(other)  # BatchNorm's running means are reset each time
     assert bits(first.init(7)) == bits(params)
 
 
@@ -252,7 +252,7 @@ def test_a_model_without_trainable_parameters_is_refused():
         Frozen(a_context())
 
 
-def test_progress_is_told_after_each_epoch():
+def test_progress_is_reported_after_each_epoch():
     told = []
     trainer = trainer_of(perceptron)
     config = TrainConfig(round=1, epochs=2, on_epoch=lambda epoch, metrics: told.append((epoch, sorted(metrics))))
@@ -260,7 +260,7 @@ def test_progress_is_told_after_each_epoch():
     assert told == [(1, ["accuracy", "loss"]), (2, ["accuracy", "loss"])]
 
 
-def test_resnet18_goes_round_and_back_bit_for_bit():
+def test_resnet18_round_trips_bit_for_bit():
     torch.manual_seed(1)
     net = resnet18()
     with torch.no_grad():
@@ -279,14 +279,14 @@ def test_resnet18_goes_round_and_back_bit_for_bit():
     assert all(found[name] == 0 for name in counters)  # they stay at the client: its own are those of a new module
 
 
-def test_counters_of_batchnorm_go_on_at_the_client():
+def test_batchnorm_counters_persist_at_the_client():
     trainer = trainer_of(normalized)
     learn(trainer, rounds=2, batch_size=512)
     assert trainer.model[1].num_batches_tracked.item() == 2 * -(-trainer.num_examples // 512)
 
 
 @pytest.mark.parametrize("kind", [torch.bfloat16, torch.float16, torch.float32, torch.float64], ids=str)
-def test_what_a_training_does_not_touch_keeps_its_bits(kind):
+def test_untrained_tensors_keep_their_bits(kind):
     trainer = trainer_of(lambda: half_frozen(kind))
     params = trainer.init(7)
     trained = learn(trainer, rounds=2, learning_rate=0.1)
@@ -296,7 +296,7 @@ def test_what_a_training_does_not_touch_keeps_its_bits(kind):
     assert trainer.model[0].weight.dtype is kind
 
 
-def test_a_mean_that_no_bfloat16_is_changes_nothing_that_is_not_trained():
+def test_a_mean_not_representable_in_bfloat16_leaves_untrained_tensors_unchanged():
     trainer = trainer_of(lambda: half_frozen(torch.bfloat16))
     params = trainer.init(7)
     params["0.weight"] += np.float32(1e-4)  # as after an average: between two values of the type
@@ -313,7 +313,7 @@ def test_a_mean_that_no_bfloat16_is_changes_nothing_that_is_not_trained():
     ],
     ids=["missing", "unknown", "shape"],
 )
-def test_a_model_of_another_architecture_is_named(change, told):
+def test_a_model_of_another_architecture_is_reported(change, told):
     trainer = trainer_of(perceptron)
     params = trainer.init(7)
     change(params)
@@ -322,12 +322,12 @@ def test_a_model_of_another_architecture_is_named(change, told):
 
 
 @pytest.mark.skipif(torch.cuda.is_available(), reason="this machine has a GPU")
-def test_a_gpu_that_is_not_there_is_named():
+def test_a_missing_gpu_is_reported():
     with pytest.raises(GpuUnavailableError, match="device is GPU, but PyTorch finds none"):
         trainer_of(perceptron, device=Device.GPU)
 
 
-def test_a_class_without_a_model_is_told_what_it_needs():
+def test_a_class_without_a_model_gets_a_clear_error():
     with pytest.raises(TrainerError, match="TorchTrainer has no method make_model"):
         TorchTrainer(a_context())
 
@@ -419,7 +419,7 @@ def test_the_code_of_the_readme_runs_twice_to_the_same_digest(tmp_path):
     assert len(digests) == 1
 
 
-def test_layers_of_resnet18_that_nobody_trains_keep_their_bits_through_a_whole_job(tmp_path):
+def test_untrained_resnet18_layers_keep_their_bits_through_a_whole_job(tmp_path):
     (tmp_path / "vision.py").write_text(
         "import torch\n"
         "from torchvision.models import resnet18\n"
@@ -477,7 +477,7 @@ def test_a_model_is_pulled_as_a_file_of_pytorch(tmp_path):
         (RuntimeError("CUDA error: device-side assert triggered"), GpuFailedError),
     ],
 )
-def test_what_goes_wrong_on_a_gpu_gets_its_name(error, expected):
+def test_gpu_errors_are_classified(error, expected):
     class Broken(TorchTrainer):
         def make_model(self):
             return perceptron()

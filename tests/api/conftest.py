@@ -1,7 +1,7 @@
-"""What tests on a real API server share: one server per test process, and a namespace per test.
+"""Fixtures for tests on a real API server: one server per test process and one namespace per test.
 
-Each process of the test runner has a server of its own, ready in about 4 s: a CRD belongs to a whole cluster, so tests
-side by side on one server would take it away from each other.
+Each pytest worker has its own server, ready in about 4 s. A CRD is cluster-wide, so parallel tests on one server would
+interfere with each other.
 """
 
 import os
@@ -26,13 +26,13 @@ _NUMBERS = count(1)
 
 
 class Commands:
-    """Runs commands whose kubeconfig is in a namespace of the API server.
+    """Runs commands with a kubeconfig that points to one namespace of the API server.
 
     Args:
         cluster: The API server, with a fake node.
-        proxy: What they reach it through: the real one refuses to call the loopback addresses that pods have here.
-        namespace: Where jobs are.
-        folder: Where commands are run.
+        proxy: Proxy for the API server, which itself refuses to call the pods' loopback addresses.
+        namespace: Namespace of the jobs.
+        folder: Working directory.
     """
 
     def __init__(self, cluster: Cluster, proxy: Proxy, namespace: str, folder: Path) -> None:
@@ -41,7 +41,7 @@ class Commands:
     def __call__(
         self, *arguments: object, program: str = FEDJOB, token: str | None = None
     ) -> "subprocess.CompletedProcess[str]":
-        """Run a command to its end."""
+        """Run a command to completion."""
         return fedjob(*arguments, cwd=self._folder, timeout=COMMAND_SECONDS, program=program, **self._settings(token))
 
     @contextmanager
@@ -79,7 +79,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def api_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """An API server that knows FederatedJobs, with the controllers that clean up."""
+    """An API server with the FederatedJob CRD and the cleanup controllers."""
     assets = find_assets()
     with ApiServer.start(tmp_path_factory.mktemp("api-server"), assets) as server:
         server.apply(ROOT / "crds")
@@ -120,7 +120,7 @@ def cluster(api_server: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> 
 
 @pytest.fixture
 def operators(cluster: Cluster, namespace: str, tmp_path: Path) -> Iterator[Operators]:
-    """Starts operators; they, and what is in the test's namespace, are gone after the test."""
+    """Starts operators. They and the contents of the test's namespace are removed after the test."""
     operators = Operators(cluster, tmp_path)
     yield operators
     operators.close()
@@ -129,8 +129,8 @@ def operators(cluster: Cluster, namespace: str, tmp_path: Path) -> Iterator[Oper
 
 @pytest.fixture(scope="module")
 def shared_operator(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[OperatorProcess]:
-    """One operator of all namespaces for a file of tests that leave it alone; it has nothing to complain about."""
-    cluster.clear_all()  # what tests of the CRD left would be driven, too
+    """A cluster-wide operator shared by a test module that does not disturb it. It must log no errors."""
+    cluster.clear_all()  # otherwise it would reconcile leftovers of the CRD tests
     operators = Operators(cluster, tmp_path_factory.mktemp("operators"))
     operator = operators.start()
     yield operator
@@ -140,14 +140,14 @@ def shared_operator(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) 
 
 @pytest.fixture
 def home(cluster: Cluster, shared_operator: OperatorProcess, namespace: str) -> Iterator[str]:
-    """A namespace that the file's operator looks after; what is in it goes after the test."""
+    """A namespace managed by the shared operator, cleared after the test."""
     yield namespace
     cluster.clear(namespace)
 
 
 @pytest.fixture
 def call(cluster: Cluster, home: str, tmp_path: Path) -> Iterator[Commands]:
-    """Runs commands as a user does whose kubeconfig is in the test's namespace."""
+    """Runs commands as a user whose kubeconfig points to the test's namespace."""
     with cluster.proxy() as proxy:
         yield Commands(cluster, proxy, home, tmp_path)
 
@@ -160,7 +160,7 @@ def operator(operators: Operators, namespace: str) -> OperatorProcess:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """An empty folder that trainers look into."""
+    """An empty folder shared with the trainers."""
     path = tmp_path / "steered"
     path.mkdir()
     return path

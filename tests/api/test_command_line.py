@@ -10,7 +10,7 @@ from tests.support.runs import PROGRAMS
 
 
 def a_viewer(cluster, namespace):
-    """Return the token of somebody who may look at jobs, pods and logs, as the built-in role view allows."""
+    """Return a token that can read jobs, pods and logs, like the built-in view role."""
     read = ["get", "list", "watch"]
     rules = [
         {"apiGroups": ["fedjob.dev"], "resources": ["federatedjobs"], "verbs": read},
@@ -81,7 +81,7 @@ def test_a_job_is_suspended_and_resumed(cluster, home, call, folder, tmp_path):
     cluster.until_phase(home, "j", "Complete")
 
 
-def test_why_a_client_failed_can_be_read_when_its_job_has_failed(cluster, home, call, folder):
+def test_a_clients_error_is_readable_after_its_job_has_failed(cluster, home, call, folder):
     cluster.submit(home, a_steered_job("j", folder, parameters={"fail": 1}, roundPolicy={"maxAttempts": 1}))
     status = cluster.until_phase(home, "j", "Failed")
     told = "client 1: TrainerError: ValueError: the sensor of this client is broken (steady.py, line"
@@ -104,7 +104,7 @@ def test_why_a_client_failed_can_be_read_when_its_job_has_failed(cluster, home, 
     assert cluster.until_phase(home, "j-2", "Complete")["rounds"] == {"committed": 3, "total": 3}
 
 
-def test_a_finished_job_that_released_its_aggregator_runs_it_again_for_whoever_may_ask(cluster, home, call, tmp_path):
+def test_a_finished_job_restarts_its_released_aggregator_for_authorized_users(cluster, home, call, tmp_path):
     cluster.submit(home, a_job("j", rounds=1))
     cluster.until_phase(home, "j", "Complete")
     viewer = a_viewer(cluster, home)
@@ -124,7 +124,7 @@ def test_a_finished_job_that_released_its_aggregator_runs_it_again_for_whoever_m
     assert f"digest: {digest} (computed from the file)" in call("model", "show", "j", "-n", home).stdout
 
 
-def test_a_finished_job_whose_volume_was_deleted_says_so(cluster, home, call):
+def test_a_finished_job_reports_its_deleted_volume(cluster, home, call):
     cluster.submit(home, a_job("j", rounds=1))
     cluster.until_phase(home, "j", "Complete")
     assert call("stop", "j").returncode == 0
@@ -138,7 +138,7 @@ def test_a_finished_job_whose_volume_was_deleted_says_so(cluster, home, call):
     assert cluster.leftovers(home, ["persistentvolumeclaims"]) == []
 
 
-def test_what_is_wrong_is_one_line_and_nothing_is_made(cluster, home, call, tmp_path):
+def test_errors_are_one_line_and_nothing_is_created(cluster, home, call, tmp_path):
     wrong = call("submit", written(tmp_path, a_job("j", rounds=2, clientPods="PerRound", lateJoiners="Refuse")))
     assert wrong.returncode == 2
     assert wrong.stderr.startswith("spec.lateJoiners: Refuse, but with clientPods PerRound")

@@ -1,4 +1,4 @@
-"""What may be changed in a job that is there: the API server says the same as `immutable_changes`."""
+"""The API server and `immutable_changes` agree on the allowed changes to an existing job."""
 
 from itertools import count
 
@@ -27,7 +27,7 @@ class Job:
         return {**document(**spec), "metadata": {"name": self.name}}
 
     def replace(self, **spec):
-        """Ask for another spec, all of it; nothing is changed."""
+        """Replace the whole spec as a dry run."""
         version = self.server.request("GET", self.path).ok()["metadata"]["resourceVersion"]
         wanted = self.document(spec)
         wanted["metadata"]["resourceVersion"] = version
@@ -45,7 +45,7 @@ def fields(answer):
 
 
 def field_of(line):
-    """The field that the API server names: free-form maps and the list of groups as a whole."""
+    """Return the field that the API server reports. Free-form maps and the group list count as one field."""
     path = line.partition(": ")[0]
     for free_form in ("parameters", "template"):
         path = path.partition(f".{free_form}.")[0] + (f".{free_form}" if f".{free_form}." in path else "")
@@ -54,19 +54,19 @@ def field_of(line):
 
 
 @pytest.mark.parametrize("change", ALLOWED, ids=str)
-def test_what_may_be_changed(api_server, change):
+def test_allowed_changes(api_server, change):
     Job(api_server, **change.old).replace(**change.new).ok()
 
 
 @pytest.mark.parametrize("change", REFUSED, ids=str)
-def test_what_may_not_be_changed(api_server, change):
+def test_forbidden_changes(api_server, change):
     answer = Job(api_server, **change.old).replace(**change.new)
     assert answer.status == 422
     assert fields(answer) == {field_of(change.refused)}
 
 
 @pytest.mark.parametrize("change", [change for change in ALLOWED if change.before is SUSPENDED], ids=str)
-def test_what_describes_pods_may_be_changed_only_while_there_are_none(api_server, change):
+def test_pod_settings_are_mutable_only_while_suspended(api_server, change):
     running = {**change.old, "suspend": False}
     answer = Job(api_server, **running).replace(**{**running, **change.after})
     assert "cannot be changed unless the job is suspended" in answer.message
@@ -113,7 +113,7 @@ def test_a_complete_job_gets_no_more_rounds(api_server):
     job.replace(rounds=4).ok()
 
 
-def test_replicas_stay_within_what_data_were_divided_for(api_server):
+def test_replicas_cannot_exceed_the_data_partitions(api_server):
     job = Job(api_server, clientGroups=[{"name": "a", "replicas": 5}])
     job.write_status(layout=[{"group": "a", "first": 0, "count": 5}]).ok()
     job.patch({"clientGroups": [{"name": "a", "replicas": 4}]}).ok()  # lowered …
@@ -121,7 +121,7 @@ def test_replicas_stay_within_what_data_were_divided_for(api_server):
     assert fields(job.replace(clientGroups=[{"name": "a", "replicas": 6}])) == {"spec.clientGroups"}
 
 
-def test_a_patch_by_name_cannot_move_or_drop_what_is_fixed(api_server):
+def test_a_patch_by_name_cannot_move_or_drop_immutable_fields(api_server):
     job = Job(api_server, clientGroups=[GROUP], minClients=3)
     assert fields(job.patch({"minClients": None})) == {"spec.minClients"}
     assert fields(job.patch({"data": None})) >= {"spec.data"}

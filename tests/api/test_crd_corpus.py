@@ -24,20 +24,20 @@ OTHER_WORDS = {
     "group-name-twice": 'spec.clientGroups[1]: Duplicate value: {"name":"a"}',
     "no-data": "spec.clientGroups: Required value: without spec.data, each group needs data.name",
 }
-"""What is said in place of the field's path: the first three are kubectl's own refusals."""
+"""Text expected instead of the field's path. The first three errors come from kubectl itself."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Applied:
-    """What kubectl said about one folder of the corpus."""
+    """The output of kubectl for one folder of the corpus."""
 
     objects: dict[str, Any]
-    """What the API server made of the accepted ones, by name."""
+    """The accepted objects as returned by the API server, by name."""
     refusals: list[str]
     """One line each, naming the file."""
 
     def refusal(self, file: Path) -> str:
-        """What was said against a file; empty if nothing was."""
+        """Return the error for a file, or an empty string."""
         return "\n".join(line for line in self.refusals if f'/{file.name}"' in line)
 
 
@@ -58,7 +58,7 @@ def objects_in(output: str) -> Iterator[Any]:
 
 
 def without_nulls(value: Any) -> Any:
-    """What `kubectl apply` makes of free-form maps: to it, a field that is null is one to be removed."""
+    """Drop null fields from free-form maps, as `kubectl apply` does."""
     if isinstance(value, dict):
         return {name: without_nulls(item) for name, item in value.items() if item is not None}
     return [without_nulls(item) for item in value] if isinstance(value, list) else value
@@ -108,7 +108,7 @@ def test_examples_for_a_cluster_are_accepted(api_server):
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_a_file_of_this_machine_is_no_model_for_a_cluster(api_server, namespace):
+def test_a_local_model_file_is_rejected_in_a_cluster(api_server, namespace):
     job = document(model={"name": "mlp", "initFrom": {"file": "/model.safetensors"}})
     path = f"/apis/fedjob.dev/v1alpha1/namespaces/{namespace}/federatedjobs?dryRun=All"
     answer = api_server.request("POST", path, job)

@@ -1,4 +1,4 @@
-"""Each field of the largest manifest changed, taken out and put in again: both say the same about all of them."""
+"""The API server and pydantic agree on changing, removing and adding each field of the largest manifest."""
 
 import copy
 from itertools import count
@@ -33,12 +33,12 @@ OTHERS = {
     "aggregator": {"storage": {"claimName": "mine"}},
     "evaluation": {"data": {"maxTrainSamples": 5}},
 }
-"""What contradicts something in the largest manifest."""
+"""Fields that conflict with the largest manifest."""
 NUMBERS = count(1)
 
 
 def full(spec):
-    """A spec with its defaults."""
+    """Return a spec with its defaults."""
     return dump(FederatedJob.from_document(a_document(spec)))["spec"]
 
 
@@ -48,7 +48,7 @@ def schema():
 
 
 def places(node, value, above=()):
-    """Yield the place and schema of each field that has a value; not what is inside of free-form maps."""
+    """Yield the path and schema of each field that has a value, without descending into free-form maps."""
     if "properties" in node:
         for name, field in node["properties"].items():
             if name in value:
@@ -74,7 +74,7 @@ def without(spec, place):
 
 
 def with_another(spec, place, field):
-    """The spec with another value of the same type at one place."""
+    """Return the spec with another value of the same type at one place."""
     changed = copy.deepcopy(spec)
     holder = parent(changed, place)
     holder[place[-1]] = another(holder[place[-1]], field)
@@ -104,7 +104,7 @@ def is_sound(spec):
 
 
 def disagreements(server, old, news):
-    """Where the API server and pydantic differ on changes of one job."""
+    """Return the changes to a job on which the API server and pydantic disagree."""
     name = f"every-field-{next(NUMBERS)}"
     made = server.request("POST", JOBS, a_document(old, name)).ok()
     for place, new in news:
@@ -132,12 +132,12 @@ def test_changing_a_field(api_server, whole):
     assert list(disagreements(api_server, whole, changes)) == []
 
 
-def test_taking_a_field_out(api_server, whole):
+def test_removing_a_field(api_server, whole):
     changes = [(place, without(whole, place)) for place, _ in places(SCHEMA, whole)]
     assert list(disagreements(api_server, whole, changes)) == []
 
 
-def test_putting_a_field_in(api_server, whole):
+def test_adding_a_field(api_server, whole):
     smaller = [(place, without(whole, place)) for place, _ in places(SCHEMA, whole)]
     sound = [(place, spec) for place, spec in smaller if is_sound(spec)]
     assert len(sound) > 40

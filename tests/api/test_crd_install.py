@@ -29,7 +29,7 @@ def schema_of(crd):
 
 @pytest.fixture(scope="module")
 def bare_server(tmp_path_factory):
-    """A server of the module's own, as it takes the CRD away from it."""
+    """A dedicated server, because this module deletes the CRD."""
     with ApiServer.start(tmp_path_factory.mktemp("bare-server"), find_assets()) as server:
         yield server
 
@@ -42,7 +42,7 @@ def empty_server(bare_server):
 
 
 def older(crd):
-    """A CRD as it may have been: without rules, columns and a field that came later, and with one that went."""
+    """Build an older CRD that lacks rules, columns and one newer field, and has one since-removed field."""
     old = json.loads(json.dumps(crd), object_hook=without_rules)
     del old["spec"]["versions"][0]["additionalPrinterColumns"]
     del old["spec"]["names"]["shortNames"]
@@ -63,7 +63,7 @@ def test_plain_apply_installs_it_and_changes_nothing_the_second_time(empty_serve
     assert again.stdout.endswith(f"{CRD} unchanged\n")
 
 
-def test_the_server_has_no_doubts_about_it(empty_server):
+def test_the_server_accepts_the_crd_without_complaints(empty_server):
     empty_server.apply(CRDS)
     conditions = empty_server.request("GET", DEFINITION).ok()["status"]["conditions"]
     assert {item["type"]: item["status"] for item in conditions} == {"NamesAccepted": "True", "Established": "True"}
@@ -144,7 +144,7 @@ def test_every_field_of_a_status_is_kept_as_it_was_written(api_server, job):
 
 
 def sample(schema):
-    """A value of a schema with everything in it."""
+    """Build a fully populated value for a schema."""
     if "enum" in schema:
         return schema["enum"][-1]
     if schema["type"] == "object":
@@ -156,7 +156,7 @@ def sample(schema):
     return {"string": text, "integer": schema.get("maximum", 1), "number": 0.5, "boolean": True}[schema["type"]]
 
 
-def test_a_status_that_is_no_status_is_refused(api_server, job):
+def test_an_invalid_status_is_rejected(api_server, job):
     condition = {"type": "Complete", "status": "True", "reason": "x", "lastTransitionTime": "2026-01-01T00:00:00Z"}
     for status, field in (
         ({"phase": "Walking"}, "status.phase"),

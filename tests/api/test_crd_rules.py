@@ -1,4 +1,4 @@
-"""The rules between fields: for jobs drawn at random, the API server finds fault with the same fields as pydantic."""
+"""Cross-field rules: for random jobs, the API server rejects the same fields as pydantic."""
 
 import re
 
@@ -16,7 +16,7 @@ SHARES = st.integers(1, 100).map("{}%".format)
 
 
 def optional(**fields):
-    """Each field is there or not."""
+    """Make each field optional."""
     return st.fixed_dictionaries({}, optional=fields)
 
 
@@ -108,12 +108,12 @@ def refused_fields(api_server, spec):
         return set()
     assert answer.status == 422, answer.message
     fields = {cause["field"] for cause in answer.body["details"]["causes"]}
-    # what may not be there at all is also judged by itself
+    # a forbidden field is also validated on its own
     return {field for field in fields if not field.startswith("spec.evaluation.data.partition.")}
 
 
 def contradicting_fields(spec):
-    """The fields that pydantic's rules name; a rule of the CRD that asks all groups names their list."""
+    """Return the fields that pydantic rejects. A CRD rule that spans all groups reports the list instead."""
     paths = {problem.path for problem in spec_problems(job(**spec).spec)}
     return {re.sub(r"^(spec\.clientGroups)\[\d+\]\.data\.name$", r"\1", path) for path in paths}
 
@@ -128,7 +128,7 @@ ONE_SERVER = settings(
 @ONE_SERVER
 @given(spec=several)
 @example(spec={"strategy": {"name": "Krum", "parameters": {"mu": 0, "select": 0, "byzantine": 2}}})
-def test_both_find_fault_with_the_same_fields(api_server, spec):
+def test_both_reject_the_same_fields(api_server, spec):
     assert refused_fields(api_server, spec) == contradicting_fields(spec)
 
 

@@ -1,4 +1,4 @@
-"""`fedjob describe`, `fedjob watch` and the page each say what is wrong with a job, and what to do next.
+"""`fedjob describe`, `fedjob watch` and the page each report a job's problem and the next step.
 
 Failures that need a real node are in ``tests/e2e/test_reasons.py``.
 """
@@ -17,7 +17,7 @@ SHOWN_SECONDS = 60.0
 
 
 class Failure(NamedTuple):
-    """A job with something wrong, and what is said about it."""
+    """A broken job and its expected diagnosis."""
 
     job: Document
     cause: str

@@ -1,4 +1,4 @@
-"""How much one operator writes and may do, and that a second one beside it changes nothing."""
+"""The write budget and permissions of one operator. A second operator changes nothing."""
 
 import time
 from collections import Counter
@@ -43,7 +43,7 @@ def test_the_writes_of_a_job_keep_to_a_budget_and_events_come_after_their_status
     assert [call for call in calls if call.is_write and call.code >= 400] == []
 
 
-def test_nothing_is_told_that_was_not_written(cluster, operators, namespace):
+def test_no_event_is_emitted_for_an_unwritten_status(cluster, operators, namespace):
     with cluster.proxy() as proxy:
         operators.start(namespace, proxy=proxy)
         proxy.spoil = lambda call: 500 if call.resource == "federatedjobs/status" else None
@@ -53,13 +53,13 @@ def test_nothing_is_told_that_was_not_written(cluster, operators, namespace):
         assert cluster.pods(namespace, "j") == []
         proxy.spoil = lambda _: None
         cluster.until_phase(namespace, "j", "Complete")
-        # While the proxy is there: the last Event follows the status that it tells of.
+        # Keep the proxy open: the last Event follows the status that it reports.
         eventually(lambda: [event for event in cluster.events(namespace) if "Complete" in event["message"]], "an Event")
 
 
 @pytest.fixture
 def limited(cluster, namespace):
-    """A ServiceAccount with the chart's rights in one namespace, and in one of the operator's own."""
+    """Create a ServiceAccount with the chart's permissions in one job namespace and the operator's namespace."""
     own = f"{namespace}-operator"
     cluster.server.create_namespace(own)
     documents = [

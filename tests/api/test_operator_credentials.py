@@ -1,4 +1,4 @@
-"""What each pod of a job on a real API server knows of the job's credentials."""
+"""The credentials that each pod of a job receives on a real API server."""
 
 import base64
 

@@ -1,4 +1,4 @@
-"""Rounds exactly once and a status that tells the truth, whatever happens between the operator and its API server."""
+"""Rounds run exactly once and the status stays accurate despite faults between operator and API server."""
 
 from contextlib import suppress
 
@@ -16,7 +16,7 @@ def rounds(status):
     return [entry["number"] for entry in status["recentRounds"]]
 
 
-def test_somebody_else_writes_to_the_job_all_the_time(cluster, operator, namespace, folder, tmp_path):
+def test_a_job_completes_despite_constant_concurrent_writes(cluster, operator, namespace, folder, tmp_path):
     cluster.submit(namespace, a_steered_job("calm", tmp_path / "calm", rounds=6))
     cluster.submit(namespace, a_steered_job("j", folder, rounds=6))
     count = iter(range(10**9))
@@ -102,7 +102,7 @@ def test_a_job_edited_to_nonsense_while_the_operator_is_away_stops_only_itself(c
     operator.kill()
     for name, spec in NONSENSE.items():
         cluster.change(namespace, name, **spec)
-    # Besides: a status of nothing that was ever written, and an object that is none.
+    # Also add a status that no operator would write, and an invalid object.
     cluster.api.create("federatedjobs", namespace, a_job("strange") | {"spec": 7, "status": {"phase": ["x"]}})
     cluster.api.patch("federatedjobs", namespace, "strange", {"status": {"conditions": "none", "term": "x"}}, "status")
 
@@ -124,7 +124,7 @@ def test_a_job_edited_to_nonsense_while_the_operator_is_away_stops_only_itself(c
 
 
 def refusal(cluster, namespace, name):
-    """Whether the job says that it cannot be read."""
+    """Check whether the job reports that it cannot be parsed."""
     conditions = cluster.status(namespace, name).get("conditions")
     found = [item for item in conditions if item["type"] == "Accepted"] if isinstance(conditions, list) else []
     return bool(found) and found[0]["status"] == "False" and found[0]["reason"] == "InvalidSpec"

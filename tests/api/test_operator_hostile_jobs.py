@@ -1,4 +1,4 @@
-"""Jobs and pods that are made to harm the operator: only they are refused, and other tenants' jobs go on."""
+"""Hostile jobs and pods are rejected without affecting other tenants' jobs."""
 
 import os
 import socket
@@ -16,7 +16,7 @@ NEVER = "86400"
 
 
 def nested_job(name, levels):
-    """A job whose pod template is nested so deeply, as text: Python could neither write nor parse it."""
+    """Build a job with a deeply nested pod template, as text because Python cannot serialize or parse it."""
     template = '{"a":' * levels + "1" + "}" * levels
     return (
         f'{{"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {{"name": "{name}"}}, "spec": '
@@ -54,7 +54,7 @@ def test_jobs_of_a_megabyte_each_take_little_memory(cluster, operators, namespac
 
 
 def forged(job, real, ip):
-    """A pod in somebody else's namespace that looks like a newer client of a job, and its status."""
+    """Build a pod and its status in another namespace that impersonate a newer client of a job."""
     labels = {**real["metadata"]["labels"], "fedjob.dev/ordinal": "999"}
     # An owner of a kind that does not exist: the garbage collector cannot look it up, and leaves the pod alone.
     owner = {"apiVersion": "example.com/v1", "kind": "Nothing", "name": "j", "uid": job["metadata"]["uid"]}
@@ -75,7 +75,7 @@ def forged(job, real, ip):
     return pod, {"phase": "Running", "podIP": ip, "conditions": conditions, "containerStatuses": containers}
 
 
-def test_a_pod_of_another_namespace_gets_no_call_and_no_place(cluster, operators, namespace):
+def test_a_pod_of_another_namespace_gets_no_call_and_no_slot(cluster, operators, namespace):
     other = f"{namespace}-other"
     cluster.server.create_namespace(other)
     operators.start(namespace, other)

@@ -1,4 +1,4 @@
-"""Too few clients: the job says who is missing and why, waits, and goes on by itself when they are back."""
+"""With too few clients, a job reports which are missing and why, waits, and continues when they return."""
 
 import json
 
@@ -53,7 +53,7 @@ def test_a_client_with_a_volume_of_its_own_waits_for_the_lost_node(cluster, home
 
 
 def lose(cluster, namespace, index=1):
-    """Let a client of a job that allows no replacement crash."""
+    """Crash a client of a job that allows no replacement."""
     cluster.crash((namespace, f"j-client-{index}-0"))
     eventually(lambda: cluster.status(namespace, "j")["clients"].get("lostIndices") == [index], "a lost client")
 
@@ -75,7 +75,7 @@ def test_a_lost_client_is_replaced_with_its_index_and_its_data_when_its_pod_is_d
     assert status["model"]["digest"] == cluster.until_phase(home, "calm", "Complete")["model"]["digest"]
 
 
-def test_more_replicas_take_part_from_the_next_round_and_move_nobody(cluster, home, folder):
+def test_added_replicas_join_the_next_round_without_moving_other_clients(cluster, home, folder):
     hold(folder, 1)
     job = a_steered_job("j", folder, rounds=2, group={"maxReplicas": 3}, minClients=2)
     cluster.submit(home, job)

@@ -1,4 +1,4 @@
-"""A job says why it waits or failed, in the cluster's own words, and goes on when the cause is mended.
+"""A job reports the cluster's message when it waits or fails, and continues once the cause is fixed.
 
 Further reasons, which need a real node, are in ``tests/e2e``.
 """
@@ -12,12 +12,12 @@ from tests.support.cluster.jobs import a_job, a_steered_job, hold, release, stee
 
 
 def in_template(**spec):
-    """A group whose pods are given something."""
+    """Build a group with extra pod fields."""
     return {"template": {"spec": spec}}
 
 
 def in_container(**fields):
-    """A group whose containers are given something."""
+    """Build a group with extra container fields."""
     return in_template(containers=[{"name": "client", **fields}])
 
 
@@ -28,14 +28,14 @@ def until(cluster, namespace, reason, name="j"):
     )
 
 
-def test_pods_that_no_node_takes(cluster, home):
+def test_unschedulable_pods(cluster, home):
     cluster.submit(home, a_job("j", group=in_template(nodeSelector={"disk": "fast"})))
     assert "didn't match Pod's node affinity/selector" in until(cluster, home, "Unschedulable")
     cluster.mend(home, "j", template=None)
     cluster.until_phase(home, "j", "Complete")
 
 
-def test_a_volume_that_is_not_there(cluster, home):
+def test_a_missing_volume(cluster, home):
     volume = {"name": "d", "persistentVolumeClaim": {"claimName": "records"}}
     cluster.submit(home, a_job("j", group=in_template(volumes=[volume])))
     assert '"records" not found' in until(cluster, home, "VolumeUnavailable")
@@ -82,7 +82,7 @@ def test_a_job_runs_in_a_restricted_namespace(cluster, home):
         ),
     ],
 )
-def test_a_template_that_would_be_refused_is_named_before_anything_is_made(cluster, home, group, message):
+def test_an_invalid_template_is_reported_before_anything_is_created(cluster, home, group, message):
     cluster.submit(home, a_job("j", group=group))
     assert re.search(message, until(cluster, home, "InvalidPodTemplate"))
     assert cluster.leftovers(home, [*OWNED, "persistentvolumeclaims"]) == []

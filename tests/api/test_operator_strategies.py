@@ -1,4 +1,4 @@
-"""Strategies on a real API server: the status says why one cannot be used."""
+"""Strategies on a real API server: the status explains why one cannot be used."""
 
 import pytest
 
@@ -30,12 +30,12 @@ def site(tmp_path):
 
 
 def image(*variables):
-    """A template that gives the aggregator an image of its own."""
+    """Build a template that gives the aggregator a custom image."""
     container = {"name": "aggregator", "image": "my/aggregator:1", "env": list(variables)}
     return {"template": {"spec": {"containers": [container]}}}
 
 
-def test_a_strategy_that_the_image_lacks_fails_the_job_with_the_aggregators_words(cluster, home, folder):
+def test_a_strategy_that_the_image_lacks_fails_the_job_with_the_aggregators_message(cluster, home, folder):
     assert "Nesterov" not in offered()
     cluster.submit(home, a_steered_job("j", folder, strategy={"name": "Nesterov"}, aggregator=image()))
     cluster.until_phase(home, "j", "Failed")
@@ -44,7 +44,7 @@ def test_a_strategy_that_the_image_lacks_fails_the_job_with_the_aggregators_word
     assert "strategy 'Nesterov' is not known here" in status["message"]
 
 
-def test_a_strategy_that_raises_fails_the_job_with_its_words(cluster, home, folder, site):
+def test_a_strategy_that_raises_fails_the_job_with_its_message(cluster, home, folder, site):
     aggregator = image({"name": "PYTHONPATH", "value": str(site)})
     policy = {"maxAttempts": 1}
     job = a_steered_job("j", folder, strategy={"name": "Broken"}, aggregator=aggregator, roundPolicy=policy)

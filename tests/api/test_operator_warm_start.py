@@ -1,4 +1,4 @@
-"""A job that begins with another job's model, on a real API server: whom it waits for, and what it is given."""
+"""Warm start from another job's model on a real API server: waiting for the source, and access to it."""
 
 from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release
@@ -50,7 +50,7 @@ def test_a_released_job_serves_its_model_again_to_another_job_and_to_servers(clu
     eventually(lambda: cluster.condition(home, "third", "AggregatorReady").get("status") == "True", "its aggregator")
 
 
-def test_what_can_and_what_cannot_be_begun_with(cluster, home):
+def test_valid_and_invalid_warm_start_sources(cluster, home):
     wanted = {
         "again": begun_with("first"),
         "best": begun_with("first", "Best"),
@@ -86,7 +86,7 @@ def test_what_can_and_what_cannot_be_begun_with(cluster, home):
     assert all(item["valueFrom"]["secretKeyRef"]["name"].startswith(f"again-{uid[:8]}-") for item in references)
 
 
-def test_a_round_of_a_job_that_still_runs_can_be_begun_with(cluster, home, folder):
+def test_a_job_can_warm_start_from_a_round_of_a_running_job(cluster, home, folder):
     hold(folder, 2)
     cluster.submit(home, a_steered_job("first", folder))
     cluster.until_committed(home, "first", 1)

@@ -1,4 +1,4 @@
-"""Our check of pods says what Kubernetes says."""
+"""Our pod security check agrees with Kubernetes."""
 
 from fedjob_operator.build.pod_security import violations
 from fedjob_operator.build.pods import build_pod

@@ -1,4 +1,4 @@
-"""What tests of the chart share: helm, rendered charts, and an API server that helm can install into."""
+"""Fixtures for chart tests: helm, rendered charts, and an API server that helm can install into."""
 
 import json
 import os
@@ -23,7 +23,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip all of them from one place, so that the summary has one line; or fail where helm has to be there."""
+    """Skip centrally, so that the summary has one line, or fail if helm is required."""
     if item.path.is_relative_to(ROOT / "tests/chart") and shutil.which("helm") is None:
         line = "no helm on PATH: the chart is not tested"
         if os.environ.get(REQUIRE_VARIABLE) == "1":
@@ -39,7 +39,7 @@ def helm() -> Helm:
 
 @pytest.fixture(scope="module")
 def api_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """An API server of a test file's own that knows nothing of FederatedJobs."""
+    """An API server per test module, without the FederatedJob CRD."""
     assets = find_assets()
     with ApiServer.start(tmp_path_factory.mktemp("api-server"), assets) as server:
         yield server

@@ -18,13 +18,13 @@ Document = dict[str, Any]
 CHART = ROOT / "charts/fedjob"
 RELEASE, NAMESPACE = "fedjob", "fedjob-system"
 KUBE_VERSION = "1.35.0"
-"""What a chart is rendered for where there is no cluster; a helm that was built by hand believes in an old one."""
+"""Kubernetes version for offline rendering. A helm built from source defaults to an old one."""
 SECONDS = 90.0
 CRD_FILE = "files/federatedjobs.fedjob.dev.yaml"
 
 
 class HelmError(Exception):
-    """Helm said no; its words."""
+    """Helm failed. The message contains its output."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,11 +34,11 @@ class Rendered:
     documents: tuple[Document, ...]
 
     def of(self, kind: str) -> list[Document]:
-        """All of a kind."""
+        """Return all objects of a kind."""
         return [document for document in self.documents if document["kind"] == kind]
 
     def one(self, kind: str, name: str | None = None, namespace: str | None = None) -> Document:
-        """The only one of a kind, or the one of that name, or of that name in that namespace."""
+        """Return the only object of a kind, optionally filtered by name and namespace."""
         found = [
             document
             for document in self.of(kind)
@@ -58,14 +58,14 @@ class Helm:
     """Helm.
 
     Args:
-        kubeconfig: Which API server it talks to; without one it only renders.
+        kubeconfig: Selects the API server. Without it, helm only renders.
     """
 
     def __init__(self, kubeconfig: Path | None = None) -> None:
         self._kubeconfig = kubeconfig
 
     def run(self, *arguments: str | Path) -> str:
-        """Run helm to its end and return what it printed.
+        """Run helm and return its output.
 
         Raises:
             HelmError: It failed.
@@ -110,7 +110,7 @@ class Helm:
 
 
 def setting(values: Document) -> Iterable[str]:
-    """Flags that set values; ``__`` stands for a dot."""
+    """Return flags that set values; ``__`` stands for a dot."""
     return [
         part
         for name, value in values.items()
@@ -119,7 +119,7 @@ def setting(values: Document) -> Iterable[str]:
 
 
 def parse(text: str) -> Rendered:
-    """The objects in a stream of YAML."""
+    """Parse the objects in a stream of YAML."""
     return Rendered(tuple(document for document in yaml.safe_load_all(text) if document))
 
 
@@ -134,6 +134,6 @@ def older_chart(folder: Path) -> Path:
 
 
 def spec_of(crd: dict[str, object]) -> dict[str, object]:
-    """The schemas of the fields of `spec` in a CRD."""
+    """Return the schemas of the fields of `spec` in a CRD."""
     (version,) = crd["spec"]["versions"]  # type: ignore[index]
     return version["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]  # type: ignore[no-any-return]

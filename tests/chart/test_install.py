@@ -1,4 +1,4 @@
-"""Installing, upgrading and removing the chart on an API server; above all, what becomes of the CRD and the jobs."""
+"""Installing, upgrading and removing the chart on an API server, and the effect on the CRD and the jobs."""
 
 import json
 
@@ -15,7 +15,7 @@ OUTDATED = "WARNING: it is not the one of this version"
 
 @pytest.fixture
 def older(tmp_path):
-    """The chart as it may have been: its CRD does not know `ttlSecondsAfterFinished`."""
+    """An older chart whose CRD lacks `ttlSecondsAfterFinished`."""
     return older_chart(tmp_path)
 
 
@@ -46,7 +46,7 @@ def jobs(server):
     return [line.partition("/")[2] for line in shown.stdout.splitlines()]
 
 
-def test_the_release_brings_the_crd_and_leaves_it_with_the_jobs(api_server, installing, namespace):
+def test_the_release_installs_the_crd_and_uninstall_keeps_it_and_the_jobs(api_server, installing, namespace):
     assert OUTDATED not in installing.install(RELEASE, namespace)
     assert owner(api_server) == (namespace, RELEASE)
     submit(api_server, namespace, "kept")
@@ -58,7 +58,7 @@ def test_the_release_brings_the_crd_and_leaves_it_with_the_jobs(api_server, inst
     assert jobs(api_server) == ["kept"]
 
 
-def test_without_keep_the_crd_goes_with_the_release(api_server, installing, namespace):
+def test_without_keep_the_crd_is_deleted_with_the_release(api_server, installing, namespace):
     installing.install(RELEASE, namespace, crds__keep=False)
     installing.uninstall(RELEASE, namespace)
     gone = api_server.kubectl("wait", "--for=delete", "--timeout=30s", "crd/federatedjobs.fedjob.dev")
@@ -90,7 +90,7 @@ def test_a_crd_that_was_applied_by_hand_is_left_as_it_is(api_server, installing,
     assert crd(api_server)["metadata"]["uid"] == before["metadata"]["uid"]
 
 
-def test_another_release_leaves_the_crd_to_the_first_and_says_whose_it_is(api_server, installing, namespace, older):
+def test_another_release_leaves_the_crd_to_the_first_and_names_the_owner(api_server, installing, namespace, older):
     installing.install("first", namespace, chart=older)
     other = f"{namespace}-other"
     api_server.create_namespace(other)
@@ -103,7 +103,7 @@ def test_another_release_leaves_the_crd_to_the_first_and_says_whose_it_is(api_se
     assert not knows_ttl(api_server)
 
 
-def test_a_release_takes_the_crd_over_where_it_is_told_to(api_server, installing, namespace, older):
+def test_a_release_adopts_the_crd_on_request(api_server, installing, namespace, older):
     installing.install("first", namespace, chart=older)
     submit(api_server, namespace, "kept")
     installing.uninstall("first", namespace)
@@ -112,12 +112,12 @@ def test_a_release_takes_the_crd_over_where_it_is_told_to(api_server, installing
     installing.upgrade("second", namespace, "--take-ownership", crds__adopt=True)
     assert owner(api_server) == (namespace, "second")
     assert knows_ttl(api_server)
-    installing.upgrade("second", namespace)  # its own from now on
+    installing.upgrade("second", namespace)  # the release owns it from now on
     assert knows_ttl(api_server)
     assert jobs(api_server) == ["kept"]
 
 
-def test_crds_enabled_false_looks_at_no_crd(api_server, installing, namespace):
+def test_crds_enabled_false_ignores_the_crd(api_server, installing, namespace):
     notes = installing.install(RELEASE, namespace, crds__enabled=False)
     assert crd(api_server) is None
     assert "kubectl apply -f crds/federatedjobs.fedjob.dev.yaml" in notes

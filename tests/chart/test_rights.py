@@ -1,4 +1,4 @@
-"""What the operator may do on an API server: what its code does there, and no more."""
+"""The operator has exactly the permissions that its code needs."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -29,12 +29,12 @@ RARELY_ASKED = {
     ("update", "deployments"),
     ("list", "events"),
 }
-"""Asked only where something of that name is there already, which `tests/api` tries, or while a pod does not start,
-which `tests/e2e/test_reasons.py` does."""
+"""Needed only if an object already exists (covered by `tests/api`) or a pod does not start (covered by
+`tests/e2e/test_reasons.py`)."""
 
 
 def rules(rendered: Rendered) -> set[tuple[str, str]]:
-    """What the operator's roles grant, as verb and resource."""
+    """Return the verbs and resources that the operator's roles grant."""
     roles = [*rendered.of("Role"), *rendered.of("ClusterRole")]
     ours = [role for role in roles if role["metadata"]["name"].startswith("fedjob-operator")]
     return {
@@ -74,7 +74,7 @@ def test_without_rbac_there_are_no_roles(helm):
     assert not [kind for kind in ("Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding") if rendered.of(kind)]
 
 
-def test_the_test_may_only_make_look_at_and_delete_jobs(helm):
+def test_the_chart_test_may_only_create_read_and_delete_jobs(helm):
     role = helm.template(watchNamespaces=["a"]).one("Role", "fedjob-test")
     assert role["metadata"]["namespace"] == "a"
     assert role["rules"] == [
@@ -98,7 +98,7 @@ def cluster(api_server: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> 
 
 
 def can(server: ApiServer, namespace: str) -> list[str]:
-    """The lines of `kubectl auth can-i --list` that the chart has to do with."""
+    """Return the lines of `kubectl auth can-i --list` that concern the chart."""
     who = f"system:serviceaccount:{NAMESPACE}:{ACCOUNT}"
     shown = server.kubectl("auth", "can-i", "--list", f"--as={who}", f"--namespace={namespace}", "--no-headers")
     assert shown.returncode == 0, shown.stderr
@@ -108,8 +108,8 @@ def can(server: ApiServer, namespace: str) -> list[str]:
 
 
 @pytest.mark.parametrize(("namespace", "file"), [(NAMESPACE, "own.txt"), ("jobs", "jobs.txt"), (ABROAD, "abroad.txt")])
-def test_can_i_says_what_it_said_before(cluster, namespace, file):
-    """Where a change is meant, write what is seen into the golden file."""
+def test_can_i_matches_the_golden_file(cluster, namespace, file):
+    """If a change is intended, update the golden file."""
     assert can(cluster.server, namespace) == (GOLDEN / file).read_text().splitlines()
 
 
@@ -171,7 +171,7 @@ def as_admin(cluster) -> Iterator[Api]:
 
 
 def refusal(api: Api, method: str, where: str, body: object = None) -> str:
-    """What the policy says to a request that changes nothing; empty if it is allowed."""
+    """Return the policy's error for a dry-run request, or an empty string if it is allowed."""
     try:
         api.call(method, where, body, kind=MERGE if method == "PATCH" else JSON, dryRun="All")
     except ApiError as error:
@@ -199,7 +199,7 @@ def test_the_operators_account_can_write_objects_of_jobs_only(cluster, as_admin)
     assert create(None, "clusterrolebindings", {"metadata": {"name": "x"}, "roleRef": role}) != ""
 
 
-def test_the_operators_account_cannot_change_or_delete_what_is_not_a_jobs(cluster, as_admin):
+def test_the_operators_account_cannot_change_or_delete_unrelated_objects(cluster, as_admin):
     cluster.api.create("persistentvolumeclaims", "jobs", a_claim(name="theirs"))
     cluster.api.create("persistentvolumeclaims", "jobs", a_claim(name="ours", labels=LABELS))
     theirs, ours = (path("persistentvolumeclaims", "jobs", name) for name in ("theirs", "ours"))
@@ -228,7 +228,7 @@ def test_an_operator_of_some_namespaces_is_refused_in_others(cluster):
     ],
 )
 def test_the_built_in_roles_get_their_part(cluster, helm, role, may, may_not):
-    """Nothing aggregates here, as that is a controller's work: the labels and the rules are what counts."""
+    """No controller aggregates roles here, so check the labels and the rules."""
     (ours,) = [
         found
         for found in helm.template().of("ClusterRole")

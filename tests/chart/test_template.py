@@ -1,4 +1,4 @@
-"""What the chart renders from its values."""
+"""Rendering the chart from its values."""
 
 import json
 import re
@@ -15,17 +15,17 @@ MONITORING = {"metrics__serviceMonitor__enabled": True, "metrics__podMonitor__en
 
 
 def arguments(rendered):
-    """What the operator is started with; a kubelet reads `$$` as `$`."""
+    """Return the operator's arguments. A kubelet reads `$$` as `$`."""
     given = [argument.replace("$$", "$") for argument in rendered.operator()["args"]]
     return main.make_context("fedjob-operator", given).params
 
 
 def jobs(rendered):
-    """What the operator makes of the settings of all jobs."""
+    """Return the job defaults as the operator parses them."""
     return arguments(rendered)["jobs"]
 
 
-def test_lint_has_nothing_to_say(helm):
+def test_lint_is_clean(helm):
     assert "[WARNING]" not in helm.lint()
     assert "[WARNING]" not in helm.lint(watchNamespaces=["a"], createNamespace=True, **MONITORING)
 
@@ -36,7 +36,7 @@ def test_the_version_is_that_of_the_programs():
     assert (chart["version"], chart["appVersion"]) == (version, version)
 
 
-def test_images_have_the_charts_version_unless_told_otherwise(helm):
+def test_images_default_to_the_chart_version(helm):
     version = (ROOT / "VERSION").read_text().strip()
     plain = helm.template()
     assert plain.operator()["image"] == f"fedjob.invalid/operator:{version}"
@@ -54,11 +54,11 @@ def test_images_have_the_charts_version_unless_told_otherwise(helm):
     assert jobs(told).aggregator.image == f"registry.example.org:5000/fedjob/mine:{version}"
 
 
-def test_the_operator_is_told_its_namespaces(helm):
+def test_the_operator_receives_its_namespaces(helm):
     assert arguments(helm.template(watchNamespaces=["a", "b"]))["namespaces"] == ("a", "b")
 
 
-def test_the_operator_is_told_the_defaults_of_jobs(helm):
+def test_the_operator_receives_the_defaults_of_jobs(helm):
     plain = jobs(helm.template())
     assert plain.client.resources == {"requests": {"cpu": "50m", "memory": "128Mi"}}
     assert plain.aggregator.resources == {"requests": {"cpu": "50m", "memory": "192Mi"}}
@@ -85,7 +85,7 @@ def test_openshift_assigns_users_and_groups(helm):
     assert not [key for spec in pods(rendered) for key in spec["securityContext"] if key.endswith(("User", "Group"))]
 
 
-def test_what_is_said_of_the_operators_pod_is_in_it(helm):
+def test_pod_values_apply_to_the_operator_pod(helm):
     told = helm.template(
         operator__nodeSelector={"disk": "ssd"},
         operator__tolerations=[{"key": "a", "operator": "Exists"}],
@@ -132,12 +132,12 @@ def test_one_operator_runs_at_a_time_and_is_probed(helm):
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
         assert container[probe]["httpGet"]["port"] == "health"
     liveness = container["livenessProbe"]
-    hung = 30  # seconds after which the operator itself says that a loop hangs
+    hung = 30  # seconds after which the operator itself reports that a loop hangs
     until_restart = hung + liveness["periodSeconds"] * liveness["failureThreshold"]
     assert until_restart + deployment["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] <= 120
 
 
-def test_several_operators_are_spread_and_never_all_away(helm):
+def test_several_operators_are_spread_and_never_all_disrupted(helm):
     assert helm.template().of("PodDisruptionBudget") == []
     rendered = helm.template(operator__replicas=2)
     spec = rendered.one("Deployment")["spec"]
@@ -178,7 +178,7 @@ def test_every_pod_is_restricted_small_and_writes_to_volumes_only(helm):
             assert set(limits) == {"cpu", "memory"}
 
 
-def test_monitors_are_made_where_they_are_asked_for(helm):
+def test_monitors_are_created_on_request(helm):
     plain = helm.template()
     assert plain.of("ServiceMonitor") + plain.of("PodMonitor") == []
     told = helm.template(metrics__serviceMonitor__labels={"release": "prometheus"}, **MONITORING)
@@ -205,7 +205,7 @@ def test_only_the_operators_pod_is_behind_its_service_and_policy(helm):
         assert not selector.items() <= labels.items()
 
 
-def test_the_operator_is_told_whom_the_policies_of_jobs_let_in(helm):
+def test_the_operator_receives_the_allowed_peers_for_job_policies(helm):
     rendered = helm.template(
         networkPolicy__monitoringNamespaceLabels={"team": "watch", "a": "b"}, watchNamespaces=["x"]
     )
@@ -248,7 +248,7 @@ def test_the_crd_is_the_generated_one_and_outlives_the_release(helm):
     assert helm.template(crds__enabled=False).of("CustomResourceDefinition") == []
 
 
-def test_an_account_of_ones_own_is_used_and_not_made(helm):
+def test_a_custom_service_account_is_used_and_not_created(helm):
     rendered = helm.template("--no-hooks", serviceAccount__create=False, serviceAccount__name="mine")
     assert rendered.of("ServiceAccount") == []
     assert rendered.one("Deployment")["spec"]["template"]["spec"]["serviceAccountName"] == "mine"
@@ -287,7 +287,7 @@ def test_an_account_of_ones_own_is_used_and_not_made(helm):
         ({"commonLabels": {"a": 1}}, "commonLabels"),
     ],
 )
-def test_values_that_mean_nothing_are_refused_by_name(helm, values, names):
+def test_invalid_values_are_rejected_by_name(helm, values, names):
     with pytest.raises(HelmError, match=names):
         helm.template(**values)
 

@@ -31,7 +31,7 @@ class Case:
 
 
 def a_case(link, examples, features, classes=1, *, seed=0, scale=1.0, shift=0.0):
-    """A random problem; on the simulator with blocks of few threads."""
+    """Build a random problem, with small thread blocks on the simulator."""
     generator = np.random.default_rng(seed)
     model = make_model(link)
     x = (scale * generator.normal(size=(examples, features)) + shift).astype(model.dtype)
@@ -45,7 +45,7 @@ def a_case(link, examples, features, classes=1, *, seed=0, scale=1.0, shift=0.0)
 
 
 def exact(case):
-    """Gradient, loss and right answers by the NumPy reference in float64."""
+    """Compute the gradient, loss and correct predictions with the NumPy reference in float64."""
     params = {name: array.astype(np.float64) for name, array in case.params.items()}
     out = {name: np.empty_like(array) for name, array in params.items()}
     sums = make_model(case.link).gradient(params, case.split.x.astype(np.float64), case.split.y, out)
@@ -53,7 +53,7 @@ def exact(case):
 
 
 def bounds(case):
-    """How far each component, and the mean loss, may be off."""
+    """Return the error bounds of each component and of the mean loss."""
     x = np.abs(case.split.x.astype(np.float64))
     w, b = np.abs(case.params["w"].astype(np.float64)), np.abs(case.params["b"].astype(np.float64))
     size = (x @ w).reshape(len(x), -1) + b
@@ -72,7 +72,7 @@ def assert_within_the_bound(case, out, sums):
         (out["w"].reshape(columns), expected["w"].reshape(columns), limits[:-1, None]),
         (out["b"], expected["b"], limits[-1]),
     ):
-        # What comes back is rounded to the model's type once more.
+        # The result is rounded to the model's type once more.
         assert (np.abs(found - wanted) <= limit + U * np.abs(wanted)).all(), np.abs(found - wanted).max()
     count = len(case.split)
     assert abs(sums.loss - right.loss) / count <= loss_limit

@@ -1,7 +1,7 @@
 """The tests of this folder run on a GPU, or with NUMBA_ENABLE_CUDASIM=1 in Numba's simulator, at small sizes.
 
-Numba reads that variable when it is imported, so they are a pytest process of their own: `make test-gpu`, and a part of
-`make test`. Where neither is there one test is left, which skips, or fails if FEDJOB_REQUIRE_GPU is set.
+Numba reads that variable on import, so they run in a separate pytest process: `make test-gpu`, and part of `make test`.
+Without either, one test remains, which skips, or fails if FEDJOB_REQUIRE_GPU is set.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""What bench/gpu.py compares computes the same; that it measures nothing without a GPU."""
+"""The implementations in bench/gpu.py agree, and it measures nothing without a GPU."""
 
 import importlib
 import os
@@ -26,7 +26,7 @@ def bench(monkeypatch):
 @pytest.mark.parametrize(
     ("link", "features", "classes"), [("linear", 1, 1), ("linear", 3, 1), ("logistic", 2, 1), ("softmax", 2, 3)]
 )
-def test_every_way_computes_the_same_epochs(bench, link, features, classes):
+def test_every_implementation_computes_the_same_epochs(bench, link, features, classes):
     epochs, gpu = bench("gpu_epochs"), bench("gpu")
     task = epochs.problem(link, 20 if SIMULATED else 10_000, features, classes)
     assert task.read_bytes == len(task.x) * 4 * (features + 1)
@@ -44,7 +44,7 @@ def test_every_way_computes_the_same_epochs(bench, link, features, classes):
         assert params == pytest.approx(found["fedjob"], abs=gpu.LARGEST_DIFFERENCE / 10), name
 
 
-def test_only_atomic_additions_may_be_wrong_and_then_it_is_said(bench):
+def test_only_atomic_additions_may_be_inexact_and_that_is_reported(bench):
     epochs, gpu = bench("gpu_epochs"), bench("gpu")
     assert gpu.ATOMIC == epochs.ATOMIC
     assert gpu.compared(gpu.ATOMIC, (0.002,), 0.3).note == "per epoch; parameters off by 0.3"

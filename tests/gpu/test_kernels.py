@@ -13,7 +13,7 @@ from tests.gpu.cases import Case, a_case, assert_within_the_bound, exact
 from tests.gpu.conftest import SIMULATED
 
 MOST = 1 if SIMULATED else 1000
-"""How much larger problems are on a GPU."""
+"""Scale factor for problem sizes on a GPU."""
 LINKS = ["linear", "logistic", "softmax"]
 ONE_OF_EACH = [("linear", 3, 1), ("linear", 37, 1), ("logistic", 2, 1), ("logistic", 40, 1), ("softmax", 5, 3)]
 each_kernel = pytest.mark.parametrize(("link", "features", "classes"), ONE_OF_EACH)
@@ -21,7 +21,7 @@ each_kernel = pytest.mark.parametrize(("link", "features", "classes"), ONE_OF_EA
 
 @contextmanager
 def at_most(tiles):
-    """Have few tiles, of which each takes a block many steps, as it is with a million examples."""
+    """Limit the number of tiles so that each takes a block many steps, as with a million examples."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(kernels, "NARROW_TILES", tiles)
         patch.setattr(kernels, "WIDE_TILES", tiles)
@@ -49,7 +49,7 @@ def test_a_gradient_is_the_exact_one_within_the_stated_bound(
 
 
 @each_kernel
-def test_batches_are_gathered_from_what_lies_on_the_device(link, features, classes):
+def test_batches_are_gathered_from_device_memory(link, features, classes):
     case = a_case(link, 23 * MOST, features, classes)
     gradient, out = case.gradient(), case.empty()
     for seed, size in ((1, 9), (2, 1), (3, 20)):
@@ -77,7 +77,7 @@ def test_a_gradient_has_the_same_bits_each_time_and_however_little_of_the_data_f
 
 
 @pytest.mark.parametrize(("link", "features", "classes"), [("linear", 1, 1), ("softmax", 33, 2)])
-def test_blocks_of_the_size_that_a_gpu_likes_compute_the_same(link, features, classes):
+def test_realistic_block_sizes_give_the_same_result(link, features, classes):
     # A simulator runs a block's threads as threads of Python, so this is the one case with many.
     small = a_case(link, 40, features, classes)
     case = Case(link, small.split, small.params, shape_of(features, classes, threads=32))
@@ -103,7 +103,7 @@ def test_extreme_scores_neither_overflow_nor_end_in_nan(link, classes, score):
     assert out["b"] == pytest.approx(expected["b"], abs=1e-6)
 
 
-def test_a_loss_that_is_not_finite_is_given_back_as_it_is():
+def test_a_non_finite_loss_is_returned_unchanged():
     case = a_case("linear", 5, 2)
     params = {"w": np.array([np.nan, 1.0]), "b": np.zeros(1)}
     out = case.empty()

@@ -1,4 +1,4 @@
-"""That Numba's simulator computes what a GPU does, whatever the order in which it runs a block's threads."""
+"""Numba's simulator matches a GPU regardless of the order in which it runs a block's threads."""
 
 import time
 
@@ -14,7 +14,7 @@ THREADS = 4
 
 
 class SlowArrays:
-    """NumPy, for the simulator: between its look for an array and its making of one, all other threads come by."""
+    """NumPy for the simulator, delayed so that all other threads run between an array's lookup and creation."""
 
     def __getattr__(self, name):
         return getattr(np, name)

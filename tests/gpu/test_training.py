@@ -43,7 +43,7 @@ LAUNCH_FAILED = CudaAPIError(719)
 
 @each_model
 @pytest.mark.parametrize("batch_size", [9, 1000])
-def test_training_on_the_gpu_ends_where_training_on_the_cpu_does(name, batch_size):
+def test_gpu_training_matches_cpu_training(name, batch_size):
     dataset, learning_rate = CASES[name]
     seen: dict[str, list] = {"cpu": [], "gpu": []}
     trained = {}
@@ -83,7 +83,7 @@ def test_a_manifests_device_is_used(device):
     assert BuiltinTrainer.from_context(context).backend == "gpu"
 
 
-async def test_the_simple_training_and_health_say_that_they_use_it():
+async def test_simple_training_and_health_report_the_gpu():
     body = '{"epochs": 3, "num_samples": 20, "learning_rate": 0.01}'
     async with serving(Settings()) as call:
         health = (await call("GET", "/health")).json
@@ -98,7 +98,7 @@ async def test_the_simple_training_and_health_say_that_they_use_it():
 
 
 def failing(monkeypatch, where, error, *, passing=0, times=None):
-    """Let a function of the buffers raise after some calls, so many times or for ever."""
+    """Make a buffer function raise after some calls, a given number of times or forever."""
     original, calls = getattr(gradient, where), []
 
     def wrapped(*args, **kwargs):
@@ -121,7 +121,7 @@ def test_data_that_do_not_fit_are_streamed(examples, monkeypatch):
     assert gradient._is_streamed
 
 
-def test_memory_that_runs_out_in_mid_epoch_costs_a_retry_and_no_bit(monkeypatch):
+def test_running_out_of_memory_mid_epoch_retries_with_the_same_result(monkeypatch):
     case = a_case("logistic", 64, 3)
     gradient = case.gradient()
     calm, out = case.empty(), case.empty()
@@ -132,7 +132,7 @@ def test_memory_that_runs_out_in_mid_epoch_costs_a_retry_and_no_bit(monkeypatch)
     assert gradient._is_streamed
 
 
-def test_a_gpu_without_room_for_anything_is_named(monkeypatch):
+def test_a_gpu_without_room_for_anything_is_reported(monkeypatch):
     case = a_case("linear", 64, 3)
     calls = failing(monkeypatch, "Buffers", OUT_OF_MEMORY)
     with pytest.raises(GpuOutOfMemoryError, match=r"no memory for .* examples at a time .* no other program uses"):
@@ -140,7 +140,7 @@ def test_a_gpu_without_room_for_anything_is_named(monkeypatch):
     assert len(calls) == 2
 
 
-def test_a_kernel_that_cannot_be_launched_is_named(monkeypatch):
+def test_a_kernel_that_cannot_be_launched_is_reported(monkeypatch):
     case = a_case("linear", 9, 3)
 
     def kernel(*_args, **_kwargs):
@@ -151,7 +151,7 @@ def test_a_kernel_that_cannot_be_launched_is_named(monkeypatch):
         case.gradient()(case.params, case.empty())
 
 
-def test_a_gpu_that_computes_something_else_than_the_cpu_is_not_used(monkeypatch):
+def test_a_gpu_that_disagrees_with_the_cpu_is_not_used(monkeypatch):
     tried = "softmax", make_model("softmax"), shape_of(5, 3)
     try_out(*tried)
 

@@ -1,4 +1,4 @@
-"""A real client process, and a small aggregator that does what a test tells it."""
+"""A real client process and a small fake aggregator that tests control."""
 
 import asyncio
 import json
@@ -23,9 +23,9 @@ from tests.integration.client_trainers import FOLDER
 ROOT = Path(__file__).resolve().parents[2]
 TOKEN = "a token"
 SHOWN = "what it shows"
-"""To aggregators."""
+"""The token that the client sends to aggregators."""
 SECONDS = 20.0
-"""Longest that a test waits for something that should come at once."""
+"""Timeout for events that should happen immediately."""
 
 
 @dataclass
@@ -37,21 +37,21 @@ class Client:
     folder: Path
 
     def notes(self) -> list[str]:
-        """What the trainer did."""
+        """Return the trainer's log."""
         path = self.folder / "notes"
         return path.read_text().splitlines() if path.exists() else []
 
     def hold(self) -> None:
-        """Make trainings wait."""
+        """Block training."""
         (self.folder / "hold").touch()
 
     def release(self) -> None:
-        """Let trainings go on."""
+        """Unblock training."""
         (self.folder / "hold").unlink()
 
 
 def a_config(**values: Any) -> ClientConfig:
-    """A job's client with the trainer that tests steer."""
+    """Build a client configuration with the controllable trainer."""
     plain = {
         "job_uid": "job-1",
         "job_name": "digits",
@@ -66,7 +66,7 @@ def a_config(**values: Any) -> ClientConfig:
 
 
 def environment(folder: Path, config: ClientConfig | None, *, token: str | None = TOKEN, **more: str) -> dict[str, str]:
-    """The environment of a client process."""
+    """Return the environment of a client process."""
     values = {**os.environ, FOLDER: str(folder), "FEDJOB_LIFELINE": "stdin", **more}
     if config is not None:
         values["FEDJOB_CONFIG"] = config.model_dump_json(by_alias=True, exclude_none=True)
@@ -111,7 +111,7 @@ class Received:
     body: bytes
 
     def arrays(self) -> dict[str, np.ndarray]:
-        """The tensors of an upload."""
+        """Return the tensors of an upload."""
         return {name: np.array(array) for name, array in decode(self.body)[0].items()}
 
 
@@ -120,7 +120,7 @@ Behaviour = Callable[[web.Request], Any]
 
 @dataclass
 class FakeAggregator:
-    """Serves one model, takes uploads and failure reports; misbehaves as often as it is told."""
+    """Serves one model, accepts uploads and failure reports, and fails on demand."""
 
     url: str = ""
     term: int = 1
@@ -129,7 +129,7 @@ class FakeAggregator:
     failures: list[Received] = field(default_factory=list)
     fetches: int = 0
     tokens: list[str | None] = field(default_factory=list)
-    """That the model was fetched with."""
+    """Tokens that the model was fetched with."""
     on_fetch: deque[Behaviour] = field(default_factory=deque)
     on_upload: deque[Behaviour] = field(default_factory=deque)
     on_expect: deque[Behaviour] = field(default_factory=deque)
@@ -137,20 +137,20 @@ class FakeAggregator:
 
     @property
     def digest(self) -> str:
-        """Of the model."""
+        """The model's digest."""
         return sha256_of(self.model)
 
     def serve(self, **arrays: np.ndarray) -> None:
-        """Have a model."""
+        """Set the model to serve."""
         self.model = encode(arrays)
 
     async def until(self, condition: Callable[[], Any]) -> None:
-        """Wait until something is so."""
+        """Wait until a condition is met."""
         async with asyncio.timeout(SECONDS), self.changed:
             await self.changed.wait_for(condition)
 
     async def note(self) -> None:
-        """Something changed."""
+        """Notify waiters of a change."""
         async with self.changed:
             self.changed.notify_all()
 
@@ -186,7 +186,7 @@ class FakeAggregator:
     def destination(
         self, label: str = "a", *, term: int | None = None, attempt: int = 1, seconds: float = 30.0
     ) -> dict[str, Any]:
-        """Where a task's result goes; the label tells uploads apart."""
+        """Return the destination of a task's result. The label distinguishes uploads."""
         return {
             "term": self.term if term is None else term,
             "attempt": attempt,
@@ -197,7 +197,7 @@ class FakeAggregator:
         }
 
     def task(self, round_number: int, destination: dict[str, Any] | None = None, **parameters: Any) -> dict[str, Any]:
-        """A training task that starts from the model."""
+        """Build a training task that starts from the model."""
         return {
             "jobUid": "job-1",
             "base": {"round": round_number - 1, "digest": self.digest},
@@ -235,7 +235,7 @@ class Api:
         self._url = url
 
     async def call(self, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, dict[str, Any]]:
-        """Status and JSON of an answer."""
+        """Send a request and return the response's status and JSON."""
         sent = {"Fedjob-Token": TOKEN} | {name.replace("_", "-"): value for name, value in headers.items()}
         async with self._session.request(method, self._url + path, json=body, headers=sent) as response:
             return response.status, await response.json(content_type=None)
@@ -247,7 +247,7 @@ class Api:
         return view
 
     async def view(self, round_number: int) -> dict[str, Any]:
-        """Where a round's task is."""
+        """Return the state of a round's task."""
         return (await self.call("GET", f"/v1/rounds/{round_number}"))[1]
 
     async def until(self, round_number: int, *states: str) -> dict[str, Any]:

@@ -9,11 +9,11 @@ import numpy as np
 from fedjob_client.trainer import Update
 
 FOLDER = "FEDJOB_TEST_FOLDER"
-"""Environment variable: where the tests put gates, and trainers note what they did."""
+"""Environment variable that names the folder for gate files and trainer logs."""
 
 
 class Gated:
-    """Adds 1 to a model, each training noted. Where a file ``hold`` is there, it waits until it is gone."""
+    """Adds 1 to a model and logs each training run. Blocks while a file ``hold`` exists."""
 
     num_examples = 10
     num_test_examples = 4

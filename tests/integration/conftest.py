@@ -1,4 +1,4 @@
-"""What all tests of real processes share."""
+"""Shared configuration for tests with real processes."""
 
 from pathlib import Path
 

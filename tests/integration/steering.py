@@ -1,4 +1,4 @@
-"""How tests steer a real job: by files next to its manifest, by code that its programs run first, and by commands."""
+"""Controls a real job through files next to its manifest, startup hooks in its programs, and commands."""
 
 from contextlib import chdir
 from pathlib import Path

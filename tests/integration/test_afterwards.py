@@ -1,4 +1,4 @@
-"""Example 42, after the training: predictions from files and images, the model taken away, curves for TensorBoard."""
+"""Example 42, after the training: predictions from files and images, model export, curves for TensorBoard."""
 
 import hashlib
 import json
@@ -55,7 +55,7 @@ def test_rows_from_npz_and_csv_give_the_same_predictions(run, digits):
     assert np.mean(np.array(answers[0]) == labels) > 0.7
 
 
-def test_an_image_is_brought_to_the_size_of_the_models_data(run, digits):
+def test_an_image_is_resized_to_the_model_input(run, digits):
     rows, labels = digits
     for number in range(10):
         pixels = np.uint8(255 - rows[number].reshape(8, 8) * 255)  # dark on light, as on paper
@@ -65,7 +65,7 @@ def test_an_image_is_brought_to_the_size_of_the_models_data(run, digits):
     assert np.mean(np.array(answer["outputs"]) == labels[:10]) >= 0.7
 
 
-def test_the_best_model_or_one_that_is_kept_can_be_asked(run, digits):
+def test_the_best_or_any_retained_model_can_be_queried(run, digits):
     status = Folder(run / "run").status()
     (run / "one.json").write_text(json.dumps(digits[0][:1].tolist()))
     assert predicted(run, "--inputs", run / "one.json", "--checkpoint", "best")["round"] == status.best.round
@@ -76,7 +76,7 @@ def test_the_best_model_or_one_that_is_kept_can_be_asked(run, digits):
 
 
 @pytest.mark.parametrize("arguments", [["--image", "a.png", "--inputs", "b"], ["--image", "absent.png"]])
-def test_a_wrong_question_is_one_line(run, arguments):
+def test_an_invalid_query_gives_a_one_line_error(run, arguments):
     done = invoke("predict", run / "run", *arguments, cwd=run)
     assert done.exit_code == 2
     assert len(done.stderr.splitlines()) == 1
@@ -151,12 +151,12 @@ def test_the_curves_are_those_of_the_round_log_while_it_runs_and_afterwards(run)
 
 
 def limited_to(size):
-    """A limit on the size of the files that a program writes: what it meets there is as on a full disk."""
+    """Limit the size of the files that a program writes, to simulate a full disk."""
     return lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (size, size))
 
 
 @pytest.mark.parametrize("size", [10, 1000], ids=["at once", "later"])
-def test_curves_that_the_disk_does_not_take_are_one_line(run, tmp_path, size):
+def test_unwritable_curves_give_a_one_line_error(run, tmp_path, size):
     done = subprocess.run(
         [FEDJOB, "rounds", str(run / "run"), "--tensorboard", "curves"],
         cwd=tmp_path,
@@ -194,7 +194,7 @@ main()
 """
 
 
-def test_a_job_goes_on_when_the_disk_of_its_curves_is_full(tmp_path):
+def test_a_job_continues_when_the_disk_of_its_curves_is_full(tmp_path):
     done = subprocess.run(
         [sys.executable, "-c", FULL_DISK, "run", str(EXAMPLE), "--dir", "run", "--tensorboard", "curves",
          "--set", f"spec.rounds={ROUNDS}"],
@@ -220,7 +220,7 @@ importing.find_spec = lambda name, *others: None if name == "tensorboardX" else 
 """
 
 
-def test_without_the_package_nothing_is_begun(tmp_path):
+def test_without_the_package_nothing_starts(tmp_path):
     settings = running_first(tmp_path, WITHOUT_TENSORBOARD)
     done = fedjob("run", EXAMPLE, "--tensorboard", "curves", cwd=tmp_path, **settings)
     assert done.returncode == 2

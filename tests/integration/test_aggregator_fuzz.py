@@ -1,4 +1,4 @@
-"""Hostile bytes at the reader of safetensors, the upload endpoint and the port: it lives, in bounded memory."""
+"""Fuzzes the safetensors reader, the upload endpoint and the port. The aggregator survives in bounded memory."""
 
 import contextlib
 import http.client
@@ -41,7 +41,7 @@ HEADERS = st.dictionaries(st.sampled_from(["bias", "weight", "other", "__metadat
 
 @st.composite
 def bodies(draw):
-    """Bytes that are nearly an update: damaged, cut, extended, or with a header of another making."""
+    """Generate near-valid updates: damaged, truncated, extended, or with a different header."""
     kind = draw(st.sampled_from(["flip", "cut", "extend", "header", "noise", "length", "values", "good"]))
     body = bytearray(GOOD)
     if kind == "flip":
@@ -121,7 +121,7 @@ NAMES = [
 CHANGES = st.dictionaries(st.sampled_from(NAMES), HEADER_VALUES, max_size=2) | st.just({})
 
 
-def test_the_upload_endpoint_answers_every_upload_with_a_word(target):
+def test_the_upload_endpoint_answers_every_upload_with_a_known_code(target):
     connection = http.client.HTTPConnection(*target.address, timeout=30)
     clients = iter(range(CLIENTS))
     words = {}
@@ -166,7 +166,7 @@ REQUESTS = st.one_of(
 )
 
 
-def test_garbage_at_the_port_harms_nobody(target):
+def test_garbage_at_the_port_is_harmless(target):
 
     @settings(max_examples=300, **FUZZ)
     @given(REQUESTS)

@@ -1,4 +1,4 @@
-"""The real program: how it starts, stops, and goes on from what was committed."""
+"""The real aggregator process: startup, shutdown, and resuming from committed state."""
 
 import resource
 import signal
@@ -35,7 +35,7 @@ def test_an_evaluation_that_is_posted_again_after_a_kill_counts_once(tmp_path):
     assert len((tmp_path / "rounds.jsonl").read_text().splitlines()) == 2
 
 
-def test_a_disk_that_the_kernel_says_is_full_delays_the_commit(tmp_path):
+def test_a_full_disk_error_delays_the_commit(tmp_path):
     with aggregator(tmp_path) as program:
         first = program.initialise(MODEL)
         program.open(1, clients=1)
@@ -102,7 +102,7 @@ def test_another_jobs_folder_is_refused_with_its_reason(tmp_path):
     assert (termination.reason, JOB in termination.message) == ("ForeignVolume", True)
 
 
-def test_a_successor_waits_until_its_predecessor_has_let_the_folder_go(tmp_path):
+def test_a_successor_waits_until_its_predecessor_has_released_the_folder(tmp_path):
     with aggregator(tmp_path) as first:
         first.initialise(MODEL)
         killer = threading.Timer(1.0, first.process.kill)
@@ -112,7 +112,7 @@ def test_a_successor_waits_until_its_predecessor_has_let_the_folder_go(tmp_path)
         killer.join()
 
 
-def test_settings_come_from_the_environment_and_the_token_is_asked_for(tmp_path):
+def test_settings_come_from_the_environment_and_the_token_is_required(tmp_path):
     environment = {"FEDJOB_TOKEN": "secret", "FEDJOB_STAGING_BYTES": "0", "FEDJOB_LOG_LEVEL": "error"}
     with aggregator(tmp_path, **environment) as program:
         assert program.call("GET", "/v1/state")[0] == 401

@@ -1,4 +1,4 @@
-"""Several real aggregators of one job: killed, deleted, stopped, and told in any order who leads."""
+"""Real aggregator replicas that are killed, deleted, paused, and notified of the leader in any order."""
 
 import shutil
 import signal
@@ -51,7 +51,7 @@ def evaluation(record, **changes):
     return {"jobUid": "job-uid", "term": 1, "digest": record["digest"], **ACCURATE, **changes}
 
 
-def test_a_standby_copies_what_the_leader_commits_takes_no_rounds_and_says_who_leads(three):
+def test_a_standby_copies_commits_rejects_rounds_and_names_the_leader(three):
     newest = max(path.name for path in (three[0].folder / "checkpoints").iterdir())  # others may lack older ones
     for standby in three[1:]:
         content = (standby.folder / "checkpoints" / newest).read_bytes()
@@ -94,7 +94,7 @@ def test_neither_a_commit_nor_an_evaluation_counts_before_a_majority_holds_it(th
     assert standbys[0].state()["best"]["round"] == 3
 
 
-def test_a_leader_that_comes_back_gives_up_what_only_it_has(three):
+def test_a_returning_leader_discards_unreplicated_state(three):
     leader, second, third = three
     committed = leader.state()["committed"]
     for standby in (second, third):
@@ -132,7 +132,7 @@ def test_an_old_leader_that_was_only_slow_is_fenced_off(three):
     assert (status, answer["code"]) == (421, "not-leader")
 
 
-def test_a_new_leader_stands_for_what_its_predecessor_had_acknowledged(three):
+def test_a_new_leader_keeps_the_acknowledged_commits_of_its_predecessor(three):
     leader, second, third = three
     committed = leader.state()["committed"]
     digest = leader.round(3, delta(3))["record"]["digest"]
@@ -146,7 +146,7 @@ def test_a_new_leader_stands_for_what_its_predecessor_had_acknowledged(three):
     assert second.newest()["term"] == 2
 
 
-def test_a_standby_with_a_damaged_checkpoint_or_an_empty_folder_gets_all_again(three):
+def test_a_standby_with_a_damaged_checkpoint_or_an_empty_folder_resyncs(three):
     leader, second, third = three
     third.kill()
     for path in (third.folder / "checkpoints").iterdir():
@@ -170,7 +170,7 @@ def test_a_standby_with_a_damaged_checkpoint_or_an_empty_folder_gets_all_again(t
     assert third.call("GET", "/v1/models/best")[1] == leader.call("GET", "/v1/models/best")[1]
 
 
-def test_a_standby_killed_again_and_again_while_it_copies_is_equal_in_the_end(tmp_path):
+def test_a_standby_killed_repeatedly_while_copying_catches_up(tmp_path):
     size = 5_000_000
     with replicas(tmp_path) as running:
         leader, second, third = running

@@ -1,4 +1,4 @@
-"""Clients of a real job that die, hang, or send what no model can use: named in the record, and the job goes on."""
+"""Clients that crash, hang or send unusable updates are named in the record, and the job continues."""
 
 import shutil
 from pathlib import Path
@@ -13,7 +13,7 @@ ROUNDS = 2
 
 
 def job(folder: Path, *bad: str, **spec: object) -> Path:
-    """A job of two good clients, which are enough for it, and others that misbehave in every round."""
+    """Build a job of two good clients, which are enough for it, and others that misbehave in every round."""
     shutil.copy(REPOSITORY / "tests" / "support" / "misbehaving.py", folder)
     clients = len(GOOD) + len(bad)
     how = {str(len(GOOD) + number): what for number, what in enumerate(bad)}
@@ -58,7 +58,7 @@ def test_clients_with_unusable_updates_are_named_and_left_out_in_each_round(tmp_
         assert [(refused.client, refused.code) for refused in record.refused] == [(5, "value-out-of-range")]
 
 
-def test_a_client_that_dies_is_named_once_and_the_job_goes_on_without_it(tmp_path, without):
+def test_a_client_that_dies_is_named_once_and_the_job_continues_without_it(tmp_path, without):
     rounds = finished(tmp_path, job(tmp_path, "dies"))
     assert [record.digest for record in rounds] == without
     assert [[failure.client for failure in record.failed] for record in rounds] == [[BAD], []]
@@ -66,7 +66,7 @@ def test_a_client_that_dies_is_named_once_and_the_job_goes_on_without_it(tmp_pat
     assert Folder(tmp_path / "run").status().clients.lost_indices == (BAD,)
 
 
-def test_without_enough_reports_the_round_is_tried_again_and_then_the_job_fails_with_the_reason(tmp_path):
+def test_without_enough_reports_the_round_is_retried_and_then_the_job_fails_with_the_reason(tmp_path):
     policy = {"maxAttempts": 2, "deadlineSeconds": 30}
     file = job(tmp_path, "nan", roundPolicy=policy)
     done = fedjob("run", file, "--dir", tmp_path / "run", cwd=tmp_path)

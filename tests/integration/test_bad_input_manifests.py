@@ -45,7 +45,7 @@ def test_wrong_parameters_of_a_model_are_seen_before_anything_is_started(command
     assert [path.name for path in tmp_path.iterdir()] == ["job.yaml"]
 
 
-def test_what_only_this_machine_cannot_do_does_not_make_a_manifest_wrong(tmp_path: Path):
+def test_local_limitations_do_not_make_a_manifest_invalid(tmp_path: Path):
     (tmp_path / "job.yaml").write_text(GOOD, encoding="utf-8")
     done = invoke("validate", "job.yaml", "--set", "spec.suspend=true", cwd=tmp_path)
     assert done.exit_code == 0

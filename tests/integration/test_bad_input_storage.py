@@ -1,7 +1,7 @@
-"""A full disk at commit: nothing lost, a clear reason, and the job goes on.
+"""A full disk at commit: nothing lost, a clear reason, and the job continues.
 
-The disk is full for one process: a limit on the size of its files, which any user may set for own processes and take
-back. Writing beyond it fails with "File too large" where a full disk says "No space left on device".
+The tests simulate a full disk with a per-process file size limit, which needs no privileges. Exceeding it fails with
+"File too large" instead of "No space left on device".
 """
 
 import resource
@@ -16,11 +16,11 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux can 
 
 
 def limit_files(process: psutil.Process, most: int) -> None:
-    """Let a process write files of at most so many bytes."""
+    """Limit the size of the files that a process may write."""
     process.rlimit(psutil.RLIMIT_FSIZE, (most, resource.RLIM_INFINITY))
 
 
-def test_a_job_shows_why_it_waits_for_its_disk_and_goes_on(tmp_path):
+def test_a_job_shows_why_it_waits_for_its_disk_and_continues(tmp_path):
     file = write_manifest(
         tmp_path,
         manifest(

@@ -19,14 +19,14 @@ NAN, ONE = np.float32("nan"), np.float32(1)
 
 
 def delta(elements: int, client: int, **changed: np.ndarray) -> bytes:
-    """An update of a client."""
+    """Build an update of a client."""
     numbers = np.random.default_rng(client).standard_normal(elements, dtype=np.float32)
     return encode({"a": np.ones((2, 3), np.float32), "b": numbers, **changed})
 
 
 @dataclass(frozen=True)
 class Pair:
-    """An aggregator with a bad client, and one that never heard of it."""
+    """Two aggregators, one with a bad client and one without."""
 
     tried: Aggregator
     reference: Aggregator
@@ -41,7 +41,7 @@ class Pair:
         return number
 
     def close(self, number: int, *, failed: bool) -> dict:
-        """Let the good clients report, and the bad one fail if it has not yet; both models are the same then."""
+        """Upload the good updates and fail the bad client if needed. Both models must then be equal."""
         if not failed:
             boot = self.tried.announcement["bootId"]
             report = {"jobUid": JOB, "term": 1, "attempt": 1, "bootId": boot, "reason": "ClientLost", "message": ""}

@@ -1,4 +1,4 @@
-"""Clients evaluate on held-out examples of their own, and tell each epoch: in their logs and in the round log."""
+"""Clients evaluate on their own held-out examples and report each epoch in their logs and the round log."""
 
 import re
 

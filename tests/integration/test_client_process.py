@@ -1,4 +1,4 @@
-"""The life and death of a real client process."""
+"""The lifecycle of a real client process."""
 
 import asyncio
 import contextlib
@@ -26,13 +26,13 @@ from tests.integration.client_trainers import FOLDER
 from tests.support.runs import wait_until
 
 
-def test_sigterm_ends_a_client_with_the_code_that_it_was_told(tmp_path: Path):
+def test_sigterm_ends_a_client_with_the_configured_code(tmp_path: Path):
     with a_client(tmp_path, None, "--stopped-exit-code", "143") as client:
         client.process.send_signal(signal.SIGTERM)
         assert client.process.wait(2) == 143
 
 
-async def test_sigterm_ends_a_client_in_the_middle_of_a_deaf_training(tmp_path: Path):
+async def test_sigterm_ends_a_client_in_the_middle_of_an_uninterruptible_training(tmp_path: Path):
     with a_client(tmp_path, a_config()) as client:
         client.hold()
         async with an_aggregator() as aggregator, an_api(client.url) as api:
@@ -45,7 +45,7 @@ async def test_sigterm_ends_a_client_in_the_middle_of_a_deaf_training(tmp_path: 
         assert time.monotonic() - began < 2
 
 
-async def test_whoever_waits_for_an_answer_gets_one_when_the_client_stops(tmp_path: Path):
+async def test_pending_requests_get_a_response_when_the_client_stops(tmp_path: Path):
     async def never(_request: web.Request) -> web.Response:
         await asyncio.sleep(60)
         return web.Response()
@@ -64,7 +64,7 @@ async def test_whoever_waits_for_an_answer_gets_one_when_the_client_stops(tmp_pa
     assert "Traceback" not in (tmp_path / "log").read_text()
 
 
-async def test_a_client_that_is_told_that_its_job_failed_exits_as_failed(tmp_path):
+async def test_a_client_notified_of_job_failure_exits_as_failed(tmp_path):
     """The kubelet then keeps its log, and gives its GPU to others."""
     with a_client(tmp_path, a_config()) as client:
         async with an_api(client.url) as api:
@@ -117,7 +117,7 @@ def ended(tmp_path: Path, *arguments: str, **variables: str) -> tuple[int, str, 
         ({"model_file": "/no/such/file"}, "DataError", "modelFile /no/such/file: No such file"),
     ],
 )
-def test_a_client_that_cannot_load_its_job_says_why_in_one_line(tmp_path, changes, reason, message):
+def test_a_client_that_cannot_load_its_job_reports_why_in_one_line(tmp_path, changes, reason, message):
     config = a_config(**changes)
     code, errors, termination = ended(tmp_path, FEDJOB_CONFIG=config.model_dump_json(by_alias=True, exclude_none=True))
     assert code == EXIT_FATAL
@@ -141,7 +141,7 @@ def test_wrong_settings_and_a_port_in_use_are_errors_of_usage(tmp_path: Path):
 
 
 @pytest.mark.skipif(cuda_available(), reason="this machine has a GPU")
-def test_a_client_that_is_to_use_a_gpu_ends_where_there_is_none(tmp_path: Path):
+def test_a_client_that_requires_a_gpu_exits_without_one(tmp_path: Path):
     code, errors, termination = ended(tmp_path, "--device", "gpu")
     assert code == EXIT_FATAL
     assert termination is not None

@@ -1,4 +1,4 @@
-"""A real client process and a small aggregator: what the client does with its tasks."""
+"""Task handling in a real client process, against a small fake aggregator."""
 
 import asyncio
 import itertools
@@ -37,7 +37,7 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
 
 @pytest.fixture
 async def aggregator() -> AsyncIterator[FakeAggregator]:
-    """An aggregator in a later term than those of the tests before: the process goes on."""
+    """An aggregator with a higher term than in earlier tests, because the client process is shared."""
     async with an_aggregator() as started:
         started.term = next(terms)
         yield started
@@ -56,7 +56,7 @@ def number() -> int:
 
 
 async def ended(api: Api, aggregator: FakeAggregator, number: int) -> dict[str, Any]:
-    """Have a round trained; return the task at its end."""
+    """Train a round and return the finished task."""
     await api.train(number, aggregator.task(number))
     return await api.until(number, "Reported", "Failed")
 
@@ -78,7 +78,7 @@ async def bad_gateway(request: web.Request) -> web.Response:
 
 
 async def cut(request: web.Request) -> web.StreamResponse:
-    """Half an answer, then nothing."""
+    """Send half of a response, then stop."""
     response = web.StreamResponse(headers={"Content-Length": "1000"})
     await response.prepare(request)
     await response.write(b"half")
@@ -88,7 +88,7 @@ async def cut(request: web.Request) -> web.StreamResponse:
 
 
 async def hang_up(request: web.Request) -> web.StreamResponse:
-    """A connection that breaks in the middle of an upload."""
+    """Drop the connection in the middle of an upload."""
     assert request.transport is not None
     request.transport.abort()
     return web.Response()
@@ -174,7 +174,7 @@ async def test_the_update_is_sent_again_until_it_arrives(client, api, aggregator
     aggregator.on_upload.extend([hang_up, bad_gateway, refusing(400, "digest-mismatch")])
     view = await ended(api, aggregator, number)
     assert view["state"] == "Reported"
-    # A connection that breaks while it is reused is tried again by the HTTP library as well.
+    # A connection that breaks while it is reused is retried by the HTTP library as well.
     assert 2 <= view["transfersRepeated"] <= 3
     assert view["trainings"] == 1
     assert len(aggregator.uploads) == 1
@@ -194,7 +194,7 @@ async def test_an_answer_that_is_final_ends_the_task(api, aggregator, number, st
         assert (view["reason"], view["message"]) == ("UpdateRefused", f"{code}: it says why")
 
 
-async def test_nobody_to_deliver_to_is_a_failure_at_the_deadline(api, aggregator, number):
+async def test_an_unreachable_destination_fails_the_task_at_the_deadline(api, aggregator, number):
     destination = aggregator.destination(seconds=0.6) | {"uploadUrl": "http://127.0.0.1:1/up"}
     await api.train(number, aggregator.task(number, destination))
     view = await api.until(number, "Failed")
@@ -216,7 +216,7 @@ async def test_a_trainer_that_fails_is_reported_in_one_line(
     await api.train(number, aggregator.task(number, **parameters))
     await aggregator.until(lambda: aggregator.failures)
     view = await api.view(number)
-    # Another attempt trains again after an exception: it may not come again.
+    # Another attempt trains again after an exception: it may be transient.
     await api.train(number, aggregator.task(number, aggregator.destination("b", attempt=2), **parameters))
     await aggregator.until(lambda: len(aggregator.failures) == 2)
     report = json.loads(aggregator.failures[0].body)
@@ -255,7 +255,7 @@ async def test_a_newer_round_stops_an_older_one(client, api, aggregator):
     assert [upload.label for upload in aggregator.uploads] == ["second"]
 
 
-async def test_a_large_update_asks_first_and_goes_in_blocks(api, aggregator, number):
+async def test_a_large_update_uses_expect_and_is_sent_in_blocks(api, aggregator, number):
     asked = []
 
     async def refuse(request: web.Request) -> web.StreamResponse:
@@ -273,7 +273,7 @@ async def test_a_large_update_asks_first_and_goes_in_blocks(api, aggregator, num
     assert (upload.arrays()["w"] == 1).all()
 
 
-async def test_a_server_that_does_not_know_expect_gets_the_update_all_the_same(api, aggregator, number):
+async def test_a_server_without_expect_support_still_gets_the_update(api, aggregator, number):
     async def say_nothing(_request: web.Request) -> None:
         """Leave the client waiting for its permission."""
 
@@ -303,7 +303,7 @@ async def test_the_initial_model_is_uploaded_whole(api, aggregator):
     assert upload.headers["Fedjob-Examples"] == "10"
 
 
-async def test_what_does_not_belong_here_is_refused_as_a_problem(api, aggregator):
+async def test_invalid_requests_get_a_problem_response(api, aggregator):
     task = aggregator.task(900)
     answers = {
         "bad-token": await api.call("GET", "/v1/info", Fedjob_Token="guess"),
@@ -320,7 +320,7 @@ async def test_what_does_not_belong_here_is_refused_as_a_problem(api, aggregator
     assert all(answer.keys() >= {"title", "detail", "status"} for _, answer in answers.values())
 
 
-async def test_a_client_says_who_it_is(api):
+async def test_a_client_reports_its_identity(api):
     _, info = await api.call("GET", "/v1/info")
     _, health = await api.call("GET", "/health")
     assert (await api.call("GET", "/ready"))[0] == 200
@@ -359,7 +359,7 @@ async def test_a_model_that_has_moved_is_fetched_from_where_it_is_now(client, ap
 
 
 async def initial(api: Api, aggregator: FakeAggregator, **more: Any) -> dict[str, Any]:
-    """Ask for an initial model; return the task at its end."""
+    """Request an initial model and return the finished task."""
     body = {"jobUid": "job-1", "seed": 4, "destination": aggregator.destination(), **more}
     await api.call("POST", "/v1/init", body)
     return await api.until(0, "Reported", "Failed")

@@ -54,7 +54,7 @@ def in_pieces(status: int, *pieces: bytes, length: int | None = None) -> Callabl
 
 
 def noting(peers: list[object], behave: Callable[..., Awaitable[web.StreamResponse]]) -> Callable[..., object]:
-    """Note which connection a request came over."""
+    """Record the connection that a request used."""
 
     async def note(request: web.Request) -> web.StreamResponse:
         assert request.transport is not None
@@ -76,7 +76,7 @@ async def test_a_connection_is_used_again_when_an_answer_comes_after_its_head(tr
 
 
 @pytest.mark.parametrize("elements", [4, 300_000])
-async def test_a_real_aggregator_is_talked_to_over_one_connection(tmp_path, transfer, elements):
+async def test_requests_to_a_real_aggregator_share_one_connection(tmp_path, transfer, elements):
     with aggregator(tmp_path) as server:
         server.initialise({"w": np.zeros(elements, dtype=np.float32)})
         for number in range(1, 4):
@@ -97,7 +97,7 @@ async def test_a_real_aggregator_is_talked_to_over_one_connection(tmp_path, tran
     [in_pieces(200, b"half", length=1000), in_pieces(200, bytes(MAX_ANSWER_BYTES), bytes(MAX_ANSWER_BYTES))],
     ids=["cut off", "too long"],
 )
-async def test_what_follows_the_head_of_a_success_does_not_make_it_a_failure(transfer, behave):
+async def test_the_body_of_a_successful_response_cannot_make_it_fail(transfer, behave):
     async with an_aggregator() as server:
         server.on_upload.append(behave)
         await transfer.upload(a_target(f"{server.url}/up/a"), an_update(), seconds=SECONDS)
@@ -105,7 +105,7 @@ async def test_what_follows_the_head_of_a_success_does_not_make_it_a_failure(tra
     assert len(server.uploads) == 1
 
 
-async def test_a_refusal_that_comes_in_pieces_keeps_its_word(transfer):
+async def test_a_fragmented_error_response_keeps_its_code(transfer):
     problem = b'{"title": "no", "status": 409, "detail": "it says why", "code": "round-closed"}'
     async with an_aggregator() as server:
         server.on_upload.append(in_pieces(409, problem[:20], problem[20:]))

@@ -41,7 +41,7 @@ def _published(monkeypatch):
 
 
 class Mirror(ThreadingHTTPServer):
-    """Serves files, after as many faults as it was told."""
+    """Serves files after a configured number of faults."""
 
     def __init__(self, files: dict[str, bytes]) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
@@ -64,7 +64,7 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(content[: len(content) // 2] if fault == "cut" else content)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress logging."""
 
 
 @contextmanager
@@ -79,7 +79,7 @@ def serving(files: dict[str, bytes]) -> Iterator[tuple[Mirror, str]]:
             thread.join()
 
 
-def test_files_are_fetched_once_and_what_is_right_is_left_alone(tmp_path: Path):
+def test_files_are_fetched_once_and_valid_ones_are_kept(tmp_path: Path):
     folder = tmp_path
     with serving(CONTENT) as (server, base):
         fetch("mnist", folder, base=base)
@@ -90,7 +90,7 @@ def test_files_are_fetched_once_and_what_is_right_is_left_alone(tmp_path: Path):
     assert {path.name: path.read_bytes() for path in folder.iterdir()} == CONTENT
 
 
-def test_a_transfer_that_breaks_is_tried_again_and_given_up_in_the_end(tmp_path: Path):
+def test_a_transfer_that_breaks_is_retried_and_given_up_in_the_end(tmp_path: Path):
     (tmp_path / "other").mkdir()
     with serving(CONTENT) as (server, base):
         server.faults = {"a.gz": ["503", "cut"]}
@@ -109,7 +109,7 @@ def test_a_transfer_that_breaks_is_tried_again_and_given_up_in_the_end(tmp_path:
         (None, r"a.gz: status 404 Not Found; .* selects another server"),
     ],
 )
-def test_what_is_not_what_was_published_is_not_kept(tmp_path: Path, content, complaint):
+def test_a_file_that_differs_from_the_published_one_is_discarded(tmp_path: Path, content, complaint):
     files = dict(CONTENT)
     files.pop("a.gz")
     with serving(files | ({} if content is None else {"a.gz": content})) as (server, base):
@@ -119,7 +119,7 @@ def test_what_is_not_what_was_published_is_not_kept(tmp_path: Path, content, com
     assert list(tmp_path.iterdir()) == []
 
 
-def test_both_commands_that_download_say_in_one_line_what_is_wrong(tmp_path: Path):
+def test_both_download_commands_give_one_line_errors(tmp_path: Path):
     group = {"name": "clients", "replicas": 1}
     job = manifest("job", rounds=1, model={"name": "cnn"}, data={"name": "mnist"}, clientGroups=[group])
     with serving({file.name: bytes(file.size) for file in PUBLISHED["mnist"].files}) as (_, base):

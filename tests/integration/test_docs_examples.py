@@ -52,7 +52,7 @@ def test_an_example_learns(tmp_path, example, overrides, least):
     assert accuracy(run_briefly(EXAMPLES / example, tmp_path, TWO_CLIENTS, *overrides)) > least
 
 
-def test_the_trainer_of_ones_own_runs_and_predicts(tmp_path):
+def test_the_custom_trainer_runs_and_predicts(tmp_path):
     status = run_briefly(EXAMPLES / "03-own-trainer/job.yaml", tmp_path, TWO_CLIENTS)
     assert accuracy(status) > 0.7
     refused = invoke("predict", tmp_path / "run", cwd=tmp_path)
@@ -67,7 +67,7 @@ def test_the_example_with_standbys_runs(tmp_path):
     assert status["aggregator"]["replicas"] == 3
 
 
-def test_the_example_with_files_of_ones_own_runs(tmp_path):
+def test_the_example_with_custom_files_runs(tmp_path):
     folder = tmp_path / "05-npz"
     shutil.copytree(EXAMPLES / "05-npz", folder, ignore=shutil.ignore_patterns("data"))
     subprocess.run([sys.executable, folder / "make_data.py"], check=True)
@@ -94,7 +94,7 @@ def test_the_example_with_faulty_clients_names_them_with_the_evidence(tmp_path):
     assert "Rejected 8, 9" in shown.stdout
 
 
-def test_the_package_with_strategies_of_ones_own_is_installed_and_runs(tmp_path):
+def test_the_package_with_custom_strategies_is_installed_and_runs(tmp_path):
     package = tmp_path / "package"
     shutil.copytree(EXAMPLES / "12-own-strategy", package)
     build = ["-m", "pip", "install", "--quiet", "--no-deps", "--no-index", "--no-build-isolation"]

@@ -1,4 +1,4 @@
-"""docs/lab.md: the shell blocks run against a real lab and give what the page says."""
+"""docs/lab.md: the shell blocks run against a real lab and produce the documented output."""
 
 import http.client
 import json
@@ -39,7 +39,7 @@ def arguments(ports: dict[str, int]) -> list[str]:
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[dict[str, str]]:
-    """A running lab: which port of the page is which here."""
+    """A running lab, as a mapping from documented to actual ports."""
     ports = ports_of_a_lab()
     clients = [ports["--client-port"] + number for number in range(3)]
     here = (*clients, ports["--aggregator-port"], ports["--metrics-port"] + 1)
@@ -84,7 +84,7 @@ def by_rounds(output: str) -> list[tuple[float, float]]:
 
 
 def printed(heading: str) -> list:
-    """What the page says that is printed; the last digits may differ between types of CPU."""
+    """Return the documented output. The last digits may differ between CPU types."""
     return [pytest.approx(pair, rel=1e-4) for pair in by_rounds(section(PAGE, heading))]
 
 
@@ -93,7 +93,7 @@ def block_of(heading: str, number: int = 0) -> str:
 
 
 def check_one_round(lab: dict[str, str]) -> None:
-    """Run what the page says about curl."""
+    """Run the page's curl commands."""
     health, default, trained, mean = [
         run_as_printed(block_of("One round with curl", number), lab) for number in range(4)
     ]
@@ -131,7 +131,7 @@ def test_one_round_by_a_script(lab, headers):
         assert mean[f"global_{name}"] == pytest.approx(fmean(update[name] for update in updates))
 
 
-def test_several_rounds_go_where_the_derivation_says(lab):
+def test_several_rounds_match_the_derivation(lab):
     rounds = by_rounds(run_as_printed(block_of("Several rounds"), lab))
     assert len(rounds) == 5
     for number, (w, b) in enumerate(rounds, start=1):
@@ -185,7 +185,7 @@ def test_a_port_in_use_is_named_with_the_option_that_leads_to_another(option):
 @pytest.mark.parametrize(
     ("method", "path"), [("GET", "/health"), ("POST", "/train"), ("GET", "/v1/state"), ("GET", "/")]
 )
-def test_a_web_page_whose_name_leads_here_reaches_no_program_of_the_lab(lab, method, path):
+def test_dns_rebinding_reaches_no_program_of_the_lab(lab, method, path):
     for port in [lab[str(port)] for port in (*CLIENTS, AGGREGATOR)]:
         for host, refused in (("evil.example", True), (f"evil.example:{port}", True), (f"localhost:{port}", False)):
             connection = http.client.HTTPConnection("127.0.0.1", int(port), timeout=30)

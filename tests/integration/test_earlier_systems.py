@@ -1,4 +1,4 @@
-"""What users of earlier systems type, with the names of our programs. Most such tests are where their subject is."""
+"""Workflows from earlier systems, run with our programs. Most such tests are in the module for their feature."""
 
 import json
 import socket

@@ -43,7 +43,7 @@ def test_the_convolutional_network_learns_from_the_files_of_cifar10(tmp_path, ci
     assert accuracy(run_briefly(EXAMPLES / "21-cifar10.yaml", tmp_path, *fields, *SMALL)) > 0.25
 
 
-def test_the_log_says_what_each_part_holds_and_it_is_what_was_shown_before(tmp_path):
+def test_the_logged_partitions_match_the_preview(tmp_path):
     shown = invoke("partition", PARTITIONS, "-o", "json", "--plot", tmp_path / "parts.png", cwd=tmp_path)
     assert shown.exit_code == 0, shown.stderr
     shares = {share.index: share for share in Survey.model_validate_json(shown.stdout).clients}

@@ -1,4 +1,4 @@
-"""The examples of clients that register themselves, of a server, and of who takes part, run."""
+"""Runs the examples of self-registering clients, a server, and participant selection."""
 
 import shutil
 from pathlib import Path
@@ -9,7 +9,7 @@ from tests.support.runs import Folder, live_run
 from tests.support.tcp_ports import free_port
 
 
-def test_the_example_with_clients_of_others_runs(tmp_path: Path):
+def test_the_example_with_external_clients_runs(tmp_path: Path):
     server = f"127.0.0.1:{free_port()}"
     file = Path(shutil.copy(EXAMPLES / "30-external.yaml", tmp_path))  # outputs are written beside it
     with (
@@ -30,7 +30,7 @@ def test_the_example_of_a_server_runs(tmp_path: Path):
         assert session.after > 0.5
 
 
-def test_the_example_of_who_takes_part_runs(tmp_path: Path):
+def test_the_participation_example_runs(tmp_path: Path):
     smaller = ["spec.clientGroups[0].replicas=4", "spec.roundPolicy.overSelect=1", "spec.roundPolicy.minReports=2"]
     status = run_briefly(EXAMPLES / "32-participation.yaml", tmp_path, *smaller, "spec.minClients=3")
     assert accuracy(status) > 0.3

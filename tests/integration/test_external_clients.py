@@ -94,7 +94,7 @@ def test_a_client_that_vanishes_is_skipped_and_takes_part_again_when_it_is_back(
 
 
 def test_a_client_that_never_answers_gets_no_round_and_delays_no_other(tmp_path: Path, server: str):
-    """It registers first and is not heard of again, and its token opens nothing of others."""
+    """It registers first and then goes silent. Its token gives no access to other clients."""
     file = a_job(tmp_path, outside=2, minClients=1, joinWaitSeconds=0, roundPolicy={"minReports": 1})
     settings = running_first(tmp_path, HASTY)
     with live_run(file, tmp_path / "run", *listen(server), settings=settings) as run:

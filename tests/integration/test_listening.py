@@ -17,7 +17,7 @@ from tests.support.runs import PROGRAMS, environment
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",
 )
-def test_a_program_that_anybody_may_use_stays_on_this_machine(tmp_path: Path, command: list[str], missing: str):
+def test_an_unauthenticated_program_listens_only_locally(tmp_path: Path, command: list[str], missing: str):
     done = subprocess.run(
         [PROGRAMS / command[0], *command[1:]],
         cwd=tmp_path,

@@ -54,7 +54,7 @@ def status_of(url: str, method: str, body: bytes | str | None, headers: dict[str
 
 
 def upload_headers(run: LiveRun) -> dict[str, str]:
-    """What an update needs to count in the open round; clients know it from their tasks."""
+    """Return the upload headers for the open round, which clients know from their tasks."""
     current = run.folder.status().current_round
     return {
         "Fedjob-Job-Uid": run.folder.document()["metadata"]["uid"],

@@ -51,7 +51,7 @@ def a_job(folder: Path, **spec: object) -> Path:
     return write_manifest(folder, manifest("members", **{**plain, **training, "clientGroups": [group], **spec}))
 
 
-def test_they_take_part_through_a_proxy_that_cuts_what_takes_2_s(tmp_path: Path):
+def test_members_work_through_a_proxy_with_a_2_s_timeout(tmp_path: Path):
     server = f"127.0.0.1:{free_port()}"
     with (
         live_run(a_job(tmp_path, rounds=3), tmp_path / "run", "--listen", server) as run,
@@ -64,7 +64,7 @@ def test_they_take_part_through_a_proxy_that_cuts_what_takes_2_s(tmp_path: Path)
     assert records[-1].metrics["accuracy"] > 0.8
 
 
-def test_they_go_on_when_the_aggregator_is_killed_in_the_middle_of_a_round(tmp_path: Path):
+def test_members_continue_when_the_aggregator_is_killed_in_the_middle_of_a_round(tmp_path: Path):
     server = f"127.0.0.1:{free_port()}"
     with (
         live_run(a_job(tmp_path, rounds=40), tmp_path / "run", "--listen", server) as run,
@@ -80,7 +80,7 @@ def test_they_go_on_when_the_aggregator_is_killed_in_the_middle_of_a_round(tmp_p
     assert all(len(record.contributors) == 2 for record in records[1:])
 
 
-def test_a_standby_passes_them_on_to_the_leader(tmp_path: Path):
+def test_a_standby_forwards_members_to_the_leader(tmp_path: Path):
     """They know the address of the first aggregator, and another one leads, if need be because the first is killed."""
     server = f"127.0.0.1:{free_port()}"
     large = {"name": "mlp", "parameters": {"hiddenSizes": [4096]}}  # updates of more than a megabyte are streamed

@@ -19,7 +19,7 @@ SECONDS = 20.0
 
 
 def announced(lines):
-    """The address that the log names; it may be a moment behind the program's own line."""
+    """Return the address from the log, which may lag behind the program's announcement."""
     wait_until(lambda: URL.search("".join(lines())), "the address in the log", SECONDS)
     return URL.search("".join(lines()))[1]
 
@@ -65,7 +65,7 @@ def test_an_aggregator_counts_rounds_updates_and_bytes(tmp_path):
     assert after["process_resident_memory_bytes",] > 1 << 20
 
 
-def test_an_aggregator_says_where_it_went_on_and_which_uploads_are_open(tmp_path):
+def test_an_aggregator_reports_its_resumed_round_and_open_uploads(tmp_path):
     with aggregator(tmp_path) as program:
         program.initialise(model())
     with aggregator(tmp_path, "--metrics-port", "0") as program:
@@ -77,7 +77,7 @@ def test_an_aggregator_says_where_it_went_on_and_which_uploads_are_open(tmp_path
         wait_until(lambda: scrape(url)["fedjob_aggregator_open_uploads",] == 0, "its end", SECONDS)
 
 
-def test_a_scraper_that_goes_away_does_not_keep_the_next_one_from_its_figures(tmp_path):
+def test_a_disconnected_scraper_does_not_block_the_next_one(tmp_path):
     with aggregator(tmp_path, "--metrics-port", "0") as program:
         url = announced(lambda: program.errors)
         host, port = url.removeprefix("http://").removesuffix("/metrics").split(":")
@@ -88,7 +88,7 @@ def test_a_scraper_that_goes_away_does_not_keep_the_next_one_from_its_figures(tm
         assert not [line for line in program.errors if "Traceback" in line]
 
 
-def test_without_a_metrics_port_nothing_listens_and_a_taken_one_is_said_so(tmp_path):
+def test_without_a_metrics_port_nothing_listens_and_a_taken_one_is_reported(tmp_path):
     with aggregator(tmp_path / "none") as program:
         assert not URL.search("".join(program.errors))
     with socket.create_server(("127.0.0.1", 0)) as taken:

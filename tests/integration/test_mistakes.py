@@ -1,4 +1,4 @@
-"""A mistake in the user's code or data: one message that names the line, before anything is tried again."""
+"""A mistake in the user's code or data: one message that names the line, before anything is retried."""
 
 import pytest
 

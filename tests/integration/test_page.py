@@ -1,4 +1,4 @@
-"""The page of a live run in a real browser, and the commands that tell what a run does."""
+"""The page of a live run in a real browser, and the commands that inspect a run."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Who takes part in a real `fedjob run`: chosen per round, waited for at the start, refused when late, given up."""
+"""Participation in a real `fedjob run`: selection per round, waiting at the start, and late or lost clients."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from tests.support.runs import LiveRun, live_run
 
 
 def status_of(run: LiveRun) -> FederatedJobStatus:
-    """The status, also before the job is written for the first time."""
+    """Return the status, even before the job is first written."""
     return run.folder.status() if run.folder.document() else FederatedJobStatus()
 
 
@@ -32,7 +32,7 @@ def test_ten_of_twenty_are_chosen_in_each_round_and_one_that_drops_out_is_skippe
     assert run.folder.status().clients.ready == 20, "it is back"
 
 
-def test_a_job_starts_without_those_who_are_late_and_refuses_them_if_told_to(tmp_path: Path):
+def test_a_job_starts_without_late_clients_and_can_reject_them(tmp_path: Path):
     (tmp_path / "not-yet-2").touch()
     (tmp_path / "hold-1").touch()
     file = held_job(
@@ -47,7 +47,7 @@ def test_a_job_starts_without_those_who_are_late_and_refuses_them_if_told_to(tmp
     assert all(2 not in record.participants for record in run.folder.rounds())
 
 
-def test_one_that_never_comes_holds_up_no_round_longer_than_the_start_and_takes_part_once_it_is_there(tmp_path: Path):
+def test_an_absent_client_delays_only_the_start_and_joins_when_it_arrives(tmp_path: Path):
     (tmp_path / "not-yet-2").touch()
     (tmp_path / "hold-2").touch()
     (tmp_path / "hold-3-0").touch()
@@ -63,7 +63,7 @@ def test_one_that_never_comes_holds_up_no_round_longer_than_the_start_and_takes_
     assert [[c.client for c in record.contributors] for record in (records[1], records[3])] == [[0, 1], [1, 2]]
 
 
-def test_a_round_that_fails_as_often_as_it_may_ends_the_job_where_it_shall(tmp_path: Path):
+def test_exhausted_attempts_end_a_job_configured_to_fail(tmp_path: Path):
     (tmp_path / "hold-1").touch()
     policy = {"maxAttempts": 2, "onQuorumLoss": "Fail", "deadlineSeconds": 1}
     with live_run(held_job(tmp_path, {"replicas": 2}, roundPolicy=policy), tmp_path / "run") as run:
@@ -73,7 +73,7 @@ def test_a_round_that_fails_as_often_as_it_may_ends_the_job_where_it_shall(tmp_p
     assert "round 1, attempt 2: 0 of 2 needed reports" in (status.message or "")
 
 
-def test_the_same_goes_on_where_it_shall_wait(tmp_path: Path):
+def test_exhausted_attempts_do_not_end_a_job_configured_to_wait(tmp_path: Path):
     (tmp_path / "hold-1").touch()
     policy = {"maxAttempts": 1, "deadlineSeconds": 1}
     with live_run(held_job(tmp_path, {"replicas": 2}, roundPolicy=policy), tmp_path / "run") as run:

@@ -37,13 +37,13 @@ def undisturbed(tmp_path_factory):
     return status_of(done.stdout), folder / "run"
 
 
-def test_the_model_has_only_what_is_shared(undisturbed):
+def test_the_model_has_only_the_shared_layers(undisturbed):
     status, folder = undisturbed
     arrays, _ = decode((folder / "aggregator" / status["model"]["path"]).read_bytes())
     assert sorted(arrays) == ["b1", "w1"]
 
 
-def test_a_prediction_with_the_shared_part_alone_says_what_it_lacks(undisturbed):
+def test_a_prediction_with_the_shared_part_alone_names_the_missing_layers(undisturbed):
     done = invoke("predict", undisturbed[1], cwd=undisturbed[1])
     assert done.exit_code == 0, done.stderr
     assert done.stderr.startswith("note: spec.model.exclude: ?2 were kept on the clients and are untrained here")
@@ -55,7 +55,7 @@ def test_every_client_has_an_output_layer_of_its_own(undisturbed):
     assert len({head.tobytes() for head in found.values()}) == CLIENTS
 
 
-def test_a_client_that_was_killed_goes_on_with_its_layers(undisturbed, tmp_path):
+def test_a_client_that_was_killed_keeps_its_layers(undisturbed, tmp_path):
     status, folder = undisturbed
     manifest = shutil.copy(EXAMPLE, tmp_path)
     with live_run(Path(manifest), tmp_path / "run") as run:
@@ -70,7 +70,7 @@ def test_a_client_that_was_killed_goes_on_with_its_layers(undisturbed, tmp_path)
     }
 
 
-def test_a_job_may_begin_with_a_whole_model_and_takes_from_it_what_is_shared(tmp_path):
+def test_a_warm_start_from_a_full_model_takes_the_shared_layers(tmp_path):
     def job(name, *overrides):
         arguments = [part for override in ("spec.rounds=1", *overrides) for part in ("--set", override)]
         done = fedjob("run", EXAMPLE, "--dir", tmp_path / name, "-o", "json", *arguments, cwd=tmp_path)

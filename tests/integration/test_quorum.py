@@ -1,4 +1,4 @@
-"""Too few clients of a real `fedjob run`: it says who is missing and why, waits, and goes on when they are back."""
+"""With too few clients, `fedjob run` reports which are missing and why, waits, and continues when they return."""
 
 import json
 from pathlib import Path
@@ -11,7 +11,7 @@ from tests.support.runs import Folder, LiveRun, fedjob, live_run
 
 
 def call(run: LiveRun, method: str, path: str) -> dict:
-    """Call the aggregator as the person whose folder it is."""
+    """Call the aggregator as the owner of the run's folder."""
     known = run.folder.path / "run" / "aggregator.json"
     run.wait_until(known.exists, "the aggregator")  # a client that cannot start may be lost before
     access = json.loads(known.read_bytes())
@@ -26,7 +26,7 @@ def is_lost(run: LiveRun, *indices: int):
 
 @pytest.fixture(scope="module")
 def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    """Digests of the job when nobody is missing."""
+    """Digests of the job when no client is missing."""
     folder = tmp_path_factory.mktemp("calm")
     done = fedjob("run", held_job(folder, {"replicas": 3}), "--dir", folder / "run", cwd=folder)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -81,7 +81,9 @@ def test_a_client_that_is_replaced_in_the_middle_of_a_round_gets_its_task_again(
     assert [record.attempt for record in run.folder.rounds()] == [1, 1, 1, 1]
 
 
-def test_nobody_is_replaced_twice_although_aggregator_and_operator_are_killed(tmp_path: Path, undisturbed: list[str]):
+def test_no_client_is_replaced_twice_although_aggregator_and_operator_are_killed(
+    tmp_path: Path, undisturbed: list[str]
+):
     (tmp_path / "broken-1").touch()
     file = held_job(tmp_path, {"replicas": 3, "backoffLimit": 0})
     with live_run(file, tmp_path / "run") as run:

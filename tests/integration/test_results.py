@@ -1,4 +1,4 @@
-"""What whole jobs learn on real data: the demo's digits, and MNIST where its files are."""
+"""Accuracy of complete jobs on real data: the demo's digits, and MNIST if available."""
 
 from pathlib import Path
 from statistics import mean

@@ -1,4 +1,4 @@
-"""Whatever is killed, at any moment: the job goes on from the last committed round, and ends in the same model."""
+"""After any kill, the job resumes from the last committed round and produces the same model."""
 
 import os
 import random
@@ -21,7 +21,7 @@ CHAINS_PER_JOB = int(os.environ.get("FEDJOB_KILL_CHAINS", "2"))
 """Each has five kills; those after the first one are for `make test-slow`."""
 ROUNDS = 10
 SECONDS_PER_ROUND = 0.1
-"""About; a kill comes up to this long after its trigger."""
+"""Approximate. A kill happens up to this long after its trigger."""
 PATIENT = {"backoffLimit": 1000}
 """Clients are replaced as often as the tests kill them."""
 TRAINING = {"epochs": 40, "batchSize": 8, "learningRate": 0.05}
@@ -39,8 +39,8 @@ JOBS = {
     "all-of-four": a_job("all-of-four", 12, 4, roundPolicy={"overSelect": 0}),
     "server-adam": a_job("server-adam", 13, 3, strategy={"name": "FedAdam"}, evaluation={"modes": []}),
 }
-"""One that selects among its clients and does not evaluate, one that needs all of them and evaluates, one whose
-aggregator remembers something."""
+"""Three jobs: one samples clients and does not evaluate, one needs all clients and evaluates, and one has a stateful
+aggregator."""
 
 ENDLESS = manifest(
     "endless",
@@ -54,10 +54,10 @@ ENDLESS = manifest(
 
 @dataclass(frozen=True, slots=True)
 class Kill:
-    """One kill: when, and whom."""
+    """The time and target of one kill."""
 
     event: str
-    """What `count` counts: ``write`` (of the status since this process started it) or ``commit`` (of a round)."""
+    """Unit of `count`: ``write`` (of the status since this process started it) or ``commit`` (of a round)."""
     count: int
     delay: float
     """Seconds after the trigger."""
@@ -102,7 +102,7 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], lis
 
 
 def await_trigger(run: LiveRun, kill: Kill, writes_before: int) -> None:
-    """Wait for the moment of a kill, and until there is somebody to kill."""
+    """Wait until a kill is due and a target exists."""
     folder = run.folder
     if kill.event == "write":
         run.wait_until(lambda: folder.writes() >= writes_before + kill.count, f"status write {kill.count}")
@@ -115,7 +115,7 @@ def await_trigger(run: LiveRun, kill: Kill, writes_before: int) -> None:
 
 
 def victims(run: LiveRun, kill: Kill) -> list[psutil.Process]:
-    """The programs that may be killed, by name."""
+    """Return the programs that may be killed, by name."""
     return [one for name, one in sorted(run.programs().items()) if kill.target in ("several", name.partition("-")[0])]
 
 
@@ -164,7 +164,7 @@ def test_a_killed_job_ends_in_the_model_of_an_undisturbed_one(
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_an_interrupted_job_leaves_no_process_and_goes_on_as_it_says(
+def test_an_interrupted_job_leaves_no_process_and_resumes_with_the_printed_command(
     number: signal.Signals, tmp_path: Path, undisturbed: Callable[[str], list[str]]
 ) -> None:
     file, folder = write_manifest(tmp_path, JOBS["all-of-four"]), tmp_path / "run"

@@ -1,4 +1,4 @@
-"""`fedjob run` and its neighbours as a user meets them: exit codes, lines, JSON, folders, follow-up commands."""
+"""`fedjob run` and related commands from the user's side: exit codes, lines, JSON, folders, follow-up commands."""
 
 import json
 import platform
@@ -37,7 +37,7 @@ SMALL = manifest(
 
 
 def with_trainer(folder: Path, **spec: object) -> Path:
-    """A manifest whose trainer lies beside it."""
+    """Write a manifest with a trainer next to it."""
     shutil.copy(REPOSITORY / "tests" / "support" / "misbehaving.py", folder)
     group = {"name": "clients", "replicas": 2, "trainer": "misbehaving:Misbehaving"}
     return write_manifest(
@@ -81,7 +81,7 @@ def test_a_finished_job_has_printed_a_line_for_each_round_its_model_and_its_dige
     assert (folder / "runs" / "small").stat().st_mode & 0o777 == 0o700, "models are for their owner"
 
 
-def test_the_round_log_says_what_computed_each_update(finished):
+def test_the_round_log_records_the_machine_of_each_update(finished):
     folder, _ = finished
     records = Folder(folder / "runs" / "small").rounds()
     (machine,) = {item.machine for record in records for item in record.contributors}
@@ -89,7 +89,7 @@ def test_the_round_log_says_what_computed_each_update(finished):
 
 
 @pytest.mark.skipif(platform.machine() not in {"x86_64", "AMD64"}, reason="names of x86-64 kernels")
-def test_other_kernels_of_the_linear_algebra_are_told_apart_in_the_round_log(tmp_path, finished):
+def test_the_round_log_distinguishes_linear_algebra_kernels(tmp_path, finished):
     file = write_manifest(tmp_path, SMALL)
     # Any x86-64 processor has the instructions of this one, and none that NumPy supports is so old.
     done = fedjob("run", file, "--dir", tmp_path / "old", cwd=tmp_path, OPENBLAS_CORETYPE="Prescott")
@@ -118,7 +118,7 @@ def test_a_folder_that_holds_a_run_is_not_overwritten(finished):
     assert "runs/small already has a run" in again.stderr
 
 
-def test_nothing_is_resumed_from_nothing(tmp_path):
+def test_resume_fails_without_a_run(tmp_path):
     done = fedjob("run", write_manifest(tmp_path, SMALL), "--dir", tmp_path / "other", "--resume", cwd=tmp_path)
     assert done.returncode == 2
     assert "--resume" in done.stderr
@@ -143,7 +143,7 @@ def test_a_second_run_gets_a_folder_of_its_own_and_resume_shows_the_newest_again
 
 
 def test_a_trainer_that_raises_fails_the_job_and_is_named_with_its_message_and_its_log(tmp_path):
-    """It is found beside the manifest, whatever the folder is."""
+    """The trainer is found next to the manifest, regardless of the working directory."""
     project, elsewhere = tmp_path / "project", tmp_path / "elsewhere"
     project.mkdir()
     elsewhere.mkdir()

@@ -35,7 +35,7 @@ def undisturbed(tmp_path_factory) -> list[str]:
 
 
 def leader_of(folder: Folder) -> str | None:
-    """Name of the folder and of the program that leads; nothing while none does."""
+    """Return the name of the leader's folder and program, if there is a leader."""
     known = folder.status().aggregator
     if known is None or known.boot_id is None:
         return None
@@ -86,7 +86,7 @@ def test_the_leader_is_replaced_and_nothing_is_lost(tmp_path, undisturbed):
     assert undisturbed[-1] in shown.stdout
 
 
-def test_a_standby_goes_on_with_what_the_strategy_remembers(tmp_path):
+def test_a_standby_takes_over_the_strategy_state(tmp_path):
     few = {"rounds": 4, "strategy": {"name": "FedAdam"}, "evaluation": {"modes": []}}
     (tmp_path / "one").mkdir()
     calm = fedjob("run", write_manifest(tmp_path / "one", a_job(1, **few)), "--dir", tmp_path / "calm", cwd=tmp_path)
@@ -99,7 +99,7 @@ def test_a_standby_goes_on_with_what_the_strategy_remembers(tmp_path):
     assert found == Folder(tmp_path / "calm").digests()
 
 
-def test_a_killed_run_goes_on_with_the_most_advanced_aggregator_and_never_with_one_that_lacks_rounds(
+def test_a_killed_run_continues_with_the_most_advanced_aggregator_and_never_with_one_that_lacks_rounds(
     tmp_path, undisturbed
 ):
     file, folder, lost = write_manifest(tmp_path, a_job(3)), tmp_path / "run", tmp_path / "lost"
@@ -125,7 +125,7 @@ def test_a_killed_run_goes_on_with_the_most_advanced_aggregator_and_never_with_o
     assert status.rounds.committed == committed
 
 
-def test_one_stopped_standby_holds_nobody_up_and_without_a_majority_the_round_waits(tmp_path, undisturbed):
+def test_one_stopped_standby_causes_no_delay_and_without_a_majority_the_round_waits(tmp_path, undisturbed):
     with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run") as run:
         run.wait_until(lambda: run.folder.committed() >= 1 and leader_of(run.folder), "a round")
         leader = leader_of(run.folder)
@@ -158,7 +158,7 @@ def test_a_standby_in_place_of_a_frozen_leader(tmp_path, undisturbed):
         frozen = run.programs()[led]
         frozen.suspend()
         run.wait_until(lambda: leader_of(run.folder) not in (None, led), "another leader")
-        frozen.resume()  # it is told, gives up what only it has, and follows
+        frozen.resume()  # it learns of the new leader, discards unreplicated state, and follows
         assert run.finish() == 0, run.output
     assert_alike(run.folder, undisturbed)
 
@@ -168,5 +168,5 @@ def test_without_acknowledgement_the_leader_alone_commits(tmp_path, undisturbed)
         run.wait_until(lambda: run.folder.committed() >= 3, "three rounds")
         kill_leader(run)
         assert run.finish() == 0, run.output
-    # What only the leader had noted of its last round, its metrics, died with it: that is what None gives up.
+    # The last round's metrics existed only on the leader and were lost with it: the trade-off of None.
     assert_alike(run.folder, undisturbed, unevaluated=1)

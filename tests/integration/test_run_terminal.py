@@ -37,7 +37,7 @@ class Terminal:
         os.close(slave)
 
     def read(self) -> None:
-        """Take in what the program has written, if there is something within a moment."""
+        """Read the program's output, waiting briefly for it."""
         while select([self._master], [], [], 0.02)[0]:
             try:
                 block = os.read(self._master, 65536)
@@ -48,16 +48,16 @@ class Terminal:
             self.screen += CONTROL.sub("", block.decode(errors="replace"))
 
     def has_ended(self) -> bool:
-        """Whether the program has ended; what it wrote is taken in, so that it never waits for the terminal."""
+        """Return whether the program has exited. Drain its output so that it never blocks on the terminal."""
         self.read()
         return self.process.poll() is not None
 
     def press(self, keys: bytes) -> None:
-        """Type."""
+        """Send keystrokes."""
         os.write(self._master, keys)
 
     def close(self) -> None:
-        """Give the terminal back."""
+        """Close the terminal."""
         if self.process.poll() is None:
             self.process.kill()
         self.process.wait()
@@ -84,7 +84,7 @@ def test_a_terminal_shows_a_live_bar_with_round_accuracy_and_loss(tmp_path):
         assert "digest: sha256:" in shown.screen
 
 
-def test_a_command_says_what_it_waits_for(tmp_path):
+def test_a_command_shows_why_it_is_waiting(tmp_path):
     slow = tmp_path / "kubectl"
     slow.write_text("#!/bin/sh\nsleep 60\n", encoding="ascii")
     slow.chmod(0o755)
@@ -95,7 +95,7 @@ def test_a_command_says_what_it_waits_for(tmp_path):
         wait_until(shown.has_ended, "the end of the command")
 
 
-def test_ctrl_c_ends_the_job_without_a_trace_of_it_and_says_how_to_go_on(tmp_path):
+def test_ctrl_c_ends_the_job_cleanly_and_shows_how_to_resume(tmp_path):
     file = write_manifest(tmp_path, {**SMALL, "spec": {**SMALL["spec"], "rounds": 100000}})
     folder = Folder(tmp_path / "run")
     with terminal([FEDJOB, "run", str(file), "--dir", str(folder.path)], tmp_path) as shown:

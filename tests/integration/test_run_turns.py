@@ -27,7 +27,7 @@ def test_clients_that_take_turns_make_the_same_model(tmp_path):
     assert [record.metrics for record in turns.rounds()] == [record.metrics for record in always.rounds()]
 
 
-def test_who_is_not_selected_has_no_process(tmp_path):
+def test_unselected_clients_have_no_process(tmp_path):
     (tmp_path / "hold-1").touch()
     file = held_job(tmp_path, {"replicas": 4}, roundPolicy=JOB["roundPolicy"], clientPods="PerRound")
     with live_run(file, tmp_path / "run") as run:

@@ -1,4 +1,4 @@
-"""`fedjob server`: clients register, sessions are started by curl and by the page, and go on after it was killed."""
+"""`fedjob server`: clients register, sessions are started by curl and by the page, and continue after it was killed."""
 
 import json
 import re
@@ -109,7 +109,7 @@ class Server:
         return Folder(self.folder / f"session-{number}")
 
     def wait_for_session(self, number: int) -> SessionRecord:
-        """Wait for its end, and return what the server's history says of it."""
+        """Wait for a session to end and return its history entry."""
 
         def is_over() -> bool:
             assert self.process.poll() is None, self.output()
@@ -156,7 +156,7 @@ def predict(url: str, picture: Path) -> dict:
 
 
 def picture_of_a_seven(folder: Path) -> Path:
-    """The mean of many."""
+    """Return the average of many images of a seven."""
     digits = load_digits()
     pixels = digits.images[digits.target == 7].mean(axis=0) / 16 * 255
     with Image.fromarray(pixels.astype(np.uint8)) as seven:
@@ -291,7 +291,7 @@ def test_a_folder_of_another_model_is_not_served(tmp_path: Path):
     assert f'{served} has sessions of another model: mlp {{"hiddenSizes": [64]}}' in done.stderr
 
 
-def test_a_session_goes_on_after_the_server_was_killed_and_the_next_continues_from_its_model(tmp_path: Path):
+def test_a_session_continues_after_the_server_was_killed_and_the_next_continues_from_its_model(tmp_path: Path):
     port = free_port()
     with serving(tmp_path / "served", port=port) as server, registered(tmp_path, server.url, 2):
         assert server.train(rounds=60, epochs=5)[0] == 202
@@ -340,7 +340,7 @@ def test_an_aggregator_that_died_between_sessions_is_started_again_and_its_clien
     server_of_one.train_a_round()
 
 
-def test_who_comes_after_the_start_of_a_session_is_turned_away_and_takes_part_in_the_next(tmp_path: Path):
+def test_a_late_client_is_rejected_and_joins_the_next_session(tmp_path: Path):
     file = a_held_job(tmp_path, outside=1)
     hold = tmp_path / "hold-1-0"
     hold.touch()
@@ -359,7 +359,7 @@ def test_who_comes_after_the_start_of_a_session_is_turned_away_and_takes_part_in
             late.says("round 1: trained on")
 
 
-def test_a_session_needs_enough_clients_and_may_begin_anew(tmp_path: Path):
+def test_a_session_needs_enough_clients_and_may_start_fresh(tmp_path: Path):
     options = ("--min-clients", "2", "--rounds", "1")
     with serving(tmp_path / "served", *options) as server, registered(tmp_path, server.url, 1):
         status, refused = server.train()
@@ -374,7 +374,7 @@ def test_a_session_needs_enough_clients_and_may_begin_anew(tmp_path: Path):
         assert sorted(client["state"] for client in listed) == ["connected", "lost"], "it said that it stops"
 
 
-def test_three_servers_start_by_themselves_and_go_on_when_one_or_two_are_killed(tmp_path: Path):
+def test_three_servers_start_by_themselves_and_continue_when_one_or_two_are_killed(tmp_path: Path):
     options = ("--replicas", "3", "--start-when-ready", "--min-clients", "2", "--join-wait-seconds", "1")
     with serving(tmp_path / "served", *options, "--rounds", "60") as server:
         urls = ",".join(f"http://127.0.0.1:{server.port + number}" for number in (1, 0, 2))
@@ -421,7 +421,7 @@ def test_a_session_with_too_few_clients_waits_for_a_lost_one_or_a_new_one(tmp_pa
 
 def test_clients_connect_with_tls_and_only_to_the_server_whose_certificate_they_know(tmp_path: Path):
     certificate, other = make_certificate(tmp_path), make_certificate(tmp_path, "other")
-    wide = {"name": "mlp", "parameters": {"hiddenSizes": [4000]}}  # a megabyte, which takes a way of its own
+    wide = {"name": "mlp", "parameters": {"hiddenSizes": [4000]}}  # a megabyte, which takes a separate code path
     groups = [{"name": "clients", "external": {}}]
     file = write_manifest(
         tmp_path, manifest("wide", rounds=2, model=wide, data={"name": "digits"}, clientGroups=groups)

@@ -24,7 +24,7 @@ GIBIBYTE = 1 << 30
 
 
 class Server(http.server.BaseHTTPRequestHandler):
-    """Registers whoever comes, passes requests on, and announces a model of a gibibyte of which a few bytes follow."""
+    """Registers any client, forwards requests, and announces a 1 GiB model but sends only a few bytes."""
 
     protocol_version = "HTTP/1.1"
 
@@ -62,7 +62,7 @@ class Server(http.server.BaseHTTPRequestHandler):
         self.server.ended.wait()  # type: ignore[attr-defined]
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress logging."""
 
 
 @contextmanager
@@ -102,7 +102,7 @@ def asked(folder):
 
 
 def call(server: Any, method: str, path: str, body: object) -> tuple[int, str]:
-    """What the client answers to a request that it fetches."""
+    """Return the client's response to a request that it fetches."""
     server.requests.put({"id": uuid.uuid4().hex, "method": method, "path": path, "body": json.dumps(body)})
     answer: tuple[int, str] = server.answers.get(timeout=60)
     return answer
@@ -122,11 +122,11 @@ CNN = {"model": {"name": "cnn", "parameters": {"channels": [1024, 1024], "kernel
 
 
 def reading(path: str, delimiter: str) -> dict[str, object]:
-    """A job whose error names the cells of a file's first line."""
+    """Build a job whose error names the cells of a file's first line."""
     return {"data": {"name": "csv", "path": path, "parameters": {"label": "?", "delimiter": delimiter}}}
 
 
-def test_it_trains_on_files_that_the_site_named_and_tells_no_more_than_their_number(asked):
+def test_it_trains_on_files_that_the_site_named_and_reveals_only_their_number(asked):
     server, client = asked
     status, answer = call(server, "PUT", "/v1/job", a_job())
     info = json.loads(answer)
@@ -159,7 +159,7 @@ def test_it_trains_on_files_that_the_site_named_and_tells_no_more_than_their_num
         (CNN, "InvalidSpec"),
     ],
 )
-def test_a_server_gets_neither_other_files_nor_what_is_in_them(asked, folder, changes, code):
+def test_a_server_gets_neither_other_files_nor_their_contents(asked, folder, changes, code):
     server, client = asked
     wanted = json.loads(json.dumps(a_job(**changes)).replace("{folder}", str(folder)))
     status, answer = call(server, "PUT", "/v1/job", wanted)
@@ -170,7 +170,7 @@ def test_a_server_gets_neither_other_files_nor_what_is_in_them(asked, folder, ch
     assert client.process.poll() is None
 
 
-def test_a_model_takes_no_more_memory_than_has_arrived_of_it(asked):
+def test_a_model_uses_memory_only_for_the_bytes_received(asked):
     server, client = asked
     assert call(server, "PUT", "/v1/job", a_job())[0] == 200
     process = psutil.Process(client.process.pid)

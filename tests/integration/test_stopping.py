@@ -59,7 +59,7 @@ def test_patience_ends_a_job_that_does_not_get_better(tmp_path):
     assert status["best"]["round"] > status["lastImprovement"]["round"], "small steps count for the best model"
 
 
-def test_an_objective_that_nobody_reports_fails_the_job_after_the_first_evaluation(tmp_path):
+def test_an_unreported_objective_fails_the_job_after_the_first_evaluation(tmp_path):
     code, status = run(tmp_path, "spec.rounds=2", "spec.objective={metric: accuracy, mode: Max}")
     assert (code, status["reason"], status["rounds"]["committed"]) == (1, "InvalidSpec", 1)
     message = "spec.objective.metric is 'accuracy', but the metrics are loss, r2, rmse"

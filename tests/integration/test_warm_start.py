@@ -45,7 +45,7 @@ def second(folder, **origin):
     return write_manifest(folder / "second", manifest("second", model=model, **spec))
 
 
-def test_the_example_begins_where_the_first_job_was_best(first):
+def test_the_example_starts_from_the_best_model_of_the_first_job(first):
     done = run(first, EXAMPLE / "second.yaml", "spec.rounds=1", "spec.clientGroups[0].replicas=2")
     assert done.returncode == 0, done.stderr
     begun, before = final(done)["status"], Folder(first / "runs/first").status()
@@ -84,7 +84,7 @@ def test_a_job_whose_clients_are_all_outside_begins_with_a_model_too(first, by):
     assert all((begun[name] == before[name]).all() for name in before)
 
 
-def test_a_round_that_is_kept_can_be_named_and_one_that_is_not_fails_with_what_there_is(first):
+def test_a_retained_round_can_be_selected_and_a_missing_one_lists_the_alternatives(first):
     kept = run(first, second(first, federatedJob={"name": "first", "checkpoint": "Round", "round": 2}))
     assert kept.returncode == 0, kept.stderr
     assert final(kept)["status"]["origin"]["round"] == 2
@@ -95,7 +95,7 @@ def test_a_round_that_is_kept_can_be_named_and_one_that_is_not_fails_with_what_t
     assert "does not keep the checkpoint of round 0; it has round 2 and 3" in status["message"]
 
 
-def test_a_run_that_is_not_there_fails_at_once_and_says_where_was_looked(first):
+def test_a_missing_run_fails_immediately_and_shows_the_searched_path(first):
     done = run(first, second(first, federatedJob={"name": "nobody"}))
     assert done.returncode == 1
     assert "there is no run of nobody in" in final(done)["status"]["message"]

@@ -1,1 +1,1 @@
-"""Packages that tests put in place of others."""
+"""Stub packages for tests."""

@@ -1,4 +1,4 @@
-"""A small API server over HTTP, for what only HTTP can do wrong: watches that break, answers that do not come."""
+"""A small HTTP API server for transport-level faults, such as broken watches and missing responses."""
 
 import asyncio
 import inspect
@@ -18,7 +18,7 @@ VERBS = ["create", "delete", "get", "list", "patch", "update", "watch"]
 
 
 def resource(kind: str, *, namespaced: bool = True) -> dict[str, object]:
-    """Return what the API server says of a kind of objects."""
+    """Return the discovery entry for a kind."""
     singular = kind.lower()
     names = {"name": f"{singular}s", "singularName": singular, "kind": kind}
     return {**names, "namespaced": namespaced, "verbs": VERBS}
@@ -46,7 +46,7 @@ DISCOVERY = {
 
 
 class HttpApi:
-    """Answers lists with `objects`, and watches with what `send` is given; other paths as `answers` says."""
+    """Serves lists from `objects`, watch events from `send`, and other paths from `answers`."""
 
     def __init__(self):
         self.objects = {JOBS: [], PODS: []}
@@ -62,7 +62,7 @@ class HttpApi:
         self.url = ""
 
     def answer(self, method, path, *answers):
-        """Set what a path answers, one after the other."""
+        """Set the sequence of responses for a path."""
         self.answers[method, path] = deque(answers)
 
     def send(self, path, kind, document):
@@ -71,12 +71,12 @@ class HttpApi:
             queue.put_nowait({"type": kind, "object": document})
 
     def break_off(self, path):
-        """End all watches of a path as a server does that goes away."""
+        """Close all watches of a path, as if the server had gone down."""
         for queue in self._watches[path]:
             queue.put_nowait(None)
 
     def watching(self, path):
-        """How many watches of a path are open."""
+        """Return the number of open watches of a path."""
         return len(self._watches[path])
 
     async def handle(self, request):
@@ -141,7 +141,7 @@ def _written(document):
 
 @asynccontextmanager
 async def serving(api: HttpApi):
-    """Serve, and say where."""
+    """Run the server and provide its address."""
     app = web.Application()
     app.router.add_route("*", "/{path:.*}", api.handle)
     runner = web.AppRunner(app, shutdown_timeout=0.1)

@@ -1,4 +1,4 @@
-"""Requests to the API server: what goes over the wire, what is tried again, and what is given up."""
+"""Requests to the API server: wire format, retries and timeouts."""
 
 import asyncio
 import json
@@ -94,7 +94,7 @@ CALLS = [
 @pytest.mark.parametrize(
     ("call", "method", "path", "body", "content"), CALLS, ids=[call[1] + call[2][-8:] for call in CALLS]
 )
-async def test_what_is_sent(tmp_path, call, method, path, body, content):
+async def test_request_format(tmp_path, call, method, path, body, content):
     async with meeting(tmp_path) as (api, client, _):
         api.answer(method, path.partition("?")[0], FINE)
         await call(client)
@@ -103,7 +103,7 @@ async def test_what_is_sent(tmp_path, call, method, path, body, content):
         assert headers["Content-Type"] == content
 
 
-async def test_a_list_is_fetched_in_pieces(tmp_path):
+async def test_a_list_is_fetched_in_pages(tmp_path):
     async with meeting(tmp_path) as (api, client, _):
         pages = [
             (200, {"metadata": {"continue": "next"}, "items": [{"n": 1}, {"n": 2}]}, {}),
@@ -116,7 +116,7 @@ async def test_a_list_is_fetched_in_pieces(tmp_path):
         assert "continue=next" in api.requests[1][1]
 
 
-async def test_a_list_that_took_too_long_begins_anew(tmp_path):
+async def test_an_expired_list_restarts(tmp_path):
     async with meeting(tmp_path) as (api, client, _):
         api.answer(
             "GET",
@@ -136,14 +136,14 @@ async def test_no_more_is_fetched_than_was_asked_for(tmp_path):
 
 
 @pytest.mark.parametrize("code", [429, 500, 502, 503, 504])
-async def test_what_may_succeed_later_is_tried_again(tmp_path, code):
+async def test_transient_errors_are_retried(tmp_path, code):
     async with meeting(tmp_path) as (api, client, counted):
         api.answer("GET", POD, status(code), status(code), FINE)
         assert await client.get(PODS, "lab", "p") == FINE[1]
         assert counted == [("get", str(code))] * 2 + [("get", "200")]
 
 
-async def test_the_server_says_how_long_to_wait(tmp_path):
+async def test_retry_after_is_honoured(tmp_path):
     async with meeting(tmp_path) as (api, client, _):
         api.answer("GET", POD, (429, {}, {"Retry-After": "1"}), FINE)
         began = time.monotonic()
@@ -151,7 +151,7 @@ async def test_the_server_says_how_long_to_wait(tmp_path):
         assert time.monotonic() - began >= 1
 
 
-async def test_without_an_answer_it_is_given_up_after_a_while(tmp_path):
+async def test_an_unanswered_request_eventually_fails(tmp_path):
     async with meeting(tmp_path) as (api, client, _):
         api.answer("GET", POD, status(503, message="the server is shutting down"))
         with pytest.raises(ApiUnavailableError, match=f"GET {POD}: the server is shutting down"):
@@ -159,7 +159,7 @@ async def test_without_an_answer_it_is_given_up_after_a_while(tmp_path):
         assert len(api.requests) > 3
 
 
-async def test_a_server_that_hangs_is_given_up_after_a_while(tmp_path, monkeypatch):
+async def test_a_hanging_server_times_out(tmp_path, monkeypatch):
     monkeypatch.setattr(clients, "DEADLINE_SECONDS", 0.2)
 
     async def hang(_):
@@ -171,7 +171,7 @@ async def test_a_server_that_hangs_is_given_up_after_a_while(tmp_path, monkeypat
             await client.get(PODS, "lab", "p")
 
 
-async def test_nobody_there_is_no_answer(tmp_path, monkeypatch):
+async def test_a_refused_connection_counts_as_no_response(tmp_path, monkeypatch):
     monkeypatch.setattr(clients, "DEADLINE_SECONDS", 0.2)
     login = await log_in(kubeconfig(tmp_path, "http://127.0.0.1:1"), None)
     client = KubeClient(login)
@@ -180,7 +180,7 @@ async def test_nobody_there_is_no_answer(tmp_path, monkeypatch):
     await client.close()
 
 
-async def test_an_answer_that_breaks_off_is_asked_for_again(tmp_path):
+async def test_a_truncated_response_is_retried(tmp_path):
     async def cut(request):
         response = web.StreamResponse(headers={"Content-Length": "100"})
         await response.prepare(request)
@@ -197,7 +197,7 @@ async def test_an_answer_that_breaks_off_is_asked_for_again(tmp_path):
 
 
 @pytest.mark.parametrize("code", [400, 403, 409, 422])
-async def test_a_no_is_not_asked_again(tmp_path, code):
+async def test_a_rejection_is_not_retried(tmp_path, code):
     async with meeting(tmp_path) as (api, client, _):
         api.answer("GET", POD, status(code, "Why", "in the server's words"))
         with pytest.raises(ApiRefusedError, match="in the server's words") as caught:
@@ -207,14 +207,14 @@ async def test_a_no_is_not_asked_again(tmp_path, code):
         assert len(api.requests) == 1
 
 
-async def test_what_does_not_exist_is_none(tmp_path):
+async def test_a_missing_object_is_none(tmp_path):
     async with meeting(tmp_path) as (api, client, _):
         api.answer("GET", POD, status(404, "NotFound", "there is none"))
         assert await client.get(PODS, "lab", "p") is None
         assert len(api.requests) == 1
 
 
-async def test_a_no_without_words_names_the_request(tmp_path):
+async def test_a_rejection_without_a_message_names_the_request(tmp_path):
     async def gateway(_):
         return web.Response(status=403, body=b"<html>Forbidden</html>")
 
@@ -231,7 +231,7 @@ async def test_a_token_that_is_no_longer_accepted_is_read_again(tmp_path):
         assert [code for _, code in counted] == ["401", "200"]
 
 
-async def test_one_that_is_never_accepted_is_said_to_be_so(tmp_path):
+async def test_a_token_that_is_never_accepted_is_reported(tmp_path):
     async with meeting(tmp_path) as (api, client, _):
         api.answer("GET", POD, status(401, "Unauthorized", "Unauthorized"))
         with pytest.raises(ApiRefusedError) as caught:
@@ -240,7 +240,7 @@ async def test_one_that_is_never_accepted_is_said_to_be_so(tmp_path):
         assert len(api.requests) == 2
 
 
-async def test_only_so_many_requests_are_under_way(tmp_path):
+async def test_concurrent_requests_are_limited(tmp_path):
     under_way, most = 0, 0
 
     async def slow(_):
@@ -266,12 +266,12 @@ async def test_names_cannot_lead_elsewhere(tmp_path):
 # Logging in
 
 
-async def test_a_kubeconfig_that_is_not_there_is_said_to_be_so(tmp_path):
+async def test_a_missing_kubeconfig_is_reported(tmp_path):
     with pytest.raises(LoginError, match="nowhere"):
         await log_in(str(tmp_path / "nowhere"), None)
 
 
-async def test_a_context_that_is_not_there_is_said_to_be_so(tmp_path):
+async def test_a_missing_context_is_reported(tmp_path):
     with pytest.raises(LoginError, match="other"):
         await log_in(kubeconfig(tmp_path, "http://127.0.0.1:1"), "other")
 

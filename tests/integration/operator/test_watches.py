@@ -1,4 +1,4 @@
-"""The watches: what is heard, and that they go on whatever the API server does."""
+"""Watches deliver events and survive API server failures."""
 
 import asyncio
 import logging
@@ -67,7 +67,7 @@ def _quick(monkeypatch):
     monkeypatch.setattr(driver, "RESTART_SECONDS", 0.1)
 
 
-async def test_what_is_there_and_what_comes_and_goes_is_heard_and_nothing_is_written(tmp_path):
+async def test_existing_added_and_deleted_objects_are_reported_without_writes(tmp_path):
     async with serving(HttpApi()) as api:
         api.objects = {JOBS: [job()], PODS: [pod()]}
         async with watching(tmp_path, api) as (heard, watches):
@@ -113,7 +113,7 @@ async def test_an_error_in_a_watch_ends_no_more_than_that_watch(tmp_path, code, 
     assert any("the watches ended, restarting them" in record.message for record in caplog.records)
 
 
-async def test_a_job_nested_too_deeply_to_be_parsed_is_heard_of_as_others_are(tmp_path, caplog):
+async def test_a_job_nested_too_deeply_to_be_parsed_is_still_reported(tmp_path, caplog):
     deep = {"clientGroups": [{"template": DEEP}]}
     async with serving(HttpApi()) as api:
         api.objects[JOBS] = [{**job("deep"), "spec": deep}, job()]
@@ -125,7 +125,7 @@ async def test_a_job_nested_too_deeply_to_be_parsed_is_heard_of_as_others_are(tm
     assert "restarting them" not in caplog.text
 
 
-async def test_of_a_job_only_what_is_needed_is_heard(tmp_path):
+async def test_only_the_needed_fields_of_a_job_are_delivered(tmp_path):
     large = {**job(), "spec": {"managedBy": "x", "clientGroups": [{"template": {"x": [{}] * 100}}]}}
     large["status"] = {"phase": "Suspended", "conditions": [{"type": "Accepted"}]}
     async with serving(HttpApi()) as api:
@@ -141,7 +141,7 @@ async def test_of_a_job_only_what_is_needed_is_heard(tmp_path):
         assert "template" not in str(document)
 
 
-async def test_a_connection_that_breaks_is_made_again(tmp_path):
+async def test_a_broken_connection_is_reopened(tmp_path):
     async with serving(HttpApi()) as api, watching(tmp_path, api) as (heard, _):
         for count, version in enumerate(("6", "7"), start=1):
             await eventually(lambda count=count: api.opened[JOBS] == count)
@@ -162,7 +162,7 @@ async def test_without_its_crd_it_waits_until_that_is_applied(tmp_path, caplog):
                 await eventually(lambda: heard.jobs)
 
 
-async def test_nobody_there_is_waited_for(tmp_path, caplog, monkeypatch):
+async def test_watches_wait_for_an_unreachable_server(tmp_path, caplog, monkeypatch):
     monkeypatch.setattr("fedjob_operator.adapters.kube.client.DEADLINE_SECONDS", 0.1)
     api = HttpApi()
     api.url = "http://127.0.0.1:1"
@@ -172,7 +172,7 @@ async def test_nobody_there_is_waited_for(tmp_path, caplog, monkeypatch):
             assert not watches.is_ready
 
 
-async def test_it_is_known_for_how_long_watches_fail_although_the_api_server_answers(tmp_path, caplog):
+async def test_watch_failure_time_is_tracked_while_the_api_server_responds(tmp_path, caplog):
     clock = [0.0]
     async with serving(HttpApi()) as api:
         api.answer("GET", JOBS, (403, {"kind": "Status", "code": 403, "message": "no"}, {}))

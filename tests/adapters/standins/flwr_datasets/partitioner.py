@@ -1,4 +1,4 @@
-"""How a data set is divided."""
+"""Data set partitioners."""
 
 
 class IidPartitioner:
