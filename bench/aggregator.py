@@ -1,4 +1,4 @@
-"""A real aggregator process, and the calls that an operator and clients make, without what they would compute."""
+"""A real aggregator process, and the requests of an operator and clients without their computation."""
 
 import http.client
 import json
@@ -21,14 +21,14 @@ from fedjob_protocol.tensors import encode, xxh3_of
 JOB: Final = "bench"
 TENSORS: Final = 50
 ELEMENTS: Final = 500_000
-"""Of each tensor; together 25 million float32, 100 MB."""
+"""Size of each tensor; 25 million float32 values (100 MB) in total."""
 MODEL_BYTES: Final = TENSORS * ELEMENTS * 4
 CALL_SECONDS: Final = 120.0
 COMMIT_WAIT_SECONDS: Final = 25
 
 
 def model_and_update(seed: int = 1) -> tuple[memoryview, memoryview]:
-    """The bytes of a model of 100 MB and of an update of it: normal numbers, the update's with deviation 0.01."""
+    """Encode a 100 MB model and an update, both normally distributed, the update with standard deviation 0.01."""
     generator = np.random.default_rng(seed)
     names = [f"layer{number:02d}" for number in range(TENSORS)]
     values = generator.standard_normal((2, TENSORS, ELEMENTS), dtype=np.float32)
@@ -47,7 +47,7 @@ class Connection:
         self._http.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def call(self, method: str, path: str, body: bytes | memoryview = b"", **headers: str) -> bytes:
-        """Make a call and return the answer's body; an answer that is an error ends the measurement."""
+        """Send a request and return the response body. An error response aborts the benchmark."""
         self._http.putrequest(method, path, skip_accept_encoding=True)
         for name, value in headers.items():
             self._http.putheader(name.replace("_", "-"), value)
@@ -63,7 +63,7 @@ class Connection:
         return text
 
     def close(self) -> None:
-        """Close it."""
+        """Close the connection."""
         self._http.close()
 
 
@@ -134,12 +134,12 @@ class Rounds:
 
 @contextmanager
 def aggregator(folder: Path, *, staging_bytes: int | None = None, replica: str | None = None) -> Iterator[Child]:
-    """Start the real aggregator on an empty folder, and end it.
+    """Run the real aggregator on an empty folder.
 
     Args:
-        folder: Its folder; the log lies beside it.
-        staging_bytes: Memory that uploads may wait in; ``None`` leaves the default, one model.
-        replica: Its name where it is one of several.
+        folder: Data folder. The log is written next to it.
+        staging_bytes: Memory for staging uploads; ``None`` keeps the default of one model.
+        replica: Replica name, if there are several aggregators.
     """
     arguments = ["-P", "-m", "fedjob_aggregator", "--host", "127.0.0.1", "--port", "0", "--dir", str(folder)]
     if staging_bytes is not None:

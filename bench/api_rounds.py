@@ -1,4 +1,4 @@
-"""Measures the operator on a real API server: rounds beside `fedjob run`, idleness, and how soon another takes over.
+"""Measures the operator on a real API server: round time against `fedjob run`, idle load, and failover time.
 
 Needs ``KUBEBUILDER_ASSETS`` (etcd, kube-apiserver, kubectl, kube-controller-manager). The operator is a process of its
 own and talks to the API server directly; pods are processes, started by the fake node of the tests. Both engines run
@@ -41,7 +41,7 @@ GOAL_MILLISECONDS: Final = 100.0
 ROUNDS: Final = {3: 100, 10: 60}
 FINISHED_JOBS: Final = 20
 AT_ONCE: Final = 4
-"""Jobs that are brought to their end at the same time."""
+"""Number of jobs run to completion concurrently."""
 IDLE_SECONDS: Final = 60.0
 SETTLE_SECONDS: Final = 20.0
 GOAL_MEBIBYTES: Final = 120.0
@@ -52,7 +52,7 @@ NAMESPACE: Final = "bench"
 
 
 def main() -> None:
-    """Measure, print, and write JSON where asked to."""
+    """Run the benchmark, print the results, and optionally write JSON."""
     require_linux()
     options = _options()
     machine = describe()
@@ -73,7 +73,7 @@ def main() -> None:
 
 
 def cluster_rounds(folder: Path, *, quick: bool) -> Section:
-    """Milliseconds per round for 3 and 10 clients, on the API server and by `fedjob run`, in turn."""
+    """Measure milliseconds per round for 3 and 10 clients, alternating the API server and `fedjob run`."""
     rows, checks = [], []
     with started_cluster(folder / "rounds") as (cluster, _, _):
         for clients in (3,) if quick else ROUNDS:
@@ -96,7 +96,7 @@ def cluster_rounds(folder: Path, *, quick: bool) -> Section:
 
 
 def idle(folder: Path, *, quick: bool) -> Section:
-    """Memory and processor time of an operator that looks after finished jobs."""
+    """Measure the memory and CPU time of an operator with only finished jobs."""
     jobs = 2 if quick else FINISHED_JOBS
     with started_cluster(folder / "idle") as (cluster, operator, _):
         for first in range(0, jobs, AT_ONCE):
@@ -122,7 +122,7 @@ def idle(folder: Path, *, quick: bool) -> Section:
 
 
 def takeover(folder: Path, *, quick: bool) -> Section:
-    """Seconds from the end of the operator that leads to the first status of a new job, written by its standby."""
+    """Measure the seconds from the leader's exit until the standby writes a new job's first status."""
     values: dict[str, list[float]] = {"shut down": [], "killed": []}
     with started_cluster(folder / "takeover") as (cluster, operator, operators):
         leader = operator
@@ -149,7 +149,7 @@ def takeover(folder: Path, *, quick: bool) -> Section:
 
 
 def _watch(process: psutil.Process, seconds: float) -> tuple[float, list[float]]:
-    """Per cent of a core that a process uses for some time, and its resident memory each second in MiB."""
+    """Return a process's CPU use in percent of a core, and its resident memory in MiB, sampled every second."""
     began, before = time.perf_counter(), process.cpu_times()
     memory = []
     while time.perf_counter() - began < seconds:

@@ -1,4 +1,4 @@
-"""Drives the bare loop: the floor that the round overhead is compared with."""
+"""Drives the bare loop: the baseline that the round overhead is compared with."""
 
 import asyncio
 import time

@@ -1,7 +1,7 @@
 """The bare loop's two programs: the exchange of a round without checks, arithmetic or disk.
 
 ``bare_programs.py server BYTES`` and ``bare_programs.py client`` use the same web server, settings and HTTP client as
-the real programs, so that what the real ones take longer is what they do beyond moving the bytes.
+the real programs, so the difference in time is the work that the real ones do beyond moving bytes.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ WAIT_SECONDS: Final = 60.0
 
 
 def server_app(model_bytes: int) -> FastAPI:
-    """Aggregator: opens a round, serves a model, takes updates and drops them, answers when all are there."""
+    """Build the aggregator, which opens a round, serves a model, discards updates and responds once all arrive."""
     app = FastAPI(openapi_url=None)
     model = memoryview(bytes(model_bytes))
     done = asyncio.Event()
@@ -69,7 +69,7 @@ def server_app(model_bytes: int) -> FastAPI:
 
 
 def client_app() -> FastAPI:
-    """Client: takes a task and answers at once, then fetches the model and uploads it again."""
+    """Build the client, which acknowledges a task, downloads the model and uploads it again."""
     app = FastAPI(openapi_url=None)
     tasks: set[asyncio.Task[None]] = set()
     sessions: list[aiohttp.ClientSession] = []

@@ -1,7 +1,7 @@
 """Measures the first table of docs/performance.md side by side in one run: ``make bench`` or ``python bench/bench.py``.
 
-Every figure of ours stands beside a floor that was measured in the same run by the same clock. Only loopback is used,
-and only processes that were started here are ended.
+Each result is shown next to a baseline from the same run and clock. The benchmarks use only loopback and terminate only
+the processes that they started.
 """
 
 import argparse
@@ -36,7 +36,7 @@ MEASUREMENTS: Final[dict[str, Callable[..., Section]]] = {
 
 
 def main() -> None:
-    """Measure what was asked for, print it, and write it as JSON where asked to."""
+    """Run the selected benchmarks, print the results, and optionally write JSON."""
     require_linux()
     options = _options()
     machine = describe()

@@ -1,4 +1,4 @@
-"""Processes that a measurement starts, and ends: its own and no others."""
+"""Starts and stops the child processes of a benchmark."""
 
 import os
 import subprocess
@@ -22,7 +22,7 @@ STOP_SECONDS: Final = 10.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Child:
-    """A process that serves."""
+    """A server process."""
 
     process: subprocess.Popen[bytes]
     url: str
@@ -36,10 +36,10 @@ class Child:
 
 @contextmanager
 def server(arguments: list[str], log: Path, *, environment: Mapping[str, str] | None = None) -> Iterator[Child]:
-    """Start a Python program that announces its address as ours do, and end it.
+    """Run a Python server that announces its address as our programs do.
 
     Args:
-        arguments: What follows the interpreter, such as ``["-m", "fedjob_aggregator", …]``.
+        arguments: Interpreter arguments, such as ``["-m", "fedjob_aggregator", …]``.
         log: File for its standard error.
         environment: Added to this process's environment.
     """
@@ -60,7 +60,7 @@ def server(arguments: list[str], log: Path, *, environment: Mapping[str, str] | 
 
 
 def run_python(arguments: list[str], *, timeout: float) -> str:
-    """Run a Python program to its end; return what it printed."""
+    """Run a Python program to completion and return its output."""
     environment = {**os.environ, **ONE_THREAD}
     done = subprocess.run(
         [sys.executable, *arguments], env=environment, capture_output=True, text=True, timeout=timeout, check=False
@@ -95,5 +95,5 @@ def _end(process: subprocess.Popen[bytes]) -> None:
 
 
 def seconds_since(began: float) -> float:
-    """Seconds since a reading of `time.perf_counter`."""
+    """Return the seconds since a reading of `time.perf_counter`."""
     return time.perf_counter() - began

@@ -2,8 +2,8 @@
 
     python bench/choices.py [--seeds 3]
 
-Real `fedjob run`s of examples/01-minimal.yaml with 10 clients, whose classes differ much. It measures no time, so the
-machine need not be idle. The pictures are of the first seed, and need Chromium.
+Real `fedjob run`s of examples/01-minimal.yaml with 10 clients, whose class distributions differ widely. It measures no
+time, so the machine need not be idle. The pictures are of the first seed, and need Chromium.
 """
 
 import argparse

@@ -1,9 +1,9 @@
-"""Trains the two-layer network on the CPU beside PyTorch, in turns: ``python bench/cnn.py``.
+"""Compares CPU training of the two-layer network with PyTorch: ``python bench/cnn.py``.
 
-PyTorch is installed once into an environment of its own (``--environment``), by name: where the package index has CPU
-wheels, name one (``--torch torch==2.13.0+cpu``), as the ordinary wheel brings gigabytes of CUDA. Both train the same
-network from the same weights on the same images in the same order, each time in a fresh process: forward, backward and
-the step of SGD, with the copy of each batch. That both found the same is checked by their losses.
+PyTorch is installed once into a separate environment (``--environment``). If the package index has CPU wheels, select
+one (``--torch torch==2.13.0+cpu``), because the default wheel pulls in gigabytes of CUDA. Both sides alternate in fresh
+processes with the same network, weights, images and order. Timing covers the batch copy, the forward and backward
+passes and the SGD step. The losses are compared to check that the results agree.
 """
 
 import argparse
@@ -22,17 +22,17 @@ from peers import environment_with, run_peer
 from report import Check, Row, Section, write_json
 
 GOAL: Final = 0.95
-"""Of PyTorch's images per second in its default layout."""
+"""Target, relative to PyTorch's images per second in its default layout."""
 LAYOUTS: Final = ("default", "channels_last")
 RUN_SECONDS: Final = 300.0
 COMPARED: Final = 8
-"""First steps whose losses have to agree: later, rounding in another order has grown."""
+"""Number of initial steps whose losses must agree. Rounding differences accumulate later."""
 LARGEST_DIFFERENCE: Final = 1e-4
-"""Between the losses of a step."""
+"""Allowed difference between the losses of a step."""
 
 
 def main() -> None:
-    """Measure, print, and write JSON where asked to."""
+    """Run the benchmark, print the results, and optionally write JSON."""
     if sys.argv[1:2] == ["once"]:
         print(json.dumps(_once(*map(int, sys.argv[2:5]))))
         return
@@ -56,9 +56,9 @@ def main() -> None:
 
 
 def measure(options: argparse.Namespace, python: Path, threads: int) -> tuple[Section, str]:
-    """Images per second of ours and of PyTorch in both layouts, in turns; and per second of processor time.
+    """Measure images per wall-clock and CPU second, alternating our code and both PyTorch layouts.
 
-    The latter says something on a busy machine, too; with several threads it counts those that wait by spinning.
+    CPU time is meaningful even on a busy machine. With several threads, it includes spin-waiting.
     """
     sizes = [str(options.images), str(options.batch), str(threads)]
     programs = {"fedjob client's cnn": (Path(sys.executable), ["cnn.py", "once", *sizes])}

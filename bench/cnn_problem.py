@@ -17,7 +17,7 @@ Integers = npt.NDArray[np.int64]
 
 
 def problem(images: int) -> tuple[Floats, Integers]:
-    """Images ``(n, 28, 28, 1)`` and labels: every class is a blob at a place of its own, under noise."""
+    """Generate images ``(n, 28, 28, 1)`` and labels. Each class is a noisy blob at a distinct position."""
     generator = np.random.default_rng(SEED)
     labels = generator.integers(0, 10, size=images)
     pixels = generator.random((images, SIDE, SIDE, 1), dtype=np.float32) * np.float32(0.5)
@@ -28,7 +28,7 @@ def problem(images: int) -> tuple[Floats, Integers]:
 
 
 def initial(side: int) -> dict[str, Floats]:
-    """Weights as `fedjob_client.models.cnn` starts them, by the names that it gives them."""
+    """Return weights initialized and named as in `fedjob_client.models.cnn`."""
     generator = np.random.default_rng(SEED + 1)
     shapes = ((5, 5, 1, 32), (5, 5, 32, 64), ((side // 4) ** 2 * 64, 512), (512, 10))
     params = {}
@@ -40,7 +40,7 @@ def initial(side: int) -> dict[str, Floats]:
 
 
 def order(images: int, batch: int) -> Iterator[Integers]:
-    """Rows of each step: whole batches of one shuffled pass."""
+    """Return the rows of each step: whole batches of one shuffled pass."""
     rows = np.random.default_rng(SEED + 2).permutation(images)
     for begin in range(0, images - batch + 1, batch):
         yield rows[begin : begin + batch]

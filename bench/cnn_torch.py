@@ -13,7 +13,7 @@ from cnn_problem import LEARNING_RATE, SIDE, WARM_UP, initial, order, problem
 
 
 class Cnn(torch.nn.Module):
-    """As McMahan et al. describe it."""
+    """The network described by McMahan et al."""
 
     def __init__(self, side: int) -> None:
         super().__init__()
@@ -23,7 +23,7 @@ class Cnn(torch.nn.Module):
         self.last = torch.nn.Linear(512, 10)
 
     def forward(self, x: torch.Tensor) -> torch.Tensor:
-        """Scores ``(n, 10)``."""
+        """Return scores ``(n, 10)``."""
         x = torch.nn.functional.max_pool2d(torch.relu(self.first(x)), 2)
         x = torch.nn.functional.max_pool2d(torch.relu(self.second(x)), 2)
         return self.last(torch.relu(self.hidden(x.flatten(1))))
@@ -59,7 +59,7 @@ def main() -> None:
 
 
 def load(net: Cnn, params: dict[str, np.ndarray], side: int) -> None:
-    """Put weights of ours into the network, in PyTorch's order of axes."""
+    """Load our weights into the network, in PyTorch's axis order."""
     flat = params["w3"].reshape(side // 4, side // 4, 64, 512).transpose(3, 2, 0, 1).reshape(512, -1)
     state = {
         "first.weight": params["w1"].transpose(3, 2, 0, 1),

@@ -1,4 +1,4 @@
-"""How long after ``kubectl apply`` the first round is committed, on the cluster of the current kubeconfig.
+"""Measures the time from ``kubectl apply`` to the first committed round, on the current kubeconfig's cluster.
 
 Needs the installed chart, with its images on the nodes. Applies a job of three clients a few times, each in a fresh
 namespace, and prints a table and one line of JSON.
@@ -23,7 +23,7 @@ PATH: Final = (
 
 
 def manifest(name: str) -> dict[str, Any]:
-    """A job of three clients and no evaluation."""
+    """Build a job of three clients and no evaluation."""
     return {
         "apiVersion": "fedjob.dev/v1alpha1",
         "kind": "FederatedJob",

@@ -1,10 +1,9 @@
-"""Measures what docs/performance.md says about GPUs: ``make test-gpu && .venv/bin/python bench/gpu.py``.
+"""Measures the GPU results in docs/performance.md: ``make test-gpu && .venv/bin/python bench/gpu.py``.
 
-Regressions: seconds per epoch by the client's kernels, by CuPy and PyTorch where they are installed, by a kernel with
-an atomic addition per element, and by the client's CPU code; and which share of the device's memory bandwidth that is,
-which a copy within the device shows in the same run. Networks: images per second by the client and by plain PyTorch,
-where it is installed. Job: GPU utilisation while four clients of `fedjob run` share the
-GPU. Without a GPU it says so and measures nothing.
+Regressions: seconds per epoch for the client's kernels, CuPy and PyTorch (if installed), a kernel with one atomic
+addition per element, and the client's CPU code; also the share of memory bandwidth used, relative to an on-device copy
+in the same run. Networks: images per second for the client and plain PyTorch (if installed). Job: GPU utilisation while
+four clients of `fedjob run` share the GPU. Without a GPU, it prints a message and exits.
 """
 
 import argparse
@@ -36,14 +35,14 @@ SIZES: Final = (
 )
 EPOCHS: Final = 50
 SLOW_EPOCHS: Final = 3
-"""Of the ways that are there to be compared with and take long."""
+"""Number of epochs for the slow baselines."""
 ATOMIC: Final = "an atomic addition per element"
 SLOW: Final = frozenset({"the client's CPU code", "NumPy, a pass over the examples", ATOMIC})
 REPEATS: Final = 5
 SHARE_GOAL: Final = 0.6
 LARGEST_DIFFERENCE: Final = 1e-3
 LARGEST_LOSS_DIFFERENCE: Final = 0.02
-"""Of the loss after as many epochs: the two round in another order, and with TF32."""
+"""Tolerance of the loss after equally many epochs, allowing for rounding order and TF32."""
 LEARNING_RATE: Final = 0.1
 JOB_CLIENTS: Final = 4
 JOB_SECONDS: Final = 300.0
@@ -72,7 +71,7 @@ def main() -> None:
 
 
 def require_gpu() -> None:
-    """Leave with one line where there is no GPU; the simulator is none."""
+    """Exit with a message if there is no GPU. The simulator does not count."""
     if is_simulated():
         sys.exit("bench: nothing is measured without a GPU: Numba's simulator has no speed: unset NUMBA_ENABLE_CUDASIM")
     try:
@@ -82,7 +81,7 @@ def require_gpu() -> None:
 
 
 def copy_bandwidth() -> tuple[float, ...]:
-    """Bytes per second that copies within the device read and write together."""
+    """Measure the bytes per second read plus written by on-device copies."""
     from numba import cuda  # noqa: PLC0415 - after `require_gpu`
 
     source, target = (cuda.device_array(COPY_BYTES // 4, dtype=np.float32) for _ in range(2))
@@ -93,7 +92,7 @@ def copy_bandwidth() -> tuple[float, ...]:
 
 
 def regression(link: str, examples: int, features: int, classes: int, *, bandwidth: tuple[float, ...]) -> Section:
-    """Seconds per epoch in every way, and the share of the bandwidth that ours is."""
+    """Measure seconds per epoch for each implementation, and the share of the bandwidth that ours uses."""
     from gpu_epochs import problem, ways  # noqa: PLC0415 - imports numba.cuda
 
     began = time.perf_counter()
@@ -102,7 +101,7 @@ def regression(link: str, examples: int, features: int, classes: int, *, bandwid
     for name, make in ways(task).items():
         epochs = SLOW_EPOCHS if name in SLOW else EPOCHS
         values, params = measured(make(task), features, classes, epochs)
-        # All go the same way at first: compare the parameters after as many epochs as the slow ones have.
+        # All start identically, so compare the parameters after as many epochs as the slow ones run.
         reference = params if reference is None else reference
         rows.append(compared(name, values, float(np.abs(params - reference).max())))
     median = {row.name: row.median / 1000 for row in rows}
@@ -125,10 +124,10 @@ def regression(link: str, examples: int, features: int, classes: int, *, bandwid
 
 
 def compared(name: str, values: tuple[float, ...], difference: float) -> Row:
-    """A way's times, if it computes what ours does; leave if not.
+    """Return an implementation's times, or exit if its result differs from ours.
 
-    One float32 that 1e8 small numbers are added to loses most of them, so atomic additions are wrong there by nature:
-    how far is said beside their time.
+    Adding 1e8 small numbers to one float32 loses most of them, so atomic additions are inherently inexact at that size.
+    Their error is reported next to their time.
     """
     note = "per epoch"
     if not difference <= LARGEST_DIFFERENCE:
@@ -139,7 +138,7 @@ def compared(name: str, values: tuple[float, ...], difference: float) -> Row:
 
 
 def networks() -> list[Section]:
-    """Images per second of the two-layer network by the client and by plain PyTorch, in turns."""
+    """Measure images per second of the two-layer network, alternating the client and plain PyTorch."""
     try:
         check_gpu_for_networks()
     except GpuUnavailableError as error:
@@ -164,7 +163,7 @@ def networks() -> list[Section]:
 
 
 def in_turns(ways: dict[str, Callable[[], float]], images: int) -> tuple[dict[str, list[float]], list[float]]:
-    """Images per second of each way, epoch by epoch after one that is not measured, and each one's first loss."""
+    """Return each implementation's images per second for the epochs after a warm-up, and its first loss."""
     losses = [epoch() for epoch in ways.values()]
     rates: dict[str, list[float]] = {name: [] for name in ways}
     for _ in range(REPEATS):
@@ -176,14 +175,14 @@ def in_turns(ways: dict[str, Callable[[], float]], images: int) -> tuple[dict[st
 
 
 def compare_losses(losses: list[float]) -> None:
-    """Leave if two ways of training did not learn the same."""
+    """Exit if the losses of two implementations differ."""
     first, second = losses
     if not abs(first - second) <= LARGEST_LOSS_DIFFERENCE * second:
         sys.exit(f"bench: the losses {first:.4f} and {second:.4f} differ, so their times cannot be compared")
 
 
 def measured(epoch: Callable[[Any], Any], features: int, classes: int, epochs: int) -> tuple[tuple[float, ...], Any]:
-    """Seconds per epoch, for each repeat, and the parameters after `SLOW_EPOCHS`."""
+    """Return the seconds per epoch, for each repeat, and the parameters after `SLOW_EPOCHS`."""
     params = np.zeros((features + 1, classes))
 
     def step() -> None:
@@ -196,7 +195,7 @@ def measured(epoch: Callable[[Any], Any], features: int, classes: int, epochs: i
 
 
 def timed(call: Callable[[], object], *, calls: int, finish: Callable[[], object] = lambda: None) -> list[float]:
-    """Seconds of so many calls, again and again."""
+    """Time a batch of calls repeatedly."""
     values = []
     for _ in range(REPEATS):
         finish()
@@ -209,7 +208,7 @@ def timed(call: Callable[[], object], *, calls: int, finish: Callable[[], object
 
 
 def job() -> Section:
-    """GPU utilisation, as the driver counts it, while a job with four clients trains on one GPU."""
+    """Measure GPU utilisation, as reported by the driver, while four clients train on one GPU."""
     began = time.perf_counter()
     smi = shutil.which("nvidia-smi")
     if smi is None:

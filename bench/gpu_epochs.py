@@ -1,8 +1,8 @@
-"""One epoch of full-batch gradient descent on a GPU, in several ways that compute the same: ours and what others write.
+"""Equivalent implementations of one epoch of full-batch gradient descent on a GPU: ours and common alternatives.
 
-Each way is made once for a `Problem`, with the examples on the device, and is then called with the parameters
-``(features + 1, classes)``, the intercepts last; it returns their gradient as a NumPy array, so that every epoch ends
-with the host knowing the result, as a training needs it.
+Each implementation is built once for a `Problem`, with the examples on the device, and is then called with the
+parameters ``(features + 1, classes)``, the intercepts last; it returns their gradient as a NumPy array, so that every
+epoch ends with the result on the host, as training requires.
 """
 
 import importlib.util
@@ -30,7 +30,7 @@ ATOMIC: Final = "an atomic addition per element"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Problem:
-    """What is learned."""
+    """A training problem."""
 
     link: str
     x: Array
@@ -41,17 +41,17 @@ class Problem:
 
     @property
     def read_bytes(self) -> int:
-        """What an epoch has to read of the device's memory at least: each example once."""
+        """Minimum bytes of device memory read per epoch: each example once."""
         return self.x.nbytes + 4 * len(self.y)
 
     @property
     def name(self) -> str:
-        """As tables show it."""
+        """The label used in tables."""
         return f"{self.link} {len(self.x):.0e} x {self.x.shape[1]}"
 
 
 def problem(link: str, examples: int, features: int, classes: int = 1, *, seed: int = 5) -> Problem:
-    """Random examples."""
+    """Generate random examples."""
     generator = np.random.default_rng(seed)
     x = generator.random((examples, features), dtype=np.float32) * 2 - 1
     if link == "linear":
@@ -62,7 +62,7 @@ def problem(link: str, examples: int, features: int, classes: int = 1, *, seed: 
 
 
 def ours(task: Problem) -> Epoch:
-    """The client's kernels."""
+    """Use the client's kernels."""
     shape = shape_of(task.x.shape[1], task.classes)
     gradient = GpuGradient(task.link, Split(x=task.x, y=task.y), shape)
     out = {"w": np.empty((shape.features, shape.classes)), "b": np.empty(shape.classes)}
@@ -75,7 +75,7 @@ def ours(task: Problem) -> Epoch:
 
 
 def atomics(task: Problem) -> Epoch:
-    """What tutorials write: a thread for each example, and an atomic addition for each number; linear only."""
+    """Use the tutorial approach: one thread per example and one atomic addition per value. Linear only."""
     features = task.x.shape[1]
     x, y = cuda.to_device(task.x), cuda.to_device(task.y)
     gradient = cuda.device_array(features + 1, dtype=np.float32)
@@ -104,7 +104,7 @@ def atomics(task: Problem) -> Epoch:
 
 
 def by_cupy(task: Problem) -> Epoch:
-    """The formulas on CuPy arrays, as one writes them in NumPy."""
+    """Use NumPy-style formulas on CuPy arrays."""
     import cupy  # noqa: PLC0415 - may not be there
 
     x, y = cupy.asarray(task.x), cupy.asarray(task.y)
@@ -119,7 +119,7 @@ def by_cupy(task: Problem) -> Epoch:
 
 
 def by_torch(task: Problem) -> Epoch:
-    """The formulas on PyTorch tensors, without autograd: the most favourable way."""
+    """Use PyTorch tensors without autograd, which is the best case for PyTorch."""
     import torch  # noqa: PLC0415 - may not be there
 
     x, y = torch.from_numpy(task.x).cuda(), torch.from_numpy(task.y).cuda()
@@ -142,7 +142,7 @@ def by_torch(task: Problem) -> Epoch:
 
 
 def on_the_cpu(task: Problem) -> Epoch:
-    """What the client does on the CPU: of linear regression's examples it keeps the Gram matrix, made here, once."""
+    """Use the client's CPU code. For linear regression, the Gram matrix is precomputed here."""
     x, y = _on_host(task)
     if task.link == "linear":
         return _epoch_of(task, Gram(x, y))
@@ -150,7 +150,7 @@ def on_the_cpu(task: Problem) -> Epoch:
 
 
 def in_numpy(task: Problem) -> Epoch:
-    """The client's NumPy reference: a pass over all examples."""
+    """Use the client's NumPy reference: a pass over all examples."""
     x, y = _on_host(task)
     model = make_model(task.link)
     return _epoch_of(task, lambda params, out: model.gradient(params, x, y, out))
@@ -175,7 +175,7 @@ def _epoch_of(task: Problem, gradient: Callable[[Params, Params], Any]) -> Epoch
 
 
 def ways(task: Problem) -> dict[str, Callable[[Problem], Epoch]]:
-    """Every way that this machine has, by name."""
+    """Return the implementations available on this machine, by name."""
     found: dict[str, Callable[[Problem], Epoch]] = {"fedjob": ours}
     if task.link == "linear":
         found[ATOMIC] = atomics

@@ -1,7 +1,7 @@
-"""The two-layer network on a GPU: the client's training beside a loop in plain PyTorch, over the same images.
+"""The two-layer network on a GPU: the client's training against a loop in plain PyTorch, over the same images.
 
-Both have the examples on the device and PyTorch's own settings, and neither asks for a result before the end of an
-epoch, so the plain loop is the most favourable one that people write. Needs PyTorch in the same environment.
+Both have the examples on the device and PyTorch's own settings, and neither reads a result before the end of an epoch,
+so the plain loop is the best case for typical code. Needs PyTorch in the same environment.
 """
 
 from collections.abc import Callable
@@ -21,11 +21,11 @@ from fedjob_client.trainer import TrainConfig
 BATCHES: Final = (50, 500)
 IMAGES: Final = 20_000
 Epoch = Callable[[], float]
-"""Trains once over all images from where it is; returns the mean loss, when everything has been computed."""
+"""Continues training for one epoch and returns the mean loss once the device has finished."""
 
 
 def ours(images: int, batch: int, device: str) -> Epoch:
-    """The client's training, as a round calls it: parameters come from the host and go back to it."""
+    """Train with the client's code as in a round, copying parameters from and to the host."""
     pixels, labels = problem(images)
     network = GpuNetwork(cnn.Cnn(CnnParameters()), Split(x=pixels, y=labels), device=device)
     params = initial(SIDE)
@@ -40,7 +40,7 @@ def ours(images: int, batch: int, device: str) -> Epoch:
 
 
 def plain(images: int, batch: int, device: str) -> Epoch:
-    """What people write."""
+    """Train with a typical PyTorch loop."""
     pixels, labels = problem(images)
     x, y = torch.from_numpy(pixels.transpose(0, 3, 1, 2).copy()).to(device), torch.from_numpy(labels).to(device)
     net = Cnn(SIDE)

@@ -41,20 +41,20 @@ NAMESPACE: Final = "bench"
 
 @dataclass(slots=True)
 class Meter:
-    """Adds up the pods of clients over time, from its start to its end."""
+    """Accumulates client pod time while it runs."""
 
     cluster: Cluster
     name: str
     gpu_seconds: float = 0.0
     most: int = 0
     in_rounds: float = 0.0
-    """Of these, from the commit of round 1 to that of the last."""
+    """The part between the first and the last round's commit."""
     first: float | None = None
     last: float | None = None
     _stop: threading.Event = field(default_factory=threading.Event)
 
     def run(self) -> None:
-        """Look until stopped."""
+        """Sample until stopped."""
         before = time.perf_counter()
         while not self._stop.wait(LOOK_SECONDS):
             count = len(self.cluster.pods(NAMESPACE, self.name, "client"))
@@ -68,12 +68,12 @@ class Meter:
             self.most, before = max(self.most, count), now
 
     def stop(self) -> None:
-        """Look no more."""
+        """Stop sampling."""
         self._stop.set()
 
 
 def main() -> None:
-    """Measure, print, and write JSON where asked to."""
+    """Run the benchmark, print the results, and optionally write JSON."""
     require_linux()
     options = _options()
     machine = describe()
@@ -91,7 +91,7 @@ def main() -> None:
 
 
 def _measure(cluster: Cluster, name: str, **spec: Any) -> Meter:
-    """Run a job to its end, and until its clients are gone."""
+    """Run a job to completion and wait until its clients are gone."""
     job = a_job(
         name,
         clients=CLIENTS,
@@ -138,7 +138,7 @@ def _section(always: Meter, turns: Meter) -> Section:
 
 @contextmanager
 def _cluster(folder: Path) -> Iterator[Cluster]:
-    """An API server, an operator, and a fake node whose programs are copies of one that has imported them."""
+    """Run an API server, an operator, and a fake node that forks its programs from a preloaded process."""
     assets = Path(os.environ.get(ASSETS_VARIABLE, "-"))
     missing = [name for name in BINARIES if not (assets / name).is_file()]
     if missing:

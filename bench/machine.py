@@ -1,4 +1,4 @@
-"""The machine that measures: what it is, and whether it is idle."""
+"""Describes the benchmark machine and checks that it is idle."""
 
 import os
 import platform
@@ -17,7 +17,7 @@ MAX_WAIT_SECONDS: Final = 20.0
 
 
 def describe() -> dict[str, str]:
-    """What figures may depend on, for people and for JSON."""
+    """Return the machine properties that may affect the results."""
     return {
         "cpu": _field(Path("/proc/cpuinfo"), "model name") or platform.processor(),
         "cores": str(len(os.sched_getaffinity(0))),
@@ -30,13 +30,13 @@ def describe() -> dict[str, str]:
 
 
 def require_linux() -> None:
-    """Leave with a clear line elsewhere: memory and load are read from /proc."""
+    """Exit with a message unless running on Linux, because memory and load are read from /proc."""
     if sys.platform != "linux":
         sys.exit(f"bench: measures memory and load through /proc, so it runs on Linux only, not on {sys.platform}")
 
 
 def wait_until_idle() -> None:
-    """Wait, for a bounded time, until others leave the cores alone."""
+    """Wait until the CPUs are idle, up to a timeout."""
     deadline = time.monotonic() + MAX_WAIT_SECONDS
     while time.monotonic() < deadline:
         busy, total = _cpu_ticks()
@@ -47,14 +47,14 @@ def wait_until_idle() -> None:
 
 
 class Others:
-    """How many cores others used, on average, since this was made: they would disturb a measurement."""
+    """Tracks the average number of cores used by other processes, which would distort a measurement."""
 
     def __init__(self) -> None:
         self._began = time.monotonic()
         self._busy = self._others()
 
     def cores(self) -> float:
-        """Cores in use by anything but this process and the children that it has waited for."""
+        """Return the cores in use by anything but this process and the children that it has waited for."""
         return max(self._others() - self._busy, 0.0) / (time.monotonic() - self._began)
 
     @staticmethod
@@ -65,12 +65,12 @@ class Others:
 
 
 def status_bytes(pid: int, field: str) -> int:
-    """A size in /proc/PID/status, such as ``VmHWM``, in bytes."""
+    """Return a size in /proc/PID/status, such as ``VmHWM``, in bytes."""
     return int(_field(Path(f"/proc/{pid}/status"), field).split()[0]) * 1024
 
 
 def shared_memory_bytes() -> int:
-    """All that lies in tmpfs and other shared memory of this machine, in bytes."""
+    """Return the total size of tmpfs and other shared memory, in bytes."""
     return int(_field(Path("/proc/meminfo"), "Shmem").split()[0]) * 1024
 
 

@@ -29,7 +29,7 @@ MAX_MEGABYTES: Final = 50.0
 
 
 def member_rounds(folder: Path, *, quick: bool) -> Section:
-    """Milliseconds per round with members, in turn with clients that the job starts."""
+    """Measure milliseconds per round, alternating members and clients that the job starts."""
     ours, members = [], []
     for repeat in range(1 if quick else REPEATS):
         local = fedjob_run(folder / f"local-{repeat}", trivial_manifest(CLIENTS, evaluate=False))
@@ -53,7 +53,7 @@ def member_rounds(folder: Path, *, quick: bool) -> Section:
 
 
 def idle_members(folder: Path, *, quick: bool) -> Section:
-    """Processor time and memory of an aggregator with members that wait for requests."""
+    """Measure the processor time and memory of an aggregator with members that wait for requests."""
     arguments = ["-m", "fedjob_aggregator", "--port", "0", "--dir", str(folder / "idle")]
     with server([*arguments, "--max-clients-per-host", str(IDLE)], folder / "idle.log") as child:
         process = psutil.Process(child.pid)
@@ -98,7 +98,7 @@ async def _poll(session: aiohttp.ClientSession, url: str, name: str) -> None:
 
 @contextmanager
 def _started(folder: Path, address: str) -> Iterator[None]:
-    """Members that wait for a job's aggregator."""
+    """Start members that wait for a job's aggregator."""
     command = [sys.executable, "-P", "-m", "fedjob_client", "--port", "0", "--server-url", f"http://{address}"]
     with (folder / "members.log").open("ab") as log:
         started = [subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log) for _ in range(CLIENTS)]

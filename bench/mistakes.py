@@ -1,4 +1,4 @@
-"""How soon `fedjob run` shows an exception in a trainer, next to the time that importing its library takes.
+"""Measures how soon `fedjob run` reports a trainer's exception, compared with its library's import time.
 
 Run it with the Python of the environment that has PyTorch to measure that, too.
 
@@ -46,11 +46,11 @@ class Mine(TorchTrainer):
 """,
 }
 MISTAKES: Final = {"constructor": 'raise ValueError("a mistake")', "train": "pass"}
-"""Where the exception is raised, and what the constructor does."""
+"""Constructor code, by the place where the exception is raised."""
 
 
 def manifest(library: str) -> dict[str, object]:
-    """A job of three clients with the trainer."""
+    """Build a job of three clients with the trainer."""
     return {
         "apiVersion": "fedjob.dev/v1alpha1",
         "kind": "FederatedJob",
@@ -65,7 +65,7 @@ def manifest(library: str) -> dict[str, object]:
 
 
 def seconds(*command: str, folder: Path) -> tuple[float, str]:
-    """Run a command; return how long it took, and what it wrote."""
+    """Run a command and return its duration and output."""
     begin = time.monotonic()
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False)
     return time.monotonic() - begin, done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""Accuracy of twenty clients on MNIST, beside Flower: ``python bench/mnist_20.py --data FOLDER``.
+"""Accuracy of twenty clients on MNIST, compared with Flower: ``python bench/mnist_20.py --data FOLDER``.
 
 Twenty clients, ten chosen per round, ten rounds of one local epoch, batches of 50, the two-layer network; the data
 divided by Dirichlet (alpha 0.5) and in shards (two per client); three seeds; measured on the official test images. Ours
@@ -34,7 +34,7 @@ CLIENTS: Final = 20
 PER_ROUND: Final = 10
 ROUNDS: Final = 10
 LAST: Final = 3
-"""Rounds whose mean counts: single rounds jump."""
+"""Number of rounds to average, because single rounds are noisy."""
 SEEDS: Final = (1, 2, 3)
 SCHEMES: Final[dict[str, dict[str, Any]]] = {
     "Dirichlet": {"scheme": "Dirichlet", "alpha": 0.5},
@@ -47,7 +47,7 @@ RUN_SECONDS: Final = 3600.0
 
 
 def main() -> None:
-    """Measure, print, and write JSON where asked to."""
+    """Run the benchmark, print the results, and optionally write JSON."""
     require_linux()
     options = _options()
     machine = describe()
@@ -75,7 +75,7 @@ def main() -> None:
 
 
 def _accuracies(folder: Path, scheme: str, options: argparse.Namespace, python: Path | None) -> list[Row]:
-    """One value per seed: ours, and Flower's where it is asked for."""
+    """Return one value per seed for our code and, if requested, for Flower."""
     ours, theirs = [], []
     for seed in options.seeds:
         run = folder / f"{scheme}-{seed}"
@@ -122,7 +122,7 @@ def _run(folder: Path, scheme: str, seed: int, data: Path) -> list[RoundRecord]:
 
 
 def _flower(python: Path, folder: Path, records: list[RoundRecord], scheme: str, seed: int, data: Path) -> list[float]:
-    """The same rounds by Flower: what it needs to know is in a file, as it has nothing of ours."""
+    """Run the same rounds in Flower. Inputs are passed in a file, because it cannot import our code."""
     source = mnist(DataConfig(name="mnist", path=str(data)), 0, 0)
     train, test = (source.part(read(), slice(None)) for read in (source.train, source.test))
     values = {"index": 0, "count": CLIENTS, "seed": seed, **SCHEMES[scheme]}

@@ -36,14 +36,14 @@ TEST_ROWS = 500
 
 
 class InProcess(ClientProxy):
-    """A client that Flower's server calls directly: what it computes does not depend on the wire."""
+    """A client that Flower's server calls directly, since the transport does not affect the result."""
 
     def __init__(self, index: int, x: torch.Tensor, y: torch.Tensor, plan: dict[str, Any]) -> None:
         super().__init__(str(index))
         self.index, self.x, self.y, self.plan = index, x, y, plan
 
     def fit(self, ins: FitIns, timeout: float | None, group_id: int | None) -> FitRes:  # noqa: ARG002 - Flower's interface
-        """One local training, in the order of batches of the plan."""
+        """Train locally in the plan's batch order."""
         net = Cnn(28)
         set_arrays(net, parameters_to_ndarrays(ins.parameters))
         seed = self.plan["seeds"][int(ins.config["round"]) - 1][self.index]
@@ -57,19 +57,19 @@ class InProcess(ClientProxy):
         return FitRes(Status(Code.OK, ""), ndarrays_to_parameters(arrays(net)), len(self.y), {})
 
     def get_properties(self, ins: GetPropertiesIns, timeout: float | None, group_id: int | None) -> GetPropertiesRes:  # noqa: ARG002 - Flower's interface
-        """Not asked for."""
+        """Unused."""
         raise RuntimeError("this is not asked for")
 
     def get_parameters(self, ins: GetParametersIns, timeout: float | None, group_id: int | None) -> GetParametersRes:  # noqa: ARG002 - Flower's interface
-        """Not asked for: the initial model is given."""
+        """Unused: the initial model is given."""
         raise RuntimeError("this is not asked for")
 
     def evaluate(self, ins: EvaluateIns, timeout: float | None, group_id: int | None) -> EvaluateRes:  # noqa: ARG002 - Flower's interface
-        """Not asked for: the server evaluates."""
+        """Unused: the server evaluates."""
         raise RuntimeError("this is not asked for")
 
     def reconnect(self, ins: ReconnectIns, timeout: float | None, group_id: int | None) -> Any:  # noqa: ARG002 - Flower's interface
-        """Nothing to end."""
+        """Do nothing: there is no connection."""
         return None
 
 
@@ -81,7 +81,7 @@ class Planned(SimpleClientManager):
         self.rounds = iter(rounds)
 
     def sample(self, num_clients: int, min_num_clients: int | None = None, criterion: Any = None) -> list[ClientProxy]:  # noqa: ARG002 - Flower's interface
-        """Of the next round."""
+        """Return the next round's participants."""
         return [self.clients[str(index)] for index in next(self.rounds)]
 
 
@@ -122,12 +122,12 @@ def main() -> None:
 
 
 def images(rows: np.ndarray) -> torch.Tensor:
-    """Rows of pixels as PyTorch takes them."""
+    """Convert rows of pixels to PyTorch's layout."""
     return torch.from_numpy(rows.reshape(-1, 1, 28, 28))
 
 
 def arrays(net: Cnn) -> list[np.ndarray]:
-    """The weights, as Flower carries them."""
+    """Return the weights in Flower's format."""
     return [value.detach().numpy().copy() for value in net.state_dict().values()]
 
 
@@ -139,7 +139,7 @@ def set_arrays(net: Cnn, values: list[np.ndarray]) -> None:
 
 
 def accuracy_of(net: Cnn, x: torch.Tensor, y: torch.Tensor) -> float:
-    """Share of right answers."""
+    """Return the share of correct predictions."""
     with torch.no_grad():
         right = sum(
             int((net(x[begin : begin + TEST_ROWS]).argmax(1) == y[begin : begin + TEST_ROWS]).sum())

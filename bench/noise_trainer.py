@@ -9,7 +9,7 @@ from fedjob_client.trainer import EvalConfig, Metrics, Params, TrainConfig, Upda
 
 TENSORS = 50
 ELEMENTS = 500_000
-"""Of each tensor; together 25 million float32, 100 MB."""
+"""Size of each tensor; 25 million float32 values (100 MB) in total."""
 
 
 class NoiseTrainer:
@@ -18,7 +18,7 @@ class NoiseTrainer:
     num_examples = 100
 
     def init(self, seed: int) -> Params:
-        """Normal numbers of the seed."""
+        """Return seeded, normally distributed weights."""
         generator = np.random.default_rng(seed)
         return {
             f"layer{number:02d}": generator.standard_normal(ELEMENTS, dtype=np.float32) for number in range(TENSORS)
@@ -33,5 +33,5 @@ class NoiseTrainer:
         return Update(params=params, num_examples=self.num_examples)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:  # noqa: ARG002 - nothing to choose
-        """The first weight."""
+        """Return the first weight."""
         return {"first": float(params["layer00"][0])}

@@ -1,4 +1,4 @@
-"""Virtual environments of their own for the programs that ours are compared with: nothing of them is in ours."""
+"""Separate virtual environments for the programs that we compare against."""
 
 import os
 import subprocess
@@ -10,15 +10,15 @@ from fedjob_protocol.config import ONE_THREAD
 
 INSTALL_SECONDS: Final = 1800.0
 PINNING: Final = ("OPENBLAS_CORETYPE", "OPENBLAS_L2_SIZE", "MKL_ENABLE_INSTRUCTIONS", "ONEDNN_MAX_CPU_ISA")
-"""Variables that keep libraries from using what the processor can do; both sides are measured without them."""
+"""Variables that restrict the libraries' use of the CPU. Both sides are measured without them."""
 
 
 def environment_with(folder: Path, requirements: list[str]) -> Path:
-    """Return the interpreter of an environment with some packages; made once, and used again.
+    """Return the interpreter of an environment with the given packages, creating it on first use.
 
     Args:
-        folder: Where the environment lies.
-        requirements: What pip installs, by name.
+        folder: Location of the environment.
+        requirements: Requirements for pip.
     """
     python = folder / "bin" / "python"
     stamp = folder / "installed.txt"
@@ -34,7 +34,7 @@ def environment_with(folder: Path, requirements: list[str]) -> Path:
 
 
 def run_peer(python: Path, arguments: list[str], *, timeout: float, threads: int = 1) -> str:
-    """Run a program in another environment to its end; return what it printed."""
+    """Run a program in another environment and return its output."""
     counts = {name: str(threads) for name in ONE_THREAD}
     inherited = {name: value for name, value in os.environ.items() if name not in PINNING}
     done = subprocess.run(

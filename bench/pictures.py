@@ -14,7 +14,7 @@ FEDJOB: Final = str(Path(sys.executable).with_name("fedjob"))
 
 
 def main() -> None:
-    """Run the first example, and photograph its page."""
+    """Run the first example and take a screenshot of its page."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         example = str(ROOT / "examples/01-minimal.yaml")
@@ -23,7 +23,7 @@ def main() -> None:
 
 
 def photograph(runs: list[str], folder: Path, picture: Path, size: str) -> None:
-    """Write a picture of the page of some runs."""
+    """Save a screenshot of the page for the given runs."""
     chromium = shutil.which("chromium") or shutil.which("google-chrome")
     if chromium is None:
         sys.exit("Chromium is not on PATH")

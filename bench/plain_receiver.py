@@ -1,6 +1,6 @@
-"""The floor of an upload: a socket whose bytes are received into one block again and again, and dropped.
+"""The upload baseline: a socket that receives into one reused buffer and discards the data.
 
-Each body comes with its length in eight bytes before it, and is answered with one byte once it is here.
+Each body has an eight-byte length prefix and is acknowledged with one byte.
 """
 
 import os

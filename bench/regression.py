@@ -1,4 +1,4 @@
-"""Linear regression by the client's own trainer beside the plain NumPy loop.
+"""Compares the client's linear regression trainer with a plain NumPy loop.
 
 ``regression.py fedjob`` and ``regression.py numpy`` train once in a process of their own and print the seconds and the
 weights as JSON; `regression` calls both in turn.
@@ -26,7 +26,7 @@ Vector = npt.NDArray[np.float64]
 
 
 def regression(folder: Path, *, quick: bool) -> Section:  # noqa: ARG001 - needs no folder
-    """Seconds of both, each in a fresh process per repeat, with one thread as in `fedjob run`."""
+    """Time both, each in a fresh process per repeat, with one thread as in `fedjob run`."""
     seconds: dict[str, list[float]] = {"fedjob": [], "numpy": []}
     weights: dict[str, list[float]] = {}
     for _ in range(2 if quick else 5):
@@ -51,7 +51,7 @@ def regression(folder: Path, *, quick: bool) -> Section:  # noqa: ARG001 - needs
 
 
 def plain(x: Vector, y: Vector) -> Vector:
-    """The loop as it is written down in every course."""
+    """Run the textbook loop."""
     w, b = np.zeros(FEATURES), 0.0
     for _ in range(EPOCHS):
         error = x @ w + b - y

@@ -1,4 +1,4 @@
-"""What standbys cost at each commit, and how soon a job goes on when the leader is killed."""
+"""Measures the commit overhead of standbys and the failover time after the leader is killed."""
 
 import json
 import re
@@ -41,9 +41,9 @@ MANIFEST: Final = {
 
 
 def replication(folder: Path, *, quick: bool) -> Section:
-    """Seconds from the last report to the commit of a round of 100 MB, without standbys and with two on the same disk.
+    """Time a 100 MB round from last report to commit, without standbys and with two on the same disk.
 
-    The two take turns, so that what else the machine does meets them alike. The standbys have caught up each time.
+    The two alternate so that background load affects them equally. The standbys catch up before each round.
     """
     rounds = 3 if quick else 8
     model, update = model_and_update()
@@ -110,7 +110,7 @@ def _wait_equal(several: list[Child], number: int) -> None:
 
 
 def failover(folder: Path, *, quick: bool) -> Section:
-    """Seconds from SIGKILL of the leader to the next committed round of a `fedjob run` with three aggregators."""
+    """Measure the seconds from SIGKILL of the leader to the next commit of a `fedjob run` with three aggregators."""
     kills = 3 if quick else 10
     seconds: list[float] = []
     with _run(folder) as run:
@@ -168,7 +168,7 @@ def _until(run: "subprocess.Popen[bytes]", folder: Path, holds: Callable[[dict[s
 
 
 def _is_calm(status: dict[str, Any]) -> bool:
-    """Whether a leader and both standbys are there and hold nearly the same."""
+    """Return whether a leader and both standbys are up and nearly in sync."""
     known, committed = status.get("aggregator", {}), status["rounds"]["committed"]
     standbys = [item["committed"] for item in known.get("standbys", [])]
     are_near = len(standbys) == len(NAMES) - 1 and min(standbys) >= committed - 3

@@ -22,26 +22,26 @@ class Row:
         return median(self.values)
 
     def line(self) -> str:
-        """Name, median, range and number of values in one line."""
+        """Format the name, median, range and number of values in one line."""
         spread = f"[{_number(min(self.values))} - {_number(max(self.values))}]"
         text = f"  {self.name:<46} {_number(self.median):>9} {self.unit:<5} {spread:<22} n={len(self.values):<4}"
         return f"{text} {self.note}".rstrip()
 
     def document(self) -> dict[str, Any]:
-        """The row for JSON."""
+        """Return the row for JSON."""
         return {**asdict(self), "median": self.median, "min": min(self.values), "max": max(self.values)}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Check:
-    """A goal beside what was reached."""
+    """A target and the measured value."""
 
     name: str
     value: float
     unit: str
     goal: float
     at_most: bool = True
-    """Whether the goal is the largest value allowed, else the smallest."""
+    """Whether the target is a maximum rather than a minimum."""
 
     @property
     def is_met(self) -> bool:
@@ -49,18 +49,18 @@ class Check:
         return self.value <= self.goal if self.at_most else self.value >= self.goal
 
     def line(self) -> str:
-        """The goal and what was reached, in one line."""
+        """Format the target and the measured value on one line."""
         sign, verdict = ("<=" if self.at_most else ">="), ("met" if self.is_met else "NOT MET")
         return f"  {self.name:<46} {_number(self.value):>9} {self.unit:<5} {sign} {_number(self.goal)}: {verdict}"
 
     def document(self) -> dict[str, Any]:
-        """The check for JSON."""
+        """Return the check for JSON."""
         return {**asdict(self), "is_met": self.is_met}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Section:
-    """What one measurement found."""
+    """The results of one benchmark."""
 
     name: str
     title: str
@@ -69,15 +69,15 @@ class Section:
     seconds: float = 0.0
     """How long the measurement took."""
     others: float = 0.0
-    """Cores that others used meanwhile, on average: with more than about 0.2 the figures are not to be quoted."""
+    """Average cores used by other processes. Above about 0.2, the results are unreliable."""
 
     def text(self) -> str:
-        """The section as people read it."""
+        """Format the section as text."""
         head = f"{self.title}  ({self.seconds:.0f} s, others used {self.others:.2f} cores)"
         return "\n".join([head, *(row.line() for row in self.rows), *(check.line() for check in self.checks)])
 
     def document(self) -> dict[str, Any]:
-        """The section for JSON."""
+        """Return the section for JSON."""
         return {
             "name": self.name,
             "title": self.title,

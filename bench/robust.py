@@ -1,10 +1,11 @@
-"""What robust rules are worth: two of ten clients send their updates with the wrong sign, and the data are IID.
+"""Measures robust aggregation rules on IID data when two of ten clients flip the sign of their updates.
 
     python bench/robust.py [--rounds 20] [--seeds 3] [--mnist DIR] [--json FILE]
 
-Real `fedjob run`s of examples/11-robust, on the digits that come with the programs, or on MNIST files. Beside each
-rule attacked: FedAvg attacked, and FedAvg and the rule without an attack, with the same seeds. Accuracy on the
-held-out data, mean of the last three rounds, in percent. It measures no time, so the machine need not be idle.
+Real `fedjob run`s of examples/11-robust, on the digits that come with the programs, or on MNIST files. Each rule under
+attack is compared with FedAvg under attack, and with FedAvg and the rule without an attack, with the same seeds.
+Accuracy on the held-out data, mean of the last three rounds, in percent. It measures no time, so the machine need not
+be idle.
 """
 
 import argparse
@@ -23,7 +24,7 @@ from report import Check, Row, Section, write_json
 EXAMPLE: Final = Path(__file__).resolve().parents[1] / "examples/11-robust/job.yaml"
 RUN_SECONDS: Final = 600.0
 GOAL_POINTS: Final = 3.0
-"""A rule that is attacked has to be within so many points of FedAvg that is not."""
+"""Maximum gap, in points, between a rule under attack and FedAvg without an attack."""
 LAST_ROUNDS: Final = 3
 HONEST: Final = "[{name: honest, replicas: 10}]"
 RULES: Final[dict[str, str]] = {
@@ -35,11 +36,11 @@ RULES: Final[dict[str, str]] = {
     "MultiKrum 2": "{name: MultiKrum, parameters: {byzantine: 2}}",
 }
 WITHOUT_GOAL: Final = frozenset({"FedAvg", "FedAvg, clipNorm 1"})
-"""Neither tells a wrong direction from a right one."""
+"""Neither can detect a flipped direction."""
 
 
 def robust(folder: Path, *, rounds: int, seeds: int, mnist: Path | None) -> Section:
-    """Accuracy of each rule, attacked and not."""
+    """Measure each rule's accuracy with and without an attack."""
     rows: list[Row] = []
     for rule, strategy in RULES.items():
         for attacked in (False, True):
@@ -66,7 +67,7 @@ def robust(folder: Path, *, rounds: int, seeds: int, mnist: Path | None) -> Sect
 def _accuracy(
     folder: Path, strategy: str, *, attacked: bool, rounds: int, seed: int, mnist: Path | None
 ) -> tuple[float, list[int]]:
-    """Mean accuracy of the last rounds, and how many honest and faulty clients were rejected in all rounds."""
+    """Return the mean accuracy of the last rounds and the total rejections of honest and faulty clients."""
     overrides = [f"spec.rounds={rounds}", f"spec.seed={seed}", f"spec.strategy={strategy}"]
     if not attacked:
         overrides.append(f"spec.clientGroups={HONEST}")
@@ -92,7 +93,7 @@ def _named(found: list[tuple[float, list[int]]]) -> str:
 
 
 def main() -> None:
-    """Measure, print, and write JSON where asked to."""
+    """Run the benchmark, print the results, and optionally write JSON."""
     parser = argparse.ArgumentParser(description="Measure what robust rules are worth.")
     parser.add_argument("--rounds", type=int, default=20, help="rounds of each run [default: 20]")
     parser.add_argument("--seeds", type=int, default=3, help="runs of each [default: 3]")

@@ -1,4 +1,4 @@
-"""Round overhead of the real `fedjob run` beside the bare loop, with trivial clients and with a model of 100 MB."""
+"""Round overhead of the real `fedjob run` against the bare loop, with trivial clients and with a model of 100 MB."""
 
 import json
 import os
@@ -32,17 +32,17 @@ WARM_UP: Final = 5
 """First rounds of a run that are not counted: connections are opened, code is loaded."""
 REPEATS: Final = 3
 TRIVIAL_MODEL_BYTES: Final = 256
-"""Of a file with 11 parameters in float64 and its header, about."""
+"""Approximate size of a file with 11 float64 parameters, including its header."""
 LARGE_CLIENTS: Final = 5
 LARGE_ROUNDS: Final = 8
 RUN_SECONDS: Final = 300.0
 SAMPLE_SECONDS: Final = 0.1
-"""Between looks at the peak memory, which the kernel keeps: only the last look before the end must not be early."""
+"""Sampling interval for peak memory. The kernel tracks the peak, so only the last sample matters."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finished:
-    """What a run of `fedjob run` left."""
+    """The results of a `fedjob run`."""
 
     gaps: tuple[float, ...]
     """Seconds between the commits of consecutive rounds."""
@@ -55,7 +55,7 @@ class Finished:
 
 
 def trivial_rounds(folder: Path, *, quick: bool) -> Section:
-    """Milliseconds per round for 3, 10 and 20 clients, evaluation off and on, in turn with the bare loop."""
+    """Measure milliseconds per round for 3, 10 and 20 clients, with and without evaluation, and the bare loop."""
     rows, checks = [], []
     for clients in (3,) if quick else GOALS:
         for evaluate in (False, True):
@@ -77,7 +77,7 @@ def trivial_rounds(folder: Path, *, quick: bool) -> Section:
 
 
 def large_rounds(folder: Path, *, quick: bool) -> Section:
-    """Seconds per round and peak memory for 5 clients and a model of 100 MB."""
+    """Measure seconds per round and peak memory for 5 clients and a model of 100 MB."""
     ours, bare, peaks, client_peaks = [], [], [], []
     for repeat in range(1 if quick else REPEATS):
         where = folder / f"large-{repeat}"
@@ -147,7 +147,7 @@ def _manifest(spec: dict[str, Any]) -> dict[str, Any]:
 
 
 def trivial_manifest(clients: int, *, evaluate: bool) -> dict[str, Any]:
-    """Return a job whose rounds take no time in themselves."""
+    """Return a job whose rounds do almost no work."""
     sizes = {"features": 10, "numSamples": 100, "numTestSamples": 100}
     return _manifest(
         {
@@ -175,7 +175,7 @@ def _large_manifest() -> dict[str, Any]:
 
 @contextmanager
 def _process(command: list[str], output: Any) -> Iterator["subprocess.Popen[bytes]"]:
-    """A `fedjob run`; when the block is left early it is interrupted, and ends its own processes."""
+    """Start `fedjob run`. If the block exits early, interrupt it so that it stops its children."""
     process = subprocess.Popen(command, stdout=output, stderr=output, env=os.environ, start_new_session=True)
     try:
         yield process
@@ -190,7 +190,7 @@ def _watch(process: "subprocess.Popen[bytes]", *, every: float | None) -> dict[s
 
     Args:
         process: The `fedjob run`.
-        every: Seconds between looks at the memory; ``None`` does not look, so that nothing disturbs the rounds.
+        every: Seconds between memory samples; ``None`` disables sampling so that it cannot affect the rounds.
     """
     peaks: dict[str, int] = {}
     deadline = time.monotonic() + RUN_SECONDS
@@ -207,7 +207,7 @@ def _watch(process: "subprocess.Popen[bytes]", *, every: float | None) -> dict[s
 
 
 def _peaks(parent: int) -> Iterator[tuple[str, int]]:
-    """Role and largest resident memory of each program that the run started, in bytes."""
+    """Return the role and largest resident memory of each program that the run started, in bytes."""
     try:
         children = psutil.Process(parent).children(recursive=True)
     except psutil.Error:

@@ -1,6 +1,6 @@
-"""A node whose pods are all answered by this one process, so that a machine holds the pods of a thousand jobs.
+"""A node that serves all its pods from one process, so that one machine can host a thousand jobs.
 
-Aggregators and clients have the machines of the real programs behind their HTTP APIs; nothing is trained or stored.
+Aggregators and clients use the real state machines behind their HTTP APIs; nothing is trained or stored.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ class StubNode(Kubelet):
     """The node.
 
     Args:
-        access: An identity that may do everything.
+        access: Credentials with full permissions.
         folder: Not used; nothing is stored.
     """
 
@@ -50,7 +50,7 @@ class StubNode(Kubelet):
         self._runner = web.ServerRunner(web.Server(self._answer))
         await self._runner.setup()
         for port in (AGGREGATOR_PORT, CLIENT_PORT):
-            # All of 127/8 leads here; the address that was called says which pod is meant.
+            # All of 127/8 routes here; the destination address identifies the pod.
             await web.TCPSite(self._runner, "0.0.0.0", port, backlog=1024).start()
 
     @override

@@ -1,8 +1,8 @@
-"""What turns cost a round, `clientPods: PerRound` against `PerJob`, on the cluster of the current kubeconfig.
+"""Measures the round overhead of `clientPods: PerRound` against `PerJob`, on the current kubeconfig's cluster.
 
-Needs the installed chart, with its images on the nodes. Jobs of eight clients, four in each round, run one after the
-other, the two ways in turn; a round's time is that from the commit of the first to that of the last, by their number.
-With `--gpus 1` each client asks for one: with fewer on the nodes than four a round runs in waves.
+Needs the installed chart, with its images on the nodes. Jobs with eight clients, four per round, run sequentially and
+alternate between the two modes. Round time is the mean interval between commits. With `--gpus 1`, each client requests
+a GPU; if the nodes have fewer than four, a round runs in waves.
 
     python bench/turns.py [TIMES] [--gpus N]
 """
@@ -25,7 +25,7 @@ PATH: Final = "{.status.phase} {.status.rounds.committed}"
 
 
 def manifest(name: str, way: str, gpus: int) -> dict[str, Any]:
-    """A job whose rounds are short, so that what is around them shows."""
+    """Build a job with short rounds, so that the overhead is visible."""
     return {
         "apiVersion": "fedjob.dev/v1alpha1",
         "kind": "FederatedJob",

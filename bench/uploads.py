@@ -1,4 +1,4 @@
-"""Uploads of 100 MB to the real aggregator beside a plain socket receive, and the memory that they take."""
+"""Measures the rate and memory use of 100 MB uploads to the real aggregator, against a plain socket."""
 
 import socket
 import threading
@@ -30,9 +30,9 @@ Send: TypeAlias = Callable[[memoryview], float]
 
 
 def upload_rate(folder: Path, *, quick: bool) -> Section:
-    """Rates in GB/s: plain socket, and received, verified and folded with staging in memory and on disk.
+    """Measure rates in GB/s: plain socket, and received, verified and folded with staging in memory and on disk.
 
-    The three take turns, so that what else the machine does meets them alike. The digest is computed beforehand.
+    The three alternate so that background load affects them equally. The digest is precomputed.
     """
     rounds = 2 if quick else 4
     model, update = model_and_update()
@@ -79,7 +79,7 @@ def upload_rate(folder: Path, *, quick: bool) -> Section:
 
 
 def memory(folder: Path, *, quick: bool) -> Section:
-    """Peak memory of the aggregator over idle, by the number of updates of 100 MB; five arrive at once."""
+    """Measure the peak memory of the aggregator over idle, by the number of updates of 100 MB; five arrive at once."""
     counts = (5, 10) if quick else (5, 20, 50)
     model, update = model_and_update()
     digest = xxh3_of(update)
@@ -110,7 +110,7 @@ def memory(folder: Path, *, quick: bool) -> Section:
 
 
 def _growth(folder: Path, model: memoryview, update: memoryview, digest: str, count: int) -> tuple[int, int]:
-    """Idle memory of a fresh aggregator, and what one round of ``count`` updates adds at its peak, in bytes."""
+    """Return a fresh aggregator's idle memory and its peak growth in a round of ``count`` updates, in bytes."""
     with aggregator(folder) as child, closing(Rounds(child)) as rounds:
         idle = status_bytes(child.pid, "VmHWM")
         with _shared_memory_peak() as shared:

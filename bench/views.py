@@ -1,4 +1,4 @@
-"""Measures what people watch jobs with: the page of a long job, `fedjob watch`, and a scrape of the operator."""
+"""Measures the monitoring tools: the page of a long job, `fedjob watch`, and a scrape of the operator."""
 
 import json
 import re
@@ -35,7 +35,7 @@ REPEATS: Final = 5
 
 
 def views(folder: Path, *, quick: bool) -> Section:
-    """Times, sizes and processor time of all three."""
+    """Measure the times, sizes and processor time of all three."""
     run = _long_run(folder)
     steps = _log_pages(run)
     first, whole, size = _page(run)
@@ -132,7 +132,7 @@ def _watch(run: RunFolder, *, seconds: float) -> float:
     writer = Thread(target=change)
     with run.prepare(), subprocess.Popen([FEDJOB, "watch", str(run.path)], stdout=subprocess.DEVNULL) as watch:
         writer.start()
-        time.sleep(3)  # it starts
+        time.sleep(3)  # startup
         process = psutil.Process(watch.pid)
         before = process.cpu_times()
         time.sleep(seconds)

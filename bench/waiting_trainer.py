@@ -1,6 +1,6 @@
-"""A trainer that takes its time: 5 to 15 s in each round, another time for each client and round, without computing.
+"""A trainer that sleeps for 5 to 15 s per round, depending on the client and the round.
 
-It stands for training on a GPU where there is none: what is measured is how long a pod holds one, not what it does.
+It replaces GPU training on machines without a GPU, since only the time that a pod holds one is measured.
 """
 
 import time
@@ -21,11 +21,11 @@ class WaitingTrainer:
     num_examples = 10
 
     def init(self, seed: int) -> Params:
-        """Sixteen zeros."""
+        """Return sixteen zeros."""
         return {"w": np.zeros(16, dtype=np.float32) + np.float32(seed % 2)}
 
     def train(self, params: Params, config: TrainConfig) -> Update:
-        """Wait as long as the seed of client and round says."""
+        """Sleep for a duration derived from the client's seed for this round."""
         share = np.random.default_rng(config.seed).random()
         end = time.monotonic() + SHORTEST + (LONGEST - SHORTEST) * share
         while time.monotonic() < end:
@@ -35,5 +35,5 @@ class WaitingTrainer:
         return Update(params=params, num_examples=self.num_examples)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:  # noqa: ARG002 - nothing to choose
-        """The first weight."""
+        """Return the first weight."""
         return {"first": float(params["w"][0])}
