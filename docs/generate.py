@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the files that are made from the code: pages of this folder and the CRD; `make generate` calls it.
+"""Generates the reference pages and the CRD from the code. Run it with `make generate`.
 
 The output depends on the code and on the pinned packages only, so `make verify` can compare it with what is committed.
 """
@@ -45,11 +45,11 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "docs/reference/trainers.md": trainers,
     }
 )
-"""What makes each generated file, by its path in the repository."""
+"""The generator of each file, by repository path."""
 
 
 def main() -> int:
-    """Write every file that is not up to date, and name it."""
+    """Rewrite outdated files and print their names."""
     for name, make in FILES.items():
         path, text = ROOT / name, make()
         if path.exists() and path.read_text(encoding="utf-8") == text:

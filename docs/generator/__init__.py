@@ -1,1 +1,1 @@
-"""Pages of the documentation that are made from the code; `docs/generate.py` writes them."""
+"""Generators for documentation pages, run by `docs/generate.py`."""

@@ -1,4 +1,4 @@
-"""The Grafana board of the chart: one row of this table for each panel."""
+"""The chart's Grafana dashboard, defined by one table row per panel."""
 
 import json
 from collections.abc import Mapping

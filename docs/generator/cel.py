@@ -1,6 +1,6 @@
-"""The validation rules that the API server runs: how one is written down, and the few idioms they are made of.
+"""Building blocks for the validation rules that the API server evaluates.
 
-A rule is a CEL expression on an object of the schema (``self``, and ``oldSelf`` for what it was before a change).
+A rule is a CEL expression on an object of the schema (``self``, and ``oldSelf`` for its value before a change).
 """
 
 from dataclasses import dataclass
@@ -16,32 +16,32 @@ class Validation:
     """One entry of ``x-kubernetes-validations``."""
 
     rule: str
-    """CEL expression that is true where all is well."""
+    """CEL expression that is true for valid objects."""
     message: str
-    """What is wrong otherwise: the rest of a line that begins with the field's path."""
+    """Error message, shown after the field's path."""
     field: str = ""
     """The field that the error names, relative to the object of the rule: ``.roundPolicy.minReports``."""
     reason: str = INVALID
     """Kind of the error: one of the constants above."""
 
     def entry(self) -> dict[str, Any]:
-        """The entry as it is in a CRD."""
+        """Return the entry in CRD format."""
         place = {"fieldPath": self.field} if self.field else {}
         return {"rule": self.rule, "message": self.message, "reason": self.reason, **place}
 
 
 def let(name: str, value: str, body: str) -> str:
-    """Give a value a name in an expression: CEL has no variables, but a list of one value has one element."""
+    """Bind a value to a name. CEL has no variables, so this iterates over a one-element list."""
     return f"[{value}].all({name}, {body})"
 
 
 def exactly_one(names: tuple[str, ...]) -> str:
-    """True where one of the optional fields is there and the others are not."""
+    """Return an expression that is true if exactly one of the optional fields is set."""
     return f"[{', '.join(f'has(self.{name})' for name in names)}].exists_one(given, given)"
 
 
 def same(new: str, old: str, *, is_optional: bool) -> str:
-    """True where a field is as it was.
+    """Return an expression that is true if a field is unchanged.
 
     Args:
         new: The field now, such as ``self.data``.

@@ -1,7 +1,7 @@
 """The rules of `immutable_changes` in CEL, generated from the schema.
 
-A rule compares one field, so that the error names it. It stands at the object that holds the field: a rule on the field
-itself is not evaluated when the field appears or disappears.
+A rule compares one field, so that the error names it. It is attached to the parent object: a rule on the field itself
+is not evaluated when the field appears or disappears.
 """
 
 from collections.abc import Iterator, Mapping
@@ -27,8 +27,8 @@ def fixed_fields(schema: Schema, path: str, *, key: str | None = None) -> Iterat
 
     Args:
         schema: Structural schema of the object; the objects in it get rules of their own.
-        path: Where it is in a manifest, such as ``spec.clientGroups[0].data``.
-        key: The field by which the object is found in its list: what is compared has the same one.
+        path: Its path in a manifest, such as ``spec.clientGroups[0].data``.
+        key: The object's list key, which is equal in the old and the new object.
     """
     if _may_change(path):
         return
@@ -48,14 +48,14 @@ def fixed_fields(schema: Schema, path: str, *, key: str | None = None) -> Iterat
 
 
 def _may_change(path: str) -> bool:
-    """Whether a field, or an object that it is in, may be changed at any time or while the job is suspended."""
+    """Return whether a field or one of its parents is mutable, always or while the job is suspended."""
     names = path.split(".")
     above = (".".join(names[:length]) for length in range(1, len(names) + 1))
     return any(ALWAYS.fullmatch(place) or WHILE_SUSPENDED.fullmatch(place) for place in above)
 
 
 def _fixed(field: Schema, name: str, *, is_optional: bool) -> str:
-    """A rule that a field is as it was; empty where rules further down say it all."""
+    """Return a rule that a field is unchanged, or an empty one if nested rules cover it."""
     new, old = f"self.{name}", f"oldSelf.{name}"
     if field.get("x-kubernetes-list-type") == "map":
         (key,) = field["x-kubernetes-list-map-keys"]
@@ -70,7 +70,7 @@ def _is_optional(schema: Schema, name: str) -> bool:
 
 
 def fixed_unless_suspended(spec: Schema) -> Iterator[Validation]:
-    """Yield the rules, on the spec, on what describes pods: it may be changed while there are none."""
+    """Yield the spec-level rules for pod settings, which may change only while the job is suspended."""
     for section, name, is_optional in _pod_fields(spec, "spec"):
         below = section.removeprefix("spec.")
         if section.startswith(_GROUPS):
@@ -104,7 +104,7 @@ _LIMIT: Final = (
 )
 
 LIMITS: Final = (
-    # A status says what is so: it must never be refused because of a spec. So unchanged values always pass.
+    # A status update must never be rejected because of the spec, so unchanged values always pass.
     Validation(
         rule=f"self.spec.rounds == oldSelf.spec.rounds || !({_COMMITTED}) || "
         "self.spec.rounds >= self.status.rounds.committed",
@@ -125,4 +125,4 @@ LIMITS: Final = (
         field=".spec.clientGroups",
     ),
 )
-"""Rules, on the whole object, on what may be changed within limits."""
+"""Object-level rules for fields that may change within limits."""

@@ -1,7 +1,7 @@
-"""The rules between fields, in CEL: the twin of `fedjob_operator.api.rules`.
+"""Cross-field rules in CEL, mirroring `fedjob_operator.api.rules`.
 
-Each rule there has its rule here; the tests run one corpus, and jobs drawn at random, against both. What matters in a
-cluster alone is here only: the name of a job, and files of the machine that `fedjob run` is on.
+The tests run one corpus and randomly generated jobs against both sets of rules. Rules that apply only in a cluster
+exist only here: those on the job's name and on local files, which only `fedjob run` can read.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,7 +14,7 @@ from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 from generator.cel import FORBIDDEN, REQUIRED, Validation, exactly_one, let
 
 _COUNTED: Final = "self.clientGroups.all(g, has(g.external) || has(g.replicas))"
-"""Each group says how many clients it has; if one does not, sums would only make up more problems."""
+"""True if every group has a client count. Otherwise, sums would report spurious errors."""
 _OUTSIDE: Final = "[g.external.minClients, g.external.members.size()].max()"
 _CLIENTS: Final = f"self.clientGroups.map(g, has(g.external) ? {_OUTSIDE} : (has(g.replicas) ? g.replicas : 0)).sum()"
 """Clients of all groups together."""
@@ -28,19 +28,19 @@ _EXTRA: Final = "self.roundPolicy.overSelect"
 
 
 def _is_count(value: str) -> str:
-    """True for a count or a percentage; anything else has an error of its own, and no arithmetic."""
+    """Return an expression that is true for a count or percentage. Other values get a separate error."""
     return f"(type({value}) == int || {value}.matches('{PERCENT_PATTERN}'))"
 
 
 def _count_of(value: str, whole: str) -> str:
-    """How many of a whole a count or percentage means: rounded up, at least 1."""
+    """Return an expression that resolves a count or percentage of a total, rounded up to at least 1."""
     percent = f"int({value}.substring(0, {value}.size() - 1))"
     share = f"({percent} * {whole} + 99) / 100"
     return f"(type({value}) == int ? int({value}) : ({percent} * {whole} == 0 ? 1 : {share}))"
 
 
 def _on_round(body: str) -> str:
-    """A rule on ``n`` clients of which ``w`` close a round; true where either number makes no sense."""
+    """Return a rule on ``n`` clients of which ``w`` close a round. It passes if either number is invalid."""
     guard = f"!({_COUNTED}) || (has({_WANTED}) && !{_is_count(_WANTED)})"
     wanted = f"has({_WANTED}) ? {_count_of(_WANTED, 'n')} : n"
     return f"{guard} || {let('n', _CLIENTS, let('w', wanted, body))}"
@@ -106,7 +106,7 @@ _EXTERNAL_WITHOUT: Final = {
     "volumeClaimTemplates": "self.volumeClaimTemplates.size() == 0",
     "template": "!has(self.template)",
 }
-"""What describes pods of ours, and what says that it is not given."""
+"""Pod settings, each with the expression that is true if it is unset."""
 
 _CLIENT_GROUP: Final = (
     Validation(
@@ -170,7 +170,7 @@ _SCHEMAS: Final = {name: kind.model_json_schema() for name, kind in sorted(STRAT
 
 
 def _parameter_rules(name: str) -> Iterator[Validation]:
-    """Which built-in strategies have a parameter; its range is in the schema."""
+    """Restrict each parameter to the built-in strategies that accept it. The schema checks its range."""
     others = [strategy for strategy, schema in _SCHEMAS.items() if name not in schema["properties"]]
     needing = [strategy for strategy, schema in _SCHEMAS.items() if name in schema.get("required", ())]
     yield Validation(
@@ -288,4 +288,4 @@ NAME: Final = Validation(
     "dash",
     field=".metadata.name",
 )
-"""The name of a job: those of its pods are made from it, and are at most 63 characters."""
+"""Constraint on the job's name: pod names derive from it and are limited to 63 characters."""

@@ -1,4 +1,4 @@
-"""The CustomResourceDefinition, made from the models of the resource."""
+"""The CustomResourceDefinition, generated from the models of the resource."""
 
 from typing import Any, Final
 
@@ -27,12 +27,12 @@ _COLUMNS: Final = (
 
 
 def custom_resource_definition() -> str:
-    """The CRD as a file that `kubectl apply -f` takes."""
+    """Return the CRD as a manifest for `kubectl apply -f`."""
     return NOTICE + yaml.dump(document(), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
 
 
 def document() -> dict[str, Any]:
-    """The CRD as a tree."""
+    """Return the CRD as a dictionary."""
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -71,7 +71,7 @@ def _schema() -> dict[str, Any]:
         "type": "object",
         "required": ["spec"],
         "properties": {
-            # These three are the API server's: it checks them itself, for every resource.
+            # The API server validates these three itself, for every resource.
             "apiVersion": {"description": whole["properties"]["apiVersion"]["description"], "type": "string"},
             "kind": {"description": whole["properties"]["kind"]["description"], "type": "string"},
             "metadata": {"type": "object", "properties": {"name": {"type": "string"}}},
@@ -84,12 +84,12 @@ def _schema() -> dict[str, Any]:
 
 def _column(name: str, kind: str, path: str, description: str, priority: int) -> dict[str, Any]:
     column = {"name": name, "type": kind, "jsonPath": path, "description": description}
-    # The API server leaves a 0 out: given here, it would be a difference at every apply.
+    # The API server omits a 0, so including it would cause a diff on every apply.
     return {**column, "priority": priority} if priority else column
 
 
 class _Dumper(yaml.SafeDumper):
-    """Writes each place in full: an API server knows no anchors, and people look for none."""
+    """Writes repeated values in full instead of using YAML anchors."""
 
     @override
     def ignore_aliases(self, data: object) -> bool:

@@ -9,7 +9,7 @@ from generator.members import member_docs
 
 
 def state_machine() -> str:
-    """The page of both machines."""
+    """Return the page of both machines."""
     return page(
         "State machines",
         "Both tables are defined in the code: "
@@ -55,7 +55,7 @@ def _phase_diagram() -> str:
 
 
 def _ordered(members: frozenset[Phase]) -> list[Phase]:
-    """In the order of declaration: a set's own order differs from run to run."""
+    """Sort in declaration order, because set order varies between runs."""
     return [phase for phase in Phase if phase in members]
 
 

@@ -1,4 +1,4 @@
-"""The little Markdown that generated pages consist of."""
+"""Markdown helpers for generated pages."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -8,23 +8,23 @@ NOTICE: Final = "<!-- Generated from the code by `make generate`: change the cod
 
 
 def page(title: str, *blocks: str) -> str:
-    """A whole page: notice, title, and blocks with an empty line between them."""
+    """Render a whole page: notice, title, and blocks with an empty line between them."""
     return "\n\n".join([NOTICE, f"# {title}", *blocks]) + "\n"
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """A table; cells may have Markdown in them, and line breaks and bars are made harmless."""
+    """Render a table. Cells may contain Markdown; line breaks and pipes are escaped."""
     lines = [_row(header), _row(["---"] * len(header)), *(_row(row) for row in rows)]
     return "\n".join(lines)
 
 
 def fence(language: str, text: str) -> str:
-    """A block of code or of text that is shown as it is."""
+    """Render a fenced code block."""
     return f"```{language}\n{text.rstrip()}\n```"
 
 
 def code(text: str) -> str:
-    """Text in the font of code."""
+    """Render inline code."""
     return f"`{text}`"
 
 

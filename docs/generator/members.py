@@ -25,5 +25,5 @@ def member_docs(enumeration: type[Enum]) -> dict[str, str]:
 
 
 def plain(docstring: str) -> str:
-    """A docstring as one line of Markdown: double backquotes become single ones."""
+    """Render a docstring as one line of Markdown: double backquotes become single ones."""
     return " ".join(docstring.split()).replace("``", "`")

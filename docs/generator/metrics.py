@@ -1,4 +1,4 @@
-"""The figures that the programs show to Prometheus, as a page."""
+"""The reference page of the Prometheus metrics."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -16,12 +16,12 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from generator.markdown import code, page, table
 
 OWN: Final = "fedjob_"
-"""What our own names begin with; the others are the usual ones of a process."""
+"""Prefix of our metrics. The others are standard process metrics."""
 LABELS_OF_BUCKETS: Final = frozenset({"le"})
 
 
 def metrics() -> str:
-    """The page of all metrics."""
+    """Return the page of all metrics."""
     registries = {
         "fedjob-operator": _operator(),
         "fedjob-aggregator": AggregatorRecorder().registry,
@@ -40,7 +40,7 @@ def metrics() -> str:
 
 
 def _operator() -> CollectorRegistry:
-    """The operator's registry, with every label seen once."""
+    """Return the operator's registry, with every label seen once."""
     job = FederatedJob.from_document(SMALL_JOB)
     status = job.status.model_copy(update={"metrics": (Value(name="accuracy", value=0.5),)})
     figures = OperatorMetrics(

@@ -14,7 +14,7 @@ from fedjob_client.settings import Settings as ClientSettings
 
 
 def aggregator_api() -> str:
-    """The aggregator's document."""
+    """Return the aggregator's document."""
     with tempfile.TemporaryDirectory() as folder:
         settings = AggregatorSettings(folder=Path(folder), sessions=True)
         service = create_service(settings, boot_id="documentation", wall_clock=_wall_clock)
@@ -26,7 +26,7 @@ def aggregator_api() -> str:
 
 
 def client_api() -> str:
-    """The client's document."""
+    """Return the client's document."""
     return _document(create_client(ClientSettings(), None).openapi)
 
 

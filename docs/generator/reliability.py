@@ -13,13 +13,13 @@ RESULTS: Final = PAGE.with_name("results")
 PLACES: Final[Mapping[str, str]] = MappingProxyType(
     {"local": "processes of one machine", "api": "a real API server", "e2e": "a kind cluster"}
 )
-"""Where fault runs take place, as the results name it."""
+"""The platforms of fault runs, as named in the results."""
 COUNTS: Final = ("runs", "lost", "repeated", "violations")
 BEGIN, END = "<!-- {}: made by `make generate` from docs/results -->", "<!-- end of {} -->"
 
 
 def reliability() -> str:
-    """The page, with its tables up to date; the rest of it is written by hand."""
+    """Return the page, with its tables up to date; the rest of it is written by hand."""
     text = PAGE.read_text(encoding="utf-8")
     for name, make in (("counts", _counts), ("recovery", _recovery)):
         begin, end = BEGIN.format(name), END.format(name)

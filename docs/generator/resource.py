@@ -95,7 +95,7 @@ class Reference:
 
 
 def federated_job() -> str:
-    """The page of all fields."""
+    """Return the page of all fields."""
     definitions = FederatedJob.model_json_schema(by_alias=True)["$defs"]
     reference = Reference(definitions)
     return page(
@@ -116,7 +116,7 @@ def _names(names: Iterable[str]) -> str:
 
 
 def _without_null(raw: Schema) -> Schema:
-    """The schema of an optional field's value."""
+    """Return the schema of an optional field's value."""
     options = [option for option in raw.get("anyOf", ()) if option != {"type": "null"}]
     return options[0] if len(options) == 1 else raw
 
@@ -172,7 +172,7 @@ def _number(shape: Schema, key: str) -> str:
 
 
 def _anchor(path: str) -> str:
-    """The fragment that hosts of Markdown give a heading: lower case, without what is no letter, digit or dash."""
+    """Return a heading's Markdown anchor: lower case, with only letters, digits and dashes."""
     return "".join(character for character in path.lower() if character.isalnum() or character in "-_")
 
 

@@ -9,7 +9,7 @@ from generator.markdown import code, page, table
 
 
 def strategies() -> str:
-    """The page of all strategies."""
+    """Return the page of all strategies."""
     rows, ranges = [], dict[str, tuple[str, str, str]]()
     for name, kind in STRATEGIES.items():
         schema = kind.model_json_schema()

@@ -1,7 +1,7 @@
 """Turns the JSON schema of the models into the structural schema that a CRD must have.
 
-No references, no unions with null, no defaults that are null; lists say how they merge. A keyword that is not known
-here is an error, so that nothing a model says gets lost.
+The result has no references, unions with null or null defaults, and lists declare their merge type. Unknown keywords
+are an error, so that no constraint is silently dropped.
 """
 
 from collections.abc import Iterator, Mapping
@@ -16,7 +16,7 @@ from generator.cel_rules import RULES
 Schema: TypeAlias = Mapping[str, Any]
 
 LIST_KEYS: Final[Mapping[str, str]] = MappingProxyType({"clientGroups": "name", "conditions": "type"})
-"""Lists whose items are told apart by a field; other lists are replaced as a whole."""
+"""Lists whose items are keyed by a field. Other lists are replaced as a whole."""
 _KEPT: Final = (
     "type",
     "format",
@@ -40,7 +40,7 @@ _DROPPED: Final = frozenset({"additionalProperties", "required", "title"})
 _OPEN: Final = "x-kubernetes-preserve-unknown-fields"
 _NULL: Final = {"type": "null"}
 _MAX_TIME_LENGTH: Final = 64
-"""Most characters of a time; RFC 3339 needs 35 with nanoseconds and an offset."""
+"""Maximum length of a timestamp; RFC 3339 needs 35 with nanoseconds and an offset."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,18 +54,18 @@ class Structural:
     definitions: Mapping[str, Schema]
 
     def spec(self, model: str) -> dict[str, Any]:
-        """The schema of what people write: with defaults, and with rules on values and on changes."""
+        """Return the spec's schema, with defaults, validation rules and transition rules."""
         schema = self._object(self.definitions[model], "spec", is_written_by_people=True)
         changes = [rule.entry() for rule in fixed_unless_suspended(schema)]
         schema["x-kubernetes-validations"] = [*schema["x-kubernetes-validations"], *changes]
         return schema
 
     def status(self, model: str) -> dict[str, Any]:
-        """The schema of what programs write: it holds what was written, so it has no defaults and no rules."""
+        """Return the status's schema. The status is stored as written, so it has no defaults or rules."""
         return self._object(self.definitions[model], "status", is_written_by_people=False)
 
     def _value(self, raw: Schema, path: str, *, is_written_by_people: bool) -> dict[str, Any]:
-        """The schema of one field or item."""
+        """Return the schema of one field or item."""
         plain = self._plain(raw)
         if "properties" in plain:
             shape = self._object(plain, path, is_written_by_people=is_written_by_people)
@@ -100,11 +100,11 @@ class Structural:
     def _rules(self, raw: Schema, shape: Schema, path: str) -> Iterator[Validation]:
         yield from RULES.get(raw["title"], ())
         if _OPEN in shape:
-            return  # it is compared as a whole, with what is not described
+            return  # compared as a whole, including unknown fields
         yield from fixed_fields(shape, path, key=_key_of_item(path))
 
     def _plain(self, raw: Schema) -> Schema:
-        """Follow the reference, and leave null out of a union: what the field itself says goes before it."""
+        """Resolve the reference and drop null from a union. The field's own keywords take precedence."""
         options = [option for option in raw.get("anyOf", ()) if option != _NULL]
         if len(options) == 1:
             return self._plain({**{key: value for key, value in raw.items() if key != "anyOf"}, **options[0]})
@@ -135,21 +135,21 @@ def _key_of_item(path: str) -> str | None:
 
 
 def _key(path: str) -> str | None:
-    """The field by which items of a list are told apart."""
+    """Return the key field of a list's items."""
     return LIST_KEYS.get(path.rsplit(".", 1)[1])
 
 
 def _list_type(path: str) -> dict[str, Any]:
     key = _key(path)
     if path.endswith(".external.members"):
-        return {"x-kubernetes-list-type": "set"}  # no name twice
+        return {"x-kubernetes-list-type": "set"}  # names are unique
     if key is None:
         return {"x-kubernetes-list-type": "atomic"}
     return {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": [key]}
 
 
 def _default(value: Any) -> Any:
-    """A default without nulls; in full, as the API server runs the rules on it before it knows the fields' own."""
+    """Return a complete default without nulls: the API server validates it before applying nested defaults."""
     if not isinstance(value, Mapping):
         return value
     return {name: _default(item) for name, item in value.items() if item is not None}

@@ -1,4 +1,4 @@
-"""The classes that a trainer of one's own works with: their public members, as the source has them."""
+"""The reference page of the classes that custom trainers use, with their public members."""
 
 import ast
 from collections.abc import Iterator, Mapping, Sequence
@@ -22,7 +22,7 @@ CLASSES: Final[Mapping[str, Sequence[str]]] = {
 
 
 def trainers() -> str:
-    """The page of all these classes."""
+    """Return the page of all these classes."""
     blocks = []
     for module, names in CLASSES.items():
         paths = [folder / f"{module.replace('.', '/')}.py" for folder in FOLDERS]
