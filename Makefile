@@ -4,13 +4,13 @@ SHELL := /bin/sh
 VENV := .venv
 BIN := $(VENV)/bin
 ADAPTERS := .venv-adapters
-# Tests side by side; a worker that has none left takes over some of another one's.
+# Run tests in parallel, with work stealing.
 PYTEST := $(BIN)/python -m pytest --numprocesses auto --maxprocesses 4 --dist worksteal
-# Tests start many processes that import the same modules: compiled once, whatever the environment says.
+# Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 DOCKER ?= docker
-# A registry's name that can never exist: what was not built here is not pulled from strangers.
+# A registry name that cannot exist, so that a missing image is never pulled from a third party.
 REGISTRY ?= fedjob.invalid
 TAG ?= $(shell cat VERSION)
 DOCKER_BUILD = $(DOCKER) build $(DOCKER_BUILD_FLAGS) $(if $(PYTHON_BASE),--build-arg BASE=$(PYTHON_BASE)) --build-arg VERSION=$(TAG)
@@ -18,17 +18,16 @@ DOCKER_BUILD = $(DOCKER) build $(DOCKER_BUILD_FLAGS) $(if $(PYTHON_BASE),--build
 PUSH_FLAGS = $(if $(PUSH),--push --sbom=true --provenance=mode=max --metadata-file build/$(1).json)
 DIGEST = $$(sed -n 's/.*"containerimage.digest": "\(sha256:[0-9a-f]*\)".*/\1/p' build/$(1).json)
 RENDER = helm template fedjob $(1) --namespace fedjob-system --kube-version 1.35.0 --no-hooks --set createNamespace=true
-# Where the files lie that are made from the code.
+# Paths of generated files.
 GENERATED := docs protocol/src/fedjob_protocol/builtin.py crds charts/fedjob/files dist
 PROJECTS := VERSION pyproject.toml $(DISTRIBUTIONS:%=%/pyproject.toml)
 # The first interpreter in the supported range; PYTHON=… overrides it.
 PYTHON ?= $(shell for p in python3.14 python3.13 python3.12 python3.11 python3.15 python3 python; do \
   if $$p -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 15))' 2>/dev/null; then echo $$p; break; fi; done)
-# uv installs in a tenth of pip's time and brings a Python where there is none; without it pip does the same work.
+# uv is ten times faster than pip and installs Python if needed. pip is the fallback.
 UV := $(shell command -v uv)
-# Requirements files are complete: nothing is to be resolved, since pip may prefer a release that is newer than the
-# pinned one, and then refuse it for its hash.
-# On a terminal, make sets MAKE_TERMERR, and the installation shows its progress.
+# Requirements files are complete, so skip resolution: pip may prefer a release newer than the pinned one and then
+# reject its hash. On a terminal, make sets MAKE_TERMERR, and the installation shows its progress.
 INSTALL = $(if $(UV),$(UV) pip install --python $(1)/bin/python,$(1)/bin/python -m pip install --disable-pip-version-check) $(if $(MAKE_TERMERR),,--quiet) --no-deps
 CREATE = $(if $(UV),$(UV) venv --quiet --seed --allow-existing --python $(or $(PYTHON),3.14),$(PYTHON) -m venv)
 
@@ -57,7 +56,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 
 ##@ Work on it
 .PHONY: init fmt lint types test test-unit test-integration test-simulator test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
-init: $(VENV)/.dev ## Set up .venv with the programs, the tests' and the linters' packages
+init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
 	$(BIN)/ruff format .
@@ -81,17 +80,17 @@ test-unit: $(VENV)/.dev ## Run the unit tests (seconds, no network)
 test-integration: $(VENV)/.dev ## Run the integration tests (real processes on loopback)
 	$(PYTEST) -m "not slow" tests/integration $(ARGS)
 
-test-simulator: $(VENV)/.dev ## Run the tests of the GPU kernels in Numba's simulator, which it chooses when it is imported
+test-simulator: $(VENV)/.dev ## Run the GPU kernel tests in Numba's CUDA simulator
 	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) tests/gpu $(ARGS)
 
-test-gpu: $(VENV)/.dev ## Run them on the GPU of this machine; one line says why not where there is none
+test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or print why they are skipped
 	@if $(BIN)/python -m fedjob_client.gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
 	$(BIN)/python -m pytest tests/gpu $(ARGS)
 
 test-slow: $(VENV)/.dev ## Run the tests that take half a minute or more
 	$(PYTEST) -m slow tests/unit tests/integration $(ARGS)
 
-test-faults: $(VENV)/.dev ## Kill everything at every step and compare with undisturbed runs (ARGS=--subset: at some)
+test-faults: $(VENV)/.dev ## Kill everything at every step and compare with undisturbed runs (ARGS=--subset: a sample)
 	$(BIN)/python -m pytest --numprocesses 2 --dist worksteal --ignore tests/faults/api tests/faults $(ARGS)
 	$(BIN)/python -m pytest tests/faults/api $(ARGS)
 
@@ -101,7 +100,7 @@ soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS
 test-api: $(VENV)/.dev ## Run the tests on a real API server (etcd and kube-apiserver in KUBEBUILDER_ASSETS)
 	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api $(ARGS)
 
-test-adapters: $(ADAPTERS)/.dev ## Run the tests beside PyTorch and Flower, in an environment of their own (5 GB; all: ARGS="-m ''")
+test-adapters: $(ADAPTERS)/.dev ## Run the PyTorch and Flower tests in a separate environment (5 GB; all: ARGS="-m ''")
 	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" tests/adapters $(ARGS)
 
 test-chart: $(VENV)/.dev ## Run the tests of the chart (needs helm; with KUBEBUILDER_ASSETS also on an API server)
@@ -113,7 +112,7 @@ e2e: $(VENV)/.dev ## Run the end-to-end tests on a kind cluster (needs docker, k
 e2e-faults: $(VENV)/.dev ## Kill programs and stop nodes of a kind cluster with two workers (same needs; half an hour)
 	$(BIN)/python -m pytest tests/e2e/faults $(ARGS)
 
-generate: $(VENV)/.dev ## Write the files that are made from the code
+generate: $(VENV)/.dev ## Regenerate the files derived from the code
 	$(BIN)/python docs/generate.py
 
 verify: generate ## Fail if a generated file is not up to date
@@ -125,13 +124,13 @@ dist: ## Render the chart to dist/install.yaml (needs helm)
 	  $(call RENDER,charts/fedjob); } > dist/install.yaml.new || { rm dist/install.yaml.new; exit 1; }
 	@mv dist/install.yaml.new dist/install.yaml
 
-requirements: ## Compile requirements/*.txt again (needs uv; ARGS=--upgrade moves versions)
+requirements: ## Recompile requirements/*.txt (needs uv; ARGS=--upgrade updates versions)
 	requirements/compile $(ARGS)
 
 bench: $(VENV)/.dev ## Measure rounds, uploads, memory, standbys and regression side by side (docs/performance.md)
 	$(BIN)/python bench/bench.py $(ARGS)
 
-clean: ## Remove .venv and everything that was made
+clean: ## Remove the virtual environments and caches
 	rm -rf $(VENV) $(ADAPTERS) .cache .pytest_cache .mypy_cache .ruff_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
@@ -183,7 +182,7 @@ $(VENV)/.dev: $(VENV)/.run requirements/dev.txt
 
 $(ADAPTERS)/.dev: requirements/adapters.txt $(PROJECTS)
 	$(CREATE) $(ADAPTERS)
-	@# A few of its 12,000 modules are ever imported: those are compiled then.
+	@# Only a few of its 12,000 modules are imported, so compile them on demand.
 	$(call INSTALL,$(ADAPTERS)) --no-compile --require-hashes -r requirements/adapters.txt
 	$(call INSTALL,$(ADAPTERS)) --no-build-isolation $(DISTRIBUTIONS:%=-e ./%)
 	@touch $@

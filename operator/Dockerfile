@@ -3,8 +3,8 @@
 # BASE is any image with Python 3.11 to 3.15 and its venv and pip; the same one builds and runs.
 ARG BASE=docker.io/library/python:3.11-slim-bookworm
 
-# Every package by hash, in an environment without pip. The programs of the build stay in one of their own.
-# Not compiled: the models of all kinds of Kubernetes, 50 MB of which the operator imports nothing.
+# Install hash-pinned packages into an environment without pip. Build tools use a separate environment. The Kubernetes
+# models are not compiled: they take 50 MB and the operator never imports them.
 FROM ${BASE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /build
@@ -16,7 +16,7 @@ RUN python3 -m venv /build/tools \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} + \
     && /opt/fedjob/bin/python -m compileall -q -j 0 -x 'kubernetes/(aio/)?client/(models|api)/' /opt/fedjob/lib
 
-# Our own distributions, in a folder of their own: a layer of kilobytes above the packages.
+# Install our distributions into a separate folder, which becomes a small layer above the dependencies.
 FROM packages AS programs
 COPY VERSION LICENSE ./
 COPY protocol protocol

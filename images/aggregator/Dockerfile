@@ -3,7 +3,7 @@
 # BASE is any image with Python 3.11 to 3.15 and its venv and pip; the same one builds and runs.
 ARG BASE=docker.io/library/python:3.11-slim-bookworm
 
-# Every package by hash, in an environment without pip. The programs of the build stay in one of their own.
+# Install hash-pinned packages into an environment without pip. Build tools use a separate environment.
 FROM ${BASE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /build
@@ -15,7 +15,7 @@ RUN python3 -m venv /build/tools \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} + \
     && /opt/fedjob/bin/python -m compileall -q -j 0 /opt/fedjob/lib
 
-# Our own distributions, in a folder of their own: a layer of kilobytes above the packages.
+# Install our distributions into a separate folder, which becomes a small layer above the dependencies.
 FROM packages AS programs
 COPY VERSION LICENSE ./
 COPY protocol protocol
@@ -32,7 +32,7 @@ RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /
     && mkdir -p /home/fedjob /data && chown 10001:10001 /home/fedjob /data
 COPY --from=packages /opt/fedjob /opt/fedjob
 COPY --from=programs /build/programs /opt/fedjob
-# NVIDIA_VISIBLE_DEVICES: a runtime that shows every GPU to whoever asks for none shows none here.
+# NVIDIA_VISIBLE_DEVICES hides the GPUs from runtimes that expose all of them by default.
 ENV PATH=/opt/fedjob/bin:$PATH \
     PYTHONSAFEPATH=1 \
     PYTHONUNBUFFERED=1 \

@@ -1,10 +1,10 @@
-# The client and evaluator of a federated job, and what trainers of your own are built FROM (README.md beside this file).
+# The client and evaluator of a federated job, and the base image for custom trainers (see README.md in this folder).
 # The context is the repository's root:  docker build -f images/client/Dockerfile --target client -t fedjob.invalid/client:VERSION .
-# --target client-cuda adds what computes on NVIDIA GPUs: CUDA comes as Python wheels, the driver from the node.
+# --target client-cuda adds NVIDIA GPU support: CUDA comes as Python wheels, the driver from the node.
 # BASE is any image with Python 3.11 to 3.15 and its venv and pip; the same one builds and runs.
 ARG BASE=docker.io/library/python:3.11-slim-bookworm
 
-# Every package by hash, in an environment without pip. The programs of the build stay in one of their own.
+# Install hash-pinned packages into an environment without pip. Build tools use a separate environment.
 FROM ${BASE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /build
@@ -16,7 +16,7 @@ RUN python3 -m venv /build/tools \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} + \
     && /opt/fedjob/bin/python -m compileall -q -j 0 /opt/fedjob/lib
 
-# Our own distributions, in a folder of their own: a layer of kilobytes above the packages.
+# Install our distributions into a separate folder, which becomes a small layer above the dependencies.
 FROM packages AS programs
 COPY VERSION LICENSE ./
 COPY protocol protocol
@@ -33,8 +33,8 @@ RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /
     && mkdir -p /home/fedjob /opt/trainer && chown 10001:10001 /home/fedjob
 COPY --from=packages /opt/fedjob /opt/fedjob
 COPY --from=programs /build/programs /opt/fedjob
-# A trainer of your own: COPY it to /opt/trainer. What it needs: pip installs into the environment of the client.
-# NVIDIA_*: where a GPU was asked for, its container runtime mounts the driver's compute libraries.
+# COPY a custom trainer to /opt/trainer and install its dependencies with pip, which targets the client's environment.
+# NVIDIA_* makes the container runtime mount the driver's compute libraries if a GPU is requested.
 ENV PATH=/opt/fedjob/bin:$PATH \
     PYTHONPATH=/opt/trainer \
     PYTHONSAFEPATH=1 \
@@ -57,7 +57,7 @@ LABEL org.opencontainers.image.title="fedjob-client" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 
-# Only what the client's own packages lack, in a folder of its own: a layer above the same client.
+# Install only the additional packages, into a separate folder that becomes a layer above the client.
 FROM packages AS packages-cuda
 COPY requirements/image-client-cuda.txt requirements/
 RUN /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --prefix /build/cuda \
@@ -70,5 +70,5 @@ COPY --from=packages-cuda /build/cuda /opt/fedjob
 LABEL org.opencontainers.image.title="fedjob-client-cuda" \
       org.opencontainers.image.description="The client of a FederatedJob for NVIDIA GPUs; without one it computes on the CPU"
 
-# What is built where no target is named. Builders without BuildKit make every stage above it: name the target there.
+# The default target. Without BuildKit, specify a target to avoid building every stage above.
 FROM client
