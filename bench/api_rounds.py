@@ -214,13 +214,13 @@ def _milliseconds(seconds: list[float]) -> tuple[float, ...]:
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description="Measure the operator on a real API server; leave the machine idle.")
-    parser.add_argument("--quick", action="store_true", help="one repeat and few jobs: to try the script, not to quote")
+    parser.add_argument("--quick", action="store_true", help="one repeat and few jobs: for a smoke test only")
     parser.add_argument("--busy", action="store_true", help="do not wait until the machine is idle")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write all values to FILE")
     parser.add_argument(
         "--folder", type=Path, metavar="DIR", help="disk to measure on [default: the folder for temporary files]"
     )
-    parser.add_argument("--only", choices=["rounds", "idle", "takeover"], help="measure one thing")
+    parser.add_argument("--only", choices=["rounds", "idle", "takeover"], help="run only this benchmark")
     return parser.parse_args()
 
 

@@ -57,9 +57,9 @@ def main() -> None:
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description="Measure FederatedJob on this machine; leave it idle meanwhile.")
     parser.add_argument(
-        "--only", action="append", choices=list(MEASUREMENTS), help="measure this alone; may be given several times"
+        "--only", action="append", choices=list(MEASUREMENTS), help="run only this benchmark; may be repeated"
     )
-    parser.add_argument("--quick", action="store_true", help="fewer repeats and sizes: to try the script, not to quote")
+    parser.add_argument("--quick", action="store_true", help="fewer repeats and sizes: for a smoke test only")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write all values to FILE")
     parser.add_argument(
         "--folder", type=Path, metavar="DIR", help="disk to measure on [default: the folder for temporary files]"

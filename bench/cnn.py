@@ -120,10 +120,10 @@ def _once(images: int, batch: int, threads: int) -> dict[str, Any]:
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description="Measure the network beside PyTorch; leave the machine idle.")
     parser.add_argument("--threads", type=int, nargs="+", default=[1, 2], help="threads of both [default: 1 2]")
-    parser.add_argument("--repeats", type=int, default=7, help="runs of each, in turns [default: 7]")
+    parser.add_argument("--repeats", type=int, default=7, help="alternating runs of each [default: 7]")
     parser.add_argument("--batch", type=int, default=50, help="images in a step [default: 50]")
     parser.add_argument("--images", type=int, default=4000, help="images of a run [default: 4000]")
-    parser.add_argument("--torch", default="torch", metavar="REQUIREMENT", help="what pip installs [default: torch]")
+    parser.add_argument("--torch", default="torch", metavar="REQUIREMENT", help="pip requirement [default: torch]")
     parser.add_argument(
         "--environment", type=Path, default=HERE.parent / ".cache" / "torch", metavar="DIR",
         help="environment with PyTorch [default: .cache/torch in the repository]",

@@ -212,7 +212,7 @@ def job() -> Section:
     began = time.perf_counter()
     smi = shutil.which("nvidia-smi")
     if smi is None:
-        sys.exit("bench: nvidia-smi is not on PATH: it tells the utilisation")
+        sys.exit("bench: nvidia-smi is not on PATH: it is needed to measure utilisation")
     with tempfile.TemporaryDirectory(prefix="fedjob-bench-") as folder:
         (Path(folder) / "job.yaml").write_text(JOB, encoding="utf-8")
         process = subprocess.Popen(

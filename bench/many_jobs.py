@@ -33,7 +33,7 @@ def main() -> None:
     """Measure and print."""
     require_linux()
     parser = argparse.ArgumentParser(description="Measure an operator with many jobs at once; leave the machine idle.")
-    parser.add_argument("--jobs", type=int, default=JOBS, help="how many (default: %(default)s)")
+    parser.add_argument("--jobs", type=int, default=JOBS, help="number of jobs (default: %(default)s)")
     options = parser.parse_args()
     print(", ".join(f"{name} {value}" for name, value in describe().items()), flush=True)
     others = Others()

@@ -158,8 +158,8 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--data", type=Path, required=True, metavar="DIR", help="folder with the four IDX files")
     parser.add_argument("--seeds", type=int, nargs="+", default=list(SEEDS), help="[default: 1 2 3]")
     parser.add_argument("--schemes", nargs="+", choices=list(SCHEMES), default=list(SCHEMES), help="[default: both]")
-    parser.add_argument("--flower", action="store_true", help="beside Flower, installed into --environment")
-    parser.add_argument("--torch", default="torch", metavar="REQUIREMENT", help="what pip installs [default: torch]")
+    parser.add_argument("--flower", action="store_true", help="compare with Flower, installed into --environment")
+    parser.add_argument("--torch", default="torch", metavar="REQUIREMENT", help="pip requirement [default: torch]")
     parser.add_argument(
         "--environment", type=Path, default=HERE.parent / ".cache" / "flower", metavar="DIR",
         help="environment with Flower and PyTorch [default: .cache/flower in the repository]",

@@ -58,15 +58,15 @@ class InProcess(ClientProxy):
 
     def get_properties(self, ins: GetPropertiesIns, timeout: float | None, group_id: int | None) -> GetPropertiesRes:  # noqa: ARG002 - Flower's interface
         """Unused."""
-        raise RuntimeError("this is not asked for")
+        raise RuntimeError("unexpected call")
 
     def get_parameters(self, ins: GetParametersIns, timeout: float | None, group_id: int | None) -> GetParametersRes:  # noqa: ARG002 - Flower's interface
         """Unused: the initial model is given."""
-        raise RuntimeError("this is not asked for")
+        raise RuntimeError("unexpected call")
 
     def evaluate(self, ins: EvaluateIns, timeout: float | None, group_id: int | None) -> EvaluateRes:  # noqa: ARG002 - Flower's interface
         """Unused: the server evaluates."""
-        raise RuntimeError("this is not asked for")
+        raise RuntimeError("unexpected call")
 
     def reconnect(self, ins: ReconnectIns, timeout: float | None, group_id: int | None) -> Any:  # noqa: ARG002 - Flower's interface
         """Do nothing: there is no connection."""

@@ -98,7 +98,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=20, help="rounds of each run [default: 20]")
     parser.add_argument("--seeds", type=int, default=3, help="runs of each [default: 3]")
     parser.add_argument("--mnist", type=Path, metavar="DIR", default=os.environ.get("FEDJOB_TEST_MNIST"))
-    parser.add_argument("--digits", action="store_true", help="digits, also where FEDJOB_TEST_MNIST names MNIST files")
+    parser.add_argument("--digits", action="store_true", help="use digits even if FEDJOB_TEST_MNIST is set")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write all values to FILE")
     options = parser.parse_args()
     mnist = None if options.digits or options.mnist is None else Path(options.mnist)

@@ -65,7 +65,7 @@ def measure(way: str, gpus: int) -> float:
         watching.terminate()
     kubectl("delete", "namespace", name)
     if first is None or number < ROUNDS:
-        raise SystemExit(f"the job did not come to its end; is the chart installed, and are there {gpus} GPUs?")
+        raise SystemExit(f"the job did not finish; is the chart installed, and are there {gpus} GPUs?")
     return (now - first[1]) / (ROUNDS - first[0])
 
 

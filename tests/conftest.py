@@ -16,7 +16,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     help_ = "write counts of fault runs by class as JSON"
     group = parser.getgroup("faults")
     group.addoption("--faults-report", type=Path, metavar="PATH", help=help_)
-    group.addoption("--subset", action="store_true", help="strike at some moments instead of at every one")
+    group.addoption("--subset", action="store_true", help="inject faults at only a sample of the points")
 
 
 def pytest_configure(config: pytest.Config) -> None:

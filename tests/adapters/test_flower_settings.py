@@ -50,7 +50,7 @@ def test_a_strategy_without_an_equivalent_is_rejected():
 
 class Plain(strategy.FedAvg):
     def start(self, grid, initial_arrays, num_rounds, **options):
-        raise AssertionError("it is not to be run")
+        raise AssertionError("must not be called")
 
     def configure_train(self, server_round, arrays, config, grid):
         if server_round == 3:

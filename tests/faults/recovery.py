@@ -67,7 +67,7 @@ def measure_and_report(description: str, measure: Measure, goals: Goals) -> int:
     """
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--times", type=int, default=20, help="kills of each kind [default: 20]")
-    parser.add_argument("--seed", type=int, default=1, help="of the moments [default: 1]")
+    parser.add_argument("--seed", type=int, default=1, help="seed for kill times [default: 1]")
     parser.add_argument("--json", type=Path, metavar="FILE", help="add the figures to those in FILE")
     options = parser.parse_args()
     found = rows(measure(options.times, options.seed), goals)

@@ -309,8 +309,8 @@ def simulate(hours: float, seed: int) -> int:
 def main() -> int:
     """Run the soak test and print the table. Return 1 if there were problems."""
     parser = argparse.ArgumentParser(description="Kill and stop processes of jobs on this machine for a while.")
-    parser.add_argument("--minutes", type=float, default=30.0, help="how long [default: 30]")
-    parser.add_argument("--seed", type=int, default=1, help="of the faults [default: 1]")
+    parser.add_argument("--minutes", type=float, default=30.0, help="duration [default: 30]")
+    parser.add_argument("--seed", type=int, default=1, help="seed for the faults [default: 1]")
     parser.add_argument("--simulated-hours", type=float, help="disturb the operator on a simulated cluster instead")
     options = parser.parse_args()
     if options.simulated_hours is not None:

@@ -29,7 +29,7 @@ def files() -> tuple[Path, ...]:
     try:
         listed = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip("this is no git checkout")
+        pytest.skip("not a git checkout")
     return tuple(path for name in listed.split("\0") if name and (ROOT / (path := Path(name))).is_file())
 
 

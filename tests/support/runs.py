@@ -169,7 +169,7 @@ class LiveRun:
         try:
             return self.process.wait(seconds)
         except subprocess.TimeoutExpired:
-            raise AssertionError(f"no end within {seconds:g} s; it printed:\n{self.output}") from None
+            raise AssertionError(f"still running after {seconds:g} s; it printed:\n{self.output}") from None
 
     def wait_until(self, condition: Callable[[], object], what: str, seconds: float = CHANGE_SECONDS) -> None:
         """Wait for something that happens while it runs."""

@@ -176,7 +176,7 @@ class LiveJob:
             try:
                 code = self._process.wait(deadline - time.monotonic())
             except subprocess.TimeoutExpired:
-                raise AssertionError(f"no end within {RUN_SECONDS:g} s; it printed:\n{self.output}") from None
+                raise AssertionError(f"still running after {RUN_SECONDS:g} s; it printed:\n{self.output}") from None
             if code >= 0:
                 return code
             self._between(self)

@@ -408,7 +408,7 @@ def _at_once(coroutine: Coroutine[Any, Any, Any]) -> Any:
         coroutine.send(None)
     except StopIteration as done:
         return done.value
-    raise AssertionError("it waits")
+    raise AssertionError("the coroutine suspended unexpectedly")
 
 
 def ready_status(pod: Document, ip: str, now: datetime) -> Document:
