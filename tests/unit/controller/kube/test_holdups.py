@@ -262,7 +262,8 @@ async def test_events_that_cannot_be_listed_are_asked_for_again(world, error):
 
 
 @within(watching, creating())
-async def test_an_operator_that_may_not_list_events_asks_rarely(world):
+async def test_an_operator_that_may_not_list_events_asks_rarely_and_warns_once(world, caplog):
     world.api.fail("list", refused("events is forbidden"), times=100)
     await asyncio.sleep(3600)
     assert len(world.asked()) <= 3600 / pods.MAX_PAUSE_SECONDS
+    assert caplog.text.count("events is forbidden") == 1

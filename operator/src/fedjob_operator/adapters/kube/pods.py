@@ -269,6 +269,7 @@ class HoldUps:
         self._notified = asyncio.Event()
         self._looks: dict[str, int] = {}
         """Number of looks at each pod that is held up."""
+        self._was_refused = False
 
     def notify(self) -> None:
         """Check again whether a pod is held up."""
@@ -290,8 +291,11 @@ class HoldUps:
                 await self._look([pod for pod in held if pod.since + PATIENCE <= self.clock()])
                 pause = min(PAUSE_SECONDS * max(1, *self._looks.values()), MAX_PAUSE_SECONDS)
             except ApiError as error:
-                log.warning("cannot list the Events of pods that do not start: %s", error)
-                pause = MAX_PAUSE_SECONDS if isinstance(error, ApiRefusedError) else PAUSE_SECONDS
+                is_refused = isinstance(error, ApiRefusedError)
+                if not (is_refused and self._was_refused):
+                    log.warning("cannot list the Events of pods that do not start: %s", error)
+                self._was_refused |= is_refused
+                pause = MAX_PAUSE_SECONDS if is_refused else PAUSE_SECONDS
             await asyncio.sleep(pause)
 
     async def _look(self, held: list[HeldUp]) -> None:
