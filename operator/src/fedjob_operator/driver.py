@@ -313,6 +313,17 @@ class Dependencies:
     """Unique ids of the pods that wait for resources that others hold."""
 
 
+@contextlib.asynccontextmanager
+async def background(work: Coroutine[Any, Any, None], name: str) -> AsyncIterator[asyncio.Task[None]]:
+    """Run a task alongside the body, and cancel it at the end."""
+    task = asyncio.get_running_loop().create_task(work, name=name)
+    try:
+        yield task
+    finally:
+        task.cancel()
+        await asyncio.wait({task})
+
+
 class JobDriver:
     """Drives one job."""
 
@@ -321,7 +332,7 @@ class JobDriver:
         self._shared = shared
         self._log_fields: dict[str, object] = {"job": str(key)}
         api, clock = shared.api, shared.clock
-        self.cache = PodCache(key, self._pod_changed, shared.without_room)
+        self.cache = PodCache(key, lambda: self.reconciler.wake(), shared.without_room)  # noqa: PLW0108 - created below
         self._pods = KubePods(
             api, self.cache, shared.settings, shared.job_key(key.uid), clock, failed=self.refresh_soon
         )
@@ -335,7 +346,7 @@ class JobDriver:
             job_key=shared.job_key,
             want_model=shared.want_model,
         )
-        self.reconciler = Reconciler(
+        self.reconciler: Reconciler = Reconciler(
             store=self.store,
             pods=self._pods,
             programs=shared.programs(self._pods),
@@ -354,22 +365,12 @@ class JobDriver:
     async def run(self) -> None:
         """Drive the job until it is deleted."""
         task_fields.set(self._log_fields)
-        loop = asyncio.get_running_loop()
-        beside = {
-            loop.create_task(self._keep_fresh(), name=f"refresh {self._key}"),
-            loop.create_task(self._hold_ups.run(), name=f"hold-ups {self._key}"),
-        }
-        try:
-            # Wait until the job's pods are listed: an unknown pod would be created again, and refused.
-            await self.cache.listed.wait()
-            await self.reconciler.run()
-        finally:
-            for task in beside:
-                task.cancel()
-            try:
-                await asyncio.wait(beside)
-            finally:
-                self.cache.close()
+        with contextlib.closing(self.cache):
+            async with background(self._keep_fresh(), f"refresh {self._key}"):
+                # Wait until the job's pods are listed: an unknown pod would be created again, and refused.
+                await self.cache.listed.wait()
+                async with background(self._hold_ups.run(), f"hold-ups {self._key}"):
+                    await self.reconciler.run()
 
     async def _keep_fresh(self) -> None:
         while True:
@@ -385,10 +386,6 @@ class JobDriver:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(REFRESH_SECONDS * random.uniform(0.8, 1.0)):  # noqa: S311 - jitter
                     await self._stale.wait()
-
-    def _pod_changed(self) -> None:
-        self._hold_ups.notify()
-        self.reconciler.wake()
 
     def _passed(self, seconds: float) -> None:
         self._shared.metrics.passes.inc()

@@ -9,12 +9,12 @@ import logging
 import os
 import secrets
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Callable
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 import aiohttp
 
@@ -30,7 +30,7 @@ from fedjob_operator.api.types import as_object
 from fedjob_operator.build.names import MANAGED_BY_LABEL, MANAGER
 from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.context import Platform
-from fedjob_operator.driver import END_SECONDS, Dependencies, JobDriver, Supervisor, Watches
+from fedjob_operator.driver import END_SECONDS, Dependencies, JobDriver, Supervisor, Watches, background
 from fedjob_operator.health import HealthServer, Heart, ProbeResult
 from fedjob_operator.ports import Programs
 from fedjob_protocol.errors import FedJobError
@@ -141,7 +141,7 @@ class _Operator:
             health = HealthServer(host, self._settings.health_port, alive=self._heart.verdict, ready=self._readiness)
             stack.callback(health.close)
             stack.callback(self._metrics.serve(host, self._settings.metrics_port))
-            _ = await stack.enter_async_context(_background(self._heart.run(), "heart"))
+            _ = await stack.enter_async_context(background(self._heart.run(), "heart"))
             log.info("health on port %d of %s", health.server_port, host)
             for client in (self._api, self._own_api, self._lease_api):
                 stack.push_async_callback(client.close)
@@ -152,8 +152,8 @@ class _Operator:
             stack.push_async_callback(asyncio.to_thread, self._watches.stop)
             stack.push_async_callback(self._lease.release)
             stack.push_async_callback(self._lead, False)
-            keeping = await stack.enter_async_context(_background(self._lease.run(), "lease"))
-            guarding = await stack.enter_async_context(_background(self._guard_key(key), "key"))
+            keeping = await stack.enter_async_context(background(self._lease.run(), "lease"))
+            guarding = await stack.enter_async_context(background(self._guard_key(key), "key"))
             stack.callback(log.info, "stopping")
             ended, _ = await asyncio.wait({keeping, guarding}, return_when=asyncio.FIRST_COMPLETED)
             ended.pop().result()
@@ -232,17 +232,6 @@ def _platform(jobs: JobSettings, key: bytes) -> Platform:
         active_deadline_seconds=jobs.active_deadline_seconds,
         ttl_seconds_after_finished=jobs.ttl_seconds_after_finished,
     )
-
-
-@asynccontextmanager
-async def _background(work: Coroutine[Any, Any, None], name: str) -> AsyncIterator[asyncio.Task[None]]:
-    """Run a task alongside the body, and cancel it at the end."""
-    task = asyncio.get_running_loop().create_task(work, name=name)
-    try:
-        yield task
-    finally:
-        task.cancel()
-        await asyncio.wait({task})
 
 
 class KeyUnusableError(FedJobError):

@@ -110,7 +110,6 @@ class World:
 
     def changed(self):
         self.woken += 1
-        self.hold_ups.notify()
 
     def why(self, index=0, role=PodRole.CLIENT):
         return next(view.waiting for view in self.cache.pods() if (view.role, view.index) == (role, index))

@@ -12,7 +12,6 @@ Pods are created under deterministic names, never changed, and deleted by unique
 """
 
 import asyncio
-import contextlib
 import logging
 import re
 from collections.abc import Callable, Iterable
@@ -193,7 +192,7 @@ class PodCache:
         waits = held_up(document)
         why = before.why if before and waits else None
         now = self._entries[uid] = _Entry(seen, self._ticks, waits, why)
-        return before is None or before.view != now.view or before.held_up != waits
+        return before is None or before.view != now.view
 
     def _bury(self, uid: str) -> None:
         self._ticks += 1
@@ -266,29 +265,22 @@ class HoldUps:
     clock: Callable[[], datetime]
 
     def __post_init__(self) -> None:
-        self._notified = asyncio.Event()
         self._looks: dict[str, int] = {}
         """Number of looks at each pod that is held up."""
         self._was_refused = False
 
-    def notify(self) -> None:
-        """Check again whether a pod is held up."""
-        self._notified.set()
-
     async def run(self) -> None:
         """Look whenever a pod is held up; until cancelled."""
         while True:
-            self._notified.clear()
-            held = self.cache.held_up()
-            due = min((pod.since for pod in held), default=None)
-            left = None if due is None else (due + PATIENCE - self.clock()).total_seconds()
-            if left is None or left > 0:
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(left):
-                        await self._notified.wait()
+            now, held = self.clock(), self.cache.held_up()
+            overdue = [pod for pod in held if pod.since + PATIENCE <= now]
+            if not overdue:
+                # A pod that gets held up during this pause is not overdue before its end.
+                first = min([now, *(pod.since for pod in held)])
+                await asyncio.sleep((first + PATIENCE - now).total_seconds())
                 continue
             try:
-                await self._look([pod for pod in held if pod.since + PATIENCE <= self.clock()])
+                await self._look(overdue)
                 pause = min(PAUSE_SECONDS * max(1, *self._looks.values()), MAX_PAUSE_SECONDS)
             except ApiError as error:
                 is_refused = isinstance(error, ApiRefusedError)
