@@ -9,7 +9,7 @@ from prometheus_client.metrics_core import Metric
 from fedjob.doctor import SMALL_JOB
 from fedjob_aggregator.metrics import MetricsRecorder as AggregatorRecorder
 from fedjob_client.metrics import MetricsRecorder as ClientRecorder
-from fedjob_operator.adapters.metrics import OperatorMetrics
+from fedjob_operator.adapters.metrics import EVENTS, REQUESTS, WRITES, OperatorMetrics
 from fedjob_operator.api.status import Metric as Value
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -49,9 +49,9 @@ def _operator() -> CollectorRegistry:
         jobs=lambda: [job.model_copy(update={"status": status})],
         is_leading=lambda: False,
     )
-    figures.request("get", "200")
-    figures.writes.labels(result="written").inc()
-    figures.event(is_written=True)
+    REQUESTS.labels("get", "200")
+    WRITES.labels("written")
+    EVENTS.labels("written")
     return figures.registry
 
 

@@ -23,6 +23,7 @@ import aiohttp
 import kopf
 from typing_extensions import override
 
+from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.client import KubeClient, Login
 from fedjob_operator.adapters.kube.documents import (
     JOBS,
@@ -43,7 +44,6 @@ from fedjob_operator.adapters.kube.documents import (
 )
 from fedjob_operator.adapters.kube.pods import WATCHED, HoldUps, KubePods, PodCache
 from fedjob_operator.adapters.kube.store import KubeJobStore
-from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase, as_object
 from fedjob_operator.api.v1alpha1 import GROUP, PLURAL, VERSION, FederatedJob
@@ -306,7 +306,6 @@ class Dependencies:
     on_change: OnChange
     want_model: Callable[[str], tuple[PodView, ...]]
     """Called with the unique id of a job whose model another one is about to fetch; returns the job's pods."""
-    metrics: OperatorMetrics
     refusing: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while the refusal of an invalid spec is written."""
     without_room: set[str] = field(default_factory=set)
@@ -342,7 +341,6 @@ class JobDriver:
             key,
             clock,
             refusing=shared.refusing,
-            on_write=lambda result: shared.metrics.writes.labels(result=result).inc(),
             job_key=shared.job_key,
             want_model=shared.want_model,
         )
@@ -388,15 +386,15 @@ class JobDriver:
                     await self._stale.wait()
 
     def _passed(self, seconds: float) -> None:
-        self._shared.metrics.passes.inc()
-        self._shared.metrics.pass_seconds.observe(seconds)
+        metrics.PASSES.inc()
+        metrics.PASS_DURATIONS.observe(seconds)
 
     def _changed(self, job: FederatedJob, before: FederatedJobStatus) -> None:
         if job.status.current_round:
             self._log_fields["round"] = job.status.current_round.number
         committed = job.status.rounds.committed - before.rounds.committed
         if committed > 0:
-            self._shared.metrics.rounds.inc(committed)
+            metrics.ROUNDS.inc(committed)
         self._shared.on_change(job, before)
 
 
@@ -421,8 +419,6 @@ class Supervisor:
     """Runs one task per job while this operator leads."""
 
     drive: Callable[[JobKey], JobDriver]
-    on_restart: Callable[[], None]
-    """Called after each unexpected error of a driver."""
 
     def __post_init__(self) -> None:
         self._jobs: dict[str, _Job] = {}
@@ -523,7 +519,7 @@ class Supervisor:
             while error := await self._run(job):
                 if loop.time() - started > STEADY_SECONDS:
                     pause = FIRST_BACKOFF_SECONDS
-                self.on_restart()
+                metrics.RESTARTS.inc()
                 what = f"{type(error).__name__}: {error}"
                 message = "reconciling job %s failed, retrying in %g s: %s"
                 log.error(message, job.key, pause, what, exc_info=error if what != reported else None)

@@ -86,10 +86,7 @@ class _Operator:
         self._settings = settings
         self._login = login
         self._shared: Dependencies | None = None
-        self._supervisor = Supervisor(
-            drive=self._drive,
-            on_restart=lambda: self._metrics.restarts.inc(),  # noqa: PLW0108 - created below
-        )
+        self._supervisor = Supervisor(drive=self._drive)
         self._metrics = OperatorMetrics(
             pods=self._supervisor.pods,
             phases=self._supervisor.phases,
@@ -97,12 +94,8 @@ class _Operator:
             is_leading=lambda: self._supervisor.is_leading,
         )
         # Separate clients: whatever blocks the first one, the Lease is renewed.
-        self._api, self._own_api, self._lease_api = (
-            KubeClient(login, at_once=at_once, on_request=self._metrics.request) for at_once in (20, 2, 2)
-        )
-        self._events = EventWriter(
-            self._own_api, instance=settings.identity, clock=utc_now, on_event=self._metrics.event
-        )
+        self._api, self._own_api, self._lease_api = (KubeClient(login, at_once=at_once) for at_once in (20, 2, 2))
+        self._events = EventWriter(self._own_api, instance=settings.identity, clock=utc_now)
         self._lease = LeaseKeeper(
             self._lease_api,
             namespace=settings.namespace,
@@ -168,7 +161,6 @@ class _Operator:
             clock=utc_now,
             on_change=self._events.report,
             want_model=self._supervisor.want_model,
-            metrics=self._metrics,
         )
 
     async def _lead(self, leads: bool) -> None:  # noqa: FBT001 - a callback

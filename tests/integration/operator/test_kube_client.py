@@ -11,6 +11,7 @@ from aiohttp import web
 from fedjob_operator.adapters.kube import client as clients
 from fedjob_operator.adapters.kube.client import KubeClient, LoginError, log_in
 from fedjob_operator.adapters.kube.documents import JOBS, LEASES, PODS, ApiRefusedError, ApiUnavailableError
+from fedjob_operator.adapters.metrics import REQUESTS
 from tests.integration.operator.http_api import HttpApi, kubeconfig, serving
 
 POD = "/api/v1/namespaces/lab/pods/p"
@@ -21,14 +22,19 @@ def status(code, reason="", message="no", **headers):
     return (code, {"kind": "Status", "message": message, "reason": reason}, headers)
 
 
+def counted():
+    [metric] = REQUESTS.collect()
+    return {tuple(sample.labels.values()): sample.value for sample in metric.samples if sample.name.endswith("_total")}
+
+
 @asynccontextmanager
 async def meeting(tmp_path, **options):
     async with serving(HttpApi()) as api:
-        counted = []
+        REQUESTS.clear()
         login = await log_in(kubeconfig(tmp_path, api.url), None)
-        client = KubeClient(login, on_request=lambda verb, code: counted.append((verb, code)), **options)
+        client = KubeClient(login, **options)
         try:
-            yield api, client, counted
+            yield api, client
         finally:
             await client.close()
 
@@ -41,12 +47,12 @@ def _fast(monkeypatch):
 
 
 async def test_an_object_is_read_with_our_token(tmp_path):
-    async with meeting(tmp_path) as (api, client, counted):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, FINE)
         assert await client.get(PODS, "lab", "p") == FINE[1]
         [(_, path, headers, _)] = api.requests
         assert (path, headers["Authorization"]) == (POD, "Bearer t0ken")
-        assert counted == [("get", "200")]
+        assert counted() == {("get", "200"): 1}
 
 
 CALLS = [
@@ -95,7 +101,7 @@ CALLS = [
     ("call", "method", "path", "body", "content"), CALLS, ids=[call[1] + call[2][-8:] for call in CALLS]
 )
 async def test_what_is_sent(tmp_path, call, method, path, body, content):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer(method, path.partition("?")[0], FINE)
         await call(client)
         [(seen_method, seen_path, headers, sent)] = api.requests
@@ -104,7 +110,7 @@ async def test_what_is_sent(tmp_path, call, method, path, body, content):
 
 
 async def test_a_list_is_fetched_in_pieces(tmp_path):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         pages = [
             (200, {"metadata": {"continue": "next"}, "items": [{"n": 1}, {"n": 2}]}, {}),
             (200, {"metadata": {}, "items": [{"n": 3}]}, {}),
@@ -117,7 +123,7 @@ async def test_a_list_is_fetched_in_pieces(tmp_path):
 
 
 async def test_a_list_that_took_too_long_begins_anew(tmp_path):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer(
             "GET",
             "/api/v1/pods",
@@ -129,7 +135,7 @@ async def test_a_list_that_took_too_long_begins_anew(tmp_path):
 
 
 async def test_no_more_is_fetched_than_was_asked_for(tmp_path):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", "/api/v1/pods", (200, {"metadata": {"continue": "next"}, "items": [{"n": 1}]}, {}))
         assert len(await client.list(PODS, None, limit=1)) == 1
         assert len(api.requests) == 1
@@ -137,14 +143,14 @@ async def test_no_more_is_fetched_than_was_asked_for(tmp_path):
 
 @pytest.mark.parametrize("code", [429, 500, 502, 503, 504])
 async def test_what_may_succeed_later_is_tried_again(tmp_path, code):
-    async with meeting(tmp_path) as (api, client, counted):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, status(code), status(code), FINE)
         assert await client.get(PODS, "lab", "p") == FINE[1]
-        assert counted == [("get", str(code))] * 2 + [("get", "200")]
+        assert counted() == {("get", str(code)): 2, ("get", "200"): 1}
 
 
 async def test_the_server_says_how_long_to_wait(tmp_path):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, (429, {}, {"Retry-After": "1"}), FINE)
         began = time.monotonic()
         await client.get(PODS, "lab", "p")
@@ -152,7 +158,7 @@ async def test_the_server_says_how_long_to_wait(tmp_path):
 
 
 async def test_without_an_answer_it_is_given_up_after_a_while(tmp_path):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, status(503, message="the server is shutting down"))
         with pytest.raises(ApiUnavailableError, match=f"GET {POD}: the server is shutting down"):
             await client.get(PODS, "lab", "p")
@@ -165,7 +171,7 @@ async def test_a_server_that_hangs_is_given_up_after_a_while(tmp_path, monkeypat
     async def hang(_):
         await asyncio.sleep(30)
 
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, hang)
         with pytest.raises(ApiUnavailableError):
             await client.get(PODS, "lab", "p")
@@ -191,14 +197,14 @@ async def test_an_answer_that_breaks_off_is_asked_for_again(tmp_path):
     async def whole(_):
         return web.json_response(FINE[1])
 
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, cut, whole)
         assert await client.get(PODS, "lab", "p") == FINE[1]
 
 
 @pytest.mark.parametrize("code", [400, 403, 409, 422])
 async def test_a_no_is_not_asked_again(tmp_path, code):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, status(code, "Why", "in the server's words"))
         with pytest.raises(ApiRefusedError, match="in the server's words") as caught:
             await client.get(PODS, "lab", "p")
@@ -208,7 +214,7 @@ async def test_a_no_is_not_asked_again(tmp_path, code):
 
 
 async def test_what_does_not_exist_is_none(tmp_path):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, status(404, "NotFound", "there is none"))
         assert await client.get(PODS, "lab", "p") is None
         assert len(api.requests) == 1
@@ -218,21 +224,21 @@ async def test_a_no_without_words_names_the_request(tmp_path):
     async def gateway(_):
         return web.Response(status=403, body=b"<html>Forbidden</html>")
 
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, gateway)
         with pytest.raises(ApiRefusedError, match=f"GET {POD}: status 403"):
             await client.get(PODS, "lab", "p")
 
 
 async def test_a_token_that_is_no_longer_accepted_is_read_again(tmp_path):
-    async with meeting(tmp_path) as (api, client, counted):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, status(401), FINE)
         assert await client.get(PODS, "lab", "p") == FINE[1]
-        assert [code for _, code in counted] == ["401", "200"]
+        assert counted() == {("get", "401"): 1, ("get", "200"): 1}
 
 
 async def test_one_that_is_never_accepted_is_said_to_be_so(tmp_path):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         api.answer("GET", POD, status(401, "Unauthorized", "Unauthorized"))
         with pytest.raises(ApiRefusedError) as caught:
             await client.get(PODS, "lab", "p")
@@ -251,14 +257,14 @@ async def test_only_so_many_requests_are_under_way(tmp_path):
         under_way -= 1
         return web.json_response({})
 
-    async with meeting(tmp_path, at_once=3) as (api, client, _):
+    async with meeting(tmp_path, at_once=3) as (api, client):
         api.answer("GET", POD, slow)
         await asyncio.gather(*(client.get(PODS, "lab", "p") for _ in range(12)))
         assert most == 3
 
 
 async def test_names_cannot_lead_elsewhere(tmp_path):
-    async with meeting(tmp_path) as (api, client, _):
+    async with meeting(tmp_path) as (api, client):
         assert await client.get(PODS, "lab", "p?x=1#y") is None
         assert "%3F" in api.requests[0][1]
 

@@ -13,7 +13,6 @@ import pytest
 
 import fedjob_operator
 from fedjob_operator.adapters.kube.documents import JOBS, PODS
-from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.types import dump
 from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core import actions
@@ -71,7 +70,7 @@ class World:
     def __init__(self):
         self.trace = Trace()
         self.api, self.programs = TracedApi(self.trace), FakePrograms(answer)
-        self.supervisor = Supervisor(drive=self.drive, on_restart=pytest.fail)
+        self.supervisor = Supervisor(drive=self.drive)
         registry = Watches(pytest.fail, self.supervisor).registry(asyncio.Event())
         self.handlers = {handler.id: handler.fn for handler in registry._watching.get_all_handlers()}
 
@@ -85,7 +84,6 @@ class World:
             clock=now,
             on_change=lambda *_: None,
             want_model=pytest.fail,
-            metrics=OperatorMetrics(pods=tuple, phases=tuple, jobs=tuple, is_leading=lambda: True),
         )
         return JobDriver(key, shared)
 

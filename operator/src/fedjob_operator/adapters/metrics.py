@@ -6,7 +6,6 @@ Only the metrics of unfinished jobs have a job's name as a label, and disappear 
 from collections import Counter as Tally
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from types import MappingProxyType
 from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, start_http_server
@@ -22,18 +21,25 @@ from fedjob_operator.core.observed import PodPhase, PodRole, PodView
 
 MAX_JOB_METRICS: Final = 10
 """Most metrics of one job's model."""
-JOB_NUMBERS: Final = MappingProxyType(
-    {
-        "rounds_committed": "Committed rounds of the job.",
-        "rounds": "Rounds in the job's spec.",
-        "clients_ready": "Clients of the job that are ready to train.",
-        "clients": "Clients in the job's spec.",
-        "gpus_held": "GPUs of the job's scheduled pods.",
-        "gpus_waiting": "GPUs of the job's pods that are not scheduled yet.",
-        "last_round_timestamp_seconds": "Time of the last committed round; before round 0, the job's creation.",
-    }
-)
 PASS_BUCKETS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+
+COUNTERS: Final = CollectorRegistry()
+PASSES: Final = Counter("fedjob_passes", "Reconciliations.", registry=COUNTERS)
+PASS_DURATIONS: Final = Histogram(
+    "fedjob_pass_seconds",
+    "Duration of a reconciliation in seconds, including the status write.",
+    registry=COUNTERS,
+    buckets=PASS_BUCKETS,
+)
+WRITES: Final = Counter("fedjob_status_writes", "Status writes by result.", ["result"], registry=COUNTERS)
+REQUESTS: Final = Counter(
+    "fedjob_api_requests", "Requests to the API server by verb and status.", ["verb", "code"], registry=COUNTERS
+)
+ROUNDS: Final = Counter("fedjob_rounds_committed", "Committed rounds.", registry=COUNTERS)
+EVENTS: Final = Counter("fedjob_events", "Events by result.", ["result"], registry=COUNTERS)
+RESTARTS: Final = Counter(
+    "fedjob_job_tasks_restarted", "Restarts of a job's reconcile loop after an unexpected error.", registry=COUNTERS
+)
 
 
 @dataclass(eq=False, kw_only=True)
@@ -49,36 +55,8 @@ class OperatorMetrics(Collector):
 
     def __post_init__(self) -> None:
         self.registry = CollectorRegistry()
-        self.passes = Counter("fedjob_passes", "Reconciliations.", registry=self.registry)
-        self.pass_seconds = Histogram(
-            "fedjob_pass_seconds",
-            "Duration of a reconciliation in seconds, including the status write.",
-            registry=self.registry,
-            buckets=PASS_BUCKETS,
-        )
-        self.writes = Counter("fedjob_status_writes", "Status writes by result.", ["result"], registry=self.registry)
-        self._requests = Counter(
-            "fedjob_api_requests",
-            "Requests to the API server by verb and status.",
-            ["verb", "code"],
-            registry=self.registry,
-        )
-        self.rounds = Counter("fedjob_rounds_committed", "Committed rounds.", registry=self.registry)
-        self._events = Counter("fedjob_events", "Events by result.", ["result"], registry=self.registry)
-        self.restarts = Counter(
-            "fedjob_job_tasks_restarted",
-            "Restarts of a job's reconcile loop after an unexpected error.",
-            registry=self.registry,
-        )
+        self.registry.register(COUNTERS)
         self.registry.register(self)
-
-    def request(self, verb: str, code: str) -> None:
-        """Count a request to the API server."""
-        self._requests.labels(verb=verb, code=code).inc()
-
-    def event(self, is_written: bool) -> None:  # noqa: FBT001 - a callback
-        """Count an Event."""
-        self._events.labels(result="written" if is_written else "dropped").inc()
 
     def serve(self, host: str, port: int) -> Callable[[], None]:
         """Serve the page from its own thread; return a function that stops it."""
@@ -107,12 +85,12 @@ class OperatorMetrics(Collector):
             for state in PodPhase:
                 pods.add_metric([role.value, state.value], states[role, state])
         yield pods
-        yield from _unfinished(job for job in self.jobs() if not is_finished(job.status))
+        yield from _unfinished([job for job in self.jobs() if not is_finished(job.status)])
         leading = int(self.is_leading())
         yield GaugeMetricFamily("fedjob_leading", "1 if this operator runs the jobs, otherwise 0.", value=leading)
 
 
-def _unfinished(jobs: Iterable[FederatedJob]) -> Iterator[GaugeMetricFamily]:
+def _unfinished(jobs: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
     """Yield the metrics of jobs by name."""
     labels = ["namespace", "job_name"]  # Prometheus itself uses the label "job"
     info = GaugeMetricFamily(
@@ -121,26 +99,32 @@ def _unfinished(jobs: Iterable[FederatedJob]) -> Iterator[GaugeMetricFamily]:
     metric = GaugeMetricFamily(
         "fedjob_job_metric", "Metrics of the newest evaluated model.", labels=[*labels, "metric"]
     )
-    numbers = {
-        name: GaugeMetricFamily(f"fedjob_job_{name}", meaning, labels=labels) for name, meaning in JOB_NUMBERS.items()
-    }
     for job in jobs:
         meta, status = job.metadata, job.status
         values = [meta.namespace, meta.name]
         info.add_metric([*values, status.phase, status.reason or ""], 1)
         for item in status.metrics[:MAX_JOB_METRICS]:
             metric.add_metric([*values, item.name], item.value)
-        last = next((row.committed_at for row in reversed(status.recent_rounds)), None) or meta.creation_timestamp
-        gpus = status.gpus or Gpus()
-        found = {
-            "rounds_committed": max(status.rounds.committed, 0),
-            "rounds": job.spec.rounds,
-            "clients_ready": status.clients.ready,
-            "clients": status.clients.desired,
-            "gpus_held": gpus.held,
-            "gpus_waiting": gpus.waiting,
-            "last_round_timestamp_seconds": last.timestamp() if last else 0.0,
-        }
-        for name, value in found.items():
-            numbers[name].add_metric(values, value)
-    yield from (info, metric, *numbers.values())
+    yield from (info, metric)
+
+    def gauge(name: str, meaning: str, value: Callable[[FederatedJob], float]) -> GaugeMetricFamily:
+        family = GaugeMetricFamily(f"fedjob_job_{name}", meaning, labels=labels)
+        for job in jobs:
+            family.add_metric([job.metadata.namespace, job.metadata.name], value(job))
+        return family
+
+    yield gauge("rounds_committed", "Committed rounds of the job.", lambda job: max(job.status.rounds.committed, 0))
+    yield gauge("rounds", "Rounds in the job's spec.", lambda job: job.spec.rounds)
+    yield gauge("clients_ready", "Clients of the job that are ready to train.", lambda job: job.status.clients.ready)
+    yield gauge("clients", "Clients in the job's spec.", lambda job: job.status.clients.desired)
+    yield gauge("gpus_held", "GPUs of the job's scheduled pods.", lambda job: (job.status.gpus or Gpus()).held)
+    meaning = "GPUs of the job's pods that are not scheduled yet."
+    yield gauge("gpus_waiting", meaning, lambda job: (job.status.gpus or Gpus()).waiting)
+    meaning = "Time of the last committed round; before round 0, the job's creation."
+    yield gauge("last_round_timestamp_seconds", meaning, _last_round_time)
+
+
+def _last_round_time(job: FederatedJob) -> float:
+    last = next((row.committed_at for row in reversed(job.status.recent_rounds)), None)
+    last = last or job.metadata.creation_timestamp
+    return last.timestamp() if last else 0.0

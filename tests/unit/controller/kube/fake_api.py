@@ -12,6 +12,7 @@ from fedjob_operator.adapters.kube.documents import (
     name_of,
     uid_of,
 )
+from fedjob_operator.adapters.metrics import COUNTERS
 
 
 def absent(what="it"):
@@ -146,6 +147,17 @@ class FakeApi:
         document["metadata"] = {**meta(document), "uid": uid, "resourceVersion": str(self._version)}
         self.objects[kind.plural, meta(document).get("namespace"), name_of(document)] = document
         return document
+
+
+def counting():
+    """Return a function that reads how much one of the operator's counters has grown since now."""
+    before = [sample for metric in COUNTERS.collect() for sample in metric.samples]
+
+    def grown(name, **labels):
+        start = sum(sample.value for sample in before if (sample.name, sample.labels) == (name, labels))
+        return (COUNTERS.get_sample_value(name, labels) or 0) - start
+
+    return grown
 
 
 def unavailable():

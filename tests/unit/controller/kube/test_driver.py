@@ -5,7 +5,6 @@ from contextlib import asynccontextmanager
 
 from fedjob_operator import driver as drivers
 from fedjob_operator.adapters.kube.documents import JOBS, PODS, SERVICES
-from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.status import Images
 from fedjob_operator.api.types import Phase
 from fedjob_operator.build.settings import JobSettings
@@ -13,7 +12,7 @@ from fedjob_operator.core.context import Platform
 from fedjob_operator.driver import Dependencies, JobDriver
 from fedjob_operator.ports import CallError
 from tests.support.virtual_time import now, settle
-from tests.unit.controller.kube.fake_api import FakeApi, unavailable
+from tests.unit.controller.kube.fake_api import FakeApi, counting, unavailable
 from tests.unit.controller.kube.test_store import KEY, document
 from tests.unit.controller.virtual import in_virtual_time, within
 
@@ -29,7 +28,7 @@ class World:
     def __init__(self):
         self.api = FakeApi()
         self.told = []
-        self.metrics = OperatorMetrics(pods=list, phases=list, jobs=list, is_leading=lambda: True)
+        self.figure = counting()
         shared = Dependencies(
             api=self.api,
             settings=JobSettings(),
@@ -39,16 +38,12 @@ class World:
             clock=now,
             on_change=lambda job, before: self.told.append((before.phase, job.status.phase)),
             want_model=lambda _: (),
-            metrics=self.metrics,
         )
         self.driver = JobDriver(KEY, shared)
         self.task = None
 
     def pods(self):
         return sorted(name for plural, _, name in self.api.objects if plural == "pods")
-
-    def figure(self, name, **labels):
-        return self.metrics.registry.get_sample_value(name, labels)
 
 
 @asynccontextmanager

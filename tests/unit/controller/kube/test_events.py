@@ -1,5 +1,7 @@
 """What is told of a job, and that telling holds nothing up."""
 
+from functools import partial
+
 import pytest
 
 from fedjob_operator.adapters.kube.events import BURST, MAX_WAITING, WINDOW_SECONDS, EventWriter, changes, event
@@ -7,7 +9,7 @@ from fedjob_operator.api.status import Clients, CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import Phase
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import JobBuilder, at
-from tests.unit.controller.kube.fake_api import FakeApi, refused, unavailable
+from tests.unit.controller.kube.fake_api import FakeApi, counting, refused, unavailable
 
 
 def status(phase=Phase.RUNNING, reason=Reason.ROUND_IN_PROGRESS, message="", **more):
@@ -69,14 +71,9 @@ def test_what_happened_once_has_one_name():
 class Telling:
     def __init__(self):
         self.api = FakeApi()
-        self.results = []
+        self.count = partial(counting(), "fedjob_events_total")
         self.seconds = 0.0
-        self.writer = EventWriter(
-            self.api,
-            instance="op",
-            clock=lambda: at(self.seconds),
-            on_event=self.results.append,
-        )
+        self.writer = EventWriter(self.api, instance="op", clock=lambda: at(self.seconds))
 
     def tell(self, message):
         job = JobBuilder().build()
@@ -91,7 +88,7 @@ async def test_one_that_cannot_be_written_is_dropped_and_the_next_one_written(er
     telling.tell("a")
     telling.tell("b")
     await telling.writer.close(5)
-    assert telling.results == [False, True]
+    assert telling.count(result="dropped") == telling.count(result="written") == 1
 
 
 async def test_a_job_that_keeps_changing_does_not_flood_the_cluster():
@@ -99,11 +96,11 @@ async def test_a_job_that_keeps_changing_does_not_flood_the_cluster():
     for number in range(100):
         telling.tell(f"n{number}")
     await telling.writer.close(5)
-    assert telling.results.count(True) == BURST
+    assert telling.count(result="written") == BURST
     telling.seconds = WINDOW_SECONDS + 1
     telling.tell("later")
     await telling.writer.close(5)
-    assert telling.results.count(True) == BURST + 1
+    assert telling.count(result="written") == BURST + 1
 
 
 async def test_what_nobody_writes_does_not_pile_up():
@@ -111,4 +108,4 @@ async def test_what_nobody_writes_does_not_pile_up():
     for number in range(2 * MAX_WAITING):
         telling.seconds += WINDOW_SECONDS
         telling.tell(f"n{number}")
-    assert telling.results.count(False) == MAX_WAITING
+    assert telling.count(result="dropped") == MAX_WAITING

@@ -37,7 +37,6 @@ def store_on(api, refusing=None):
         KEY,
         clock=lambda: at(0),
         refusing=refusing or asyncio.Lock(),
-        on_write=lambda _: None,
         job_key=str,
         want_model=lambda _: (),
     )

@@ -9,6 +9,7 @@ import pytest
 from fedjob_operator.api.types import Phase
 from fedjob_operator.driver import END_SECONDS, MAX_BACKOFF_SECONDS, Supervisor
 from tests.support.virtual_time import settle
+from tests.unit.controller.kube.fake_api import counting
 from tests.unit.controller.kube.pod_documents import pod
 from tests.unit.controller.virtual import in_virtual_time, within
 
@@ -64,20 +65,14 @@ class FakeDriver:
 
 class World:
     def __init__(self):
-        self.running, self.made, self.restarts = [], [], 0
+        self.running, self.made, self.grown = [], [], counting()
         self._ends = {}
-        self.supervisor = Supervisor(
-            drive=self._drive,
-            on_restart=self._restarted,
-        )
+        self.supervisor = Supervisor(drive=self._drive)
 
     def _drive(self, key):
         driver = FakeDriver(key, self)
         self.made.append((key.uid, asyncio.get_running_loop().time()))
         return driver
-
-    def _restarted(self):
-        self.restarts += 1
 
     async def ends(self, uid):
         return await self._queue(uid).get()
@@ -169,7 +164,7 @@ async def test_what_breaks_one_job_begins_it_anew_later_and_later_and_leaves_the
     times = [when for uid, when in world.made if uid == "uid-1"]
     pauses = [after - before for before, after in itertools.pairwise(times)]
     assert world.driven == ["uid-1", "uid-2"]
-    assert len(pauses) == world.restarts == 12
+    assert len(pauses) == world.grown("fedjob_job_tasks_restarted_total") == 12
     assert 0.75 <= pauses[0] <= 1 < pauses[3] < pauses[5] < max(pauses) <= MAX_BACKOFF_SECONDS
     assert [uid for uid, _ in world.made].count("uid-2") == 1
     lines = [record for record in caplog.records if "reconciling job lab/mnist failed" in record.message]

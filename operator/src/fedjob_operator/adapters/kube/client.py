@@ -18,6 +18,7 @@ from kubernetes.aio.client.rest import RESTClientObject
 from kubernetes.aio.config import ConfigException, load_incluster_config, load_kube_config
 from kubernetes.aio.config.kube_config import KubeConfigLoader
 
+from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.documents import (
     ApiRefusedError,
     ApiUnavailableError,
@@ -123,11 +124,10 @@ class KubeClient:
     Methods raise `ApiUnavailableError` without a usable answer in time, and `ApiRefusedError` after a refusal.
     """
 
-    def __init__(self, login: Login, *, at_once: int = 20, on_request: OnRequest = lambda _verb, _code: None) -> None:
+    def __init__(self, login: Login, *, at_once: int = 20) -> None:
         self._login = login
         self._client = ApiClient(login.configuration)
         self._slots = asyncio.Semaphore(at_once)
-        self._on_request = on_request
 
     async def close(self) -> None:
         """Close the connections."""
@@ -223,7 +223,7 @@ class KubeClient:
                 async with asyncio.timeout_at(deadline):
                     status, headers, answer = await self._with_new_credentials(send)
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
-                self._on_request(verb, "none")
+                metrics.REQUESTS.labels(verb, "none").inc()
                 # A time limit that passed has no text, and says less than the failure before.
                 said = f"{type(error).__name__}: {error}" if str(error) else problem
                 status, headers, answer = 0, {}, {"message": said}
@@ -260,7 +260,7 @@ class KubeClient:
                 raw = await response.read()  # type: ignore[no-untyped-call] # as above
             finally:
                 response.response.close()  # after a complete body the connection is in the pool already
-        self._on_request(verb, str(response.status))
+        metrics.REQUESTS.labels(verb, str(response.status)).inc()
         return response.status, response.headers, _document(raw)
 
 

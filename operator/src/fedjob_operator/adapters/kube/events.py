@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.client import KubeClient
 from fedjob_operator.adapters.kube.documents import EVENTS, ApiError, Document
 from fedjob_operator.api.status import FederatedJobStatus
@@ -68,8 +69,6 @@ class EventWriter:
     instance: str
     """Name of this operator."""
     clock: Callable[[], datetime]
-    on_event: Callable[[bool], None]
-    """Called for each Event with whether it was written."""
 
     def __post_init__(self) -> None:
         self._writing: set[asyncio.Task[None]] = set()
@@ -82,7 +81,7 @@ class EventWriter:
         for change in changes(job.status, before):
             now = self.clock()
             if len(self._writing) >= MAX_WAITING or not self._has_room(job.metadata.uid, now):
-                self.on_event(False)
+                metrics.EVENTS.labels("dropped").inc()
                 continue
             document = event(job, change, self.instance, now)
             task = asyncio.get_running_loop().create_task(self._write(document), name="events")
@@ -103,9 +102,9 @@ class EventWriter:
                 await self.api.create(EVENTS, document["metadata"]["namespace"], document)
         except ApiError as error:
             log.debug("failed to write an Event: %s", error)
-            self.on_event(False)
+            metrics.EVENTS.labels("dropped").inc()
         else:
-            self.on_event(True)
+            metrics.EVENTS.labels("written").inc()
 
     def _has_room(self, job_uid: str, now: datetime) -> bool:
         while self._recent and (now - self._recent[0][0]).total_seconds() >= WINDOW_SECONDS:

@@ -10,6 +10,7 @@ from typing import Final
 
 from pydantic import ValidationError
 
+from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.client import KubeClient
 from fedjob_operator.adapters.kube.documents import (
     JOBS,
@@ -53,8 +54,6 @@ class KubeJobStore:
     refusing: asyncio.Lock
     """Held while a refusal is written. Shared by all jobs: one of 1 MB costs the API server up to 8 s of processor
     time, and many at once would keep the operator from renewing its Lease."""
-    on_write: Callable[[str], None]
-    """Called after each status write with ``written``, ``conflict`` or ``failed``."""
     job_key: Callable[[str], str]
     """Returns the key of a job from its unique id."""
     want_model: Callable[[str], tuple[PodView, ...]]
@@ -89,15 +88,7 @@ class KubeJobStore:
 
     async def write_status(self, job: FederatedJob, status: FederatedJobStatus) -> FederatedJob:
         """Replace the status, if the resource is still the version that was read."""
-        result = "failed"
-        try:
-            document = await self._replace_status(job.metadata.resource_version, dump(status))
-            result = "written"
-        except StatusConflictError:
-            result = "conflict"
-            raise
-        finally:
-            self.on_write(result)
+        document = await self._replace_status(job.metadata.resource_version, dump(status))
         # Keep the status that was sent, not the answer: an older CRD drops unknown fields, and the decision would write
         # them again forever.
         metadata = ObjectMeta.model_validate(meta(document), by_alias=True, by_name=False)
@@ -152,11 +143,15 @@ class KubeJobStore:
 
     async def _replace_status(self, version: str, status: Document) -> Document:
         try:
-            return await self.api.replace_status(JOBS, self.key.namespace, self.key.name, status, version=version)
+            written = await self.api.replace_status(JOBS, self.key.namespace, self.key.name, status, version=version)
         except ApiError as error:
             if isinstance(error, ApiRefusedError) and (error.is_conflict or error.is_absent):
+                metrics.WRITES.labels("conflict").inc()
                 raise StatusConflictError(f"job {self.key} changed since it was read: {error}") from error
+            metrics.WRITES.labels("failed").inc()
             raise StoreUnavailableError(f"the status of job {self.key} cannot be written: {error}") from error
+        metrics.WRITES.labels("written").inc()
+        return written
 
 
 def parse(document: Document) -> FederatedJob:
