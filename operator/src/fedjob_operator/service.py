@@ -9,8 +9,8 @@ import logging
 import os
 import secrets
 import time
-from collections.abc import Callable
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -20,7 +20,7 @@ import aiohttp
 
 from fedjob_operator.adapters.http import HttpPrograms
 from fedjob_operator.adapters.kube.client import KubeClient, Login, log_in
-from fedjob_operator.adapters.kube.documents import SECRETS, ApiError, ApiRefusedError, Document, JobKey, text
+from fedjob_operator.adapters.kube.documents import SECRETS, ApiError, ApiRefusedError, Document, text
 from fedjob_operator.adapters.kube.events import EventWriter
 from fedjob_operator.adapters.kube.lease import LeaseKeeper
 from fedjob_operator.adapters.kube.pods import KubePods, through_api_server
@@ -72,146 +72,117 @@ def utc_now() -> datetime:
 async def serve(settings: OperatorSettings) -> None:
     """Run the operator until cancelled; stopping takes a few seconds at most.
 
+    It ends the jobs, the Lease, the watches, the Events and the connections, in this order. Return if another operator
+    must follow, because the key has changed.
+
     Raises:
         LoginError: There are no usable credentials for an API server.
         OSError: A port cannot be listened on.
     """
-    await _Operator(settings, await log_in(settings.kubeconfig, settings.context)).run()
+    login = await log_in(settings.kubeconfig, settings.context)
+    # Separate clients: whatever blocks the first one, the Lease is renewed.
+    api, own_api, lease_api = (KubeClient(login, at_once=at_once) for at_once in (20, 2, 2))
+    supervisor = Supervisor(drive=lambda job: JobDriver(job, shared))  # set before the watches start
+    metrics = OperatorMetrics(
+        pods=supervisor.pods,
+        phases=supervisor.phases,
+        jobs=supervisor.jobs,
+        is_leading=lambda: supervisor.is_leading,
+    )
+    events = EventWriter(own_api, instance=settings.identity, clock=utc_now)
+    lease = LeaseKeeper(
+        lease_api,
+        namespace=settings.namespace,
+        name=settings.lease,
+        identity=settings.identity,
+        on_change=partial(_lead, supervisor),
+        clock=utc_now,
+        monotonic=time.monotonic,
+    )
+    watches = Watches(lambda: log_in(settings.kubeconfig, settings.context), supervisor, namespaces=settings.namespaces)
+    heart = Heart(unsettled=lease.unsettled_seconds, deaf=watches.failing_seconds, monotonic=time.monotonic)
 
-
-class _Operator:
-    """The parts of the operator and their connections."""
-
-    def __init__(self, settings: OperatorSettings, login: Login) -> None:
-        self._settings = settings
-        self._login = login
-        self._shared: Dependencies | None = None
-        self._supervisor = Supervisor(drive=self._drive)
-        self._metrics = OperatorMetrics(
-            pods=self._supervisor.pods,
-            phases=self._supervisor.phases,
-            jobs=self._supervisor.jobs,
-            is_leading=lambda: self._supervisor.is_leading,
-        )
-        # Separate clients: whatever blocks the first one, the Lease is renewed.
-        self._api, self._own_api, self._lease_api = (KubeClient(login, at_once=at_once) for at_once in (20, 2, 2))
-        self._events = EventWriter(self._own_api, instance=settings.identity, clock=utc_now)
-        self._lease = LeaseKeeper(
-            self._lease_api,
-            namespace=settings.namespace,
-            name=settings.lease,
-            identity=settings.identity,
-            on_change=self._lead,
+    async with AsyncExitStack() as stack:
+        ready = partial(_readiness, watches, lease)
+        health = HealthServer(settings.host, settings.health_port, alive=heart.verdict, ready=ready)
+        stack.callback(health.close)
+        stack.callback(metrics.serve(settings.host, settings.metrics_port))
+        _ = await stack.enter_async_context(background(heart.run(), "heart"))
+        log.info("health on port %d of %s", health.server_port, settings.host)
+        for client in (api, own_api, lease_api):
+            stack.push_async_callback(client.close)
+        key = await _fetch_key(own_api, settings)
+        shared: Dependencies = Dependencies(
+            api=api,
+            settings=settings.jobs,
+            programs=await stack.enter_async_context(_programs(settings, login)),
+            job_key=partial(job_key, key),
+            platform=_platform(settings.jobs, key),
             clock=utc_now,
-            monotonic=time.monotonic,
+            on_change=events.report,
+            want_model=supervisor.want_model,
         )
-        self._watches = Watches(
-            lambda: log_in(settings.kubeconfig, settings.context),
-            self._supervisor,
-            namespaces=settings.namespaces,
-        )
-        self._heart = Heart(
-            unsettled=self._lease.unsettled_seconds,
-            deaf=self._watches.failing_seconds,
-            monotonic=time.monotonic,
-        )
+        stack.push_async_callback(events.close, FLUSH_SECONDS)
+        watches.start()
+        stack.push_async_callback(asyncio.to_thread, watches.stop)
+        stack.push_async_callback(lease.release)
+        stack.push_async_callback(_lead, supervisor, False)
+        keeping = await stack.enter_async_context(background(lease.run(), "lease"))
+        guarding = await stack.enter_async_context(background(_guard_key(own_api, settings, supervisor, key), "key"))
+        stack.callback(log.info, "stopping")
+        ended, _ = await asyncio.wait({keeping, guarding}, return_when=asyncio.FIRST_COMPLETED)
+        ended.pop().result()
 
-    def _readiness(self) -> ProbeResult:
-        """Return the answer to a readiness probe; called from another thread."""
-        if not self._watches.is_ready:
-            return ProbeResult(ok=False, message="the watches have not started")
-        if self._lease.is_held is None:
-            return ProbeResult(ok=False, message="the Lease has not been read yet")
-        return ProbeResult(ok=True, message="holding the Lease" if self._lease.is_held else "waiting for the Lease")
 
-    async def run(self) -> None:
-        """Run until cancelled; then end the jobs, the Lease, the watches, the Events and the connections.
+def _readiness(watches: Watches, lease: LeaseKeeper) -> ProbeResult:
+    """Return the answer to a readiness probe; called from another thread."""
+    if not watches.is_ready:
+        return ProbeResult(ok=False, message="the watches have not started")
+    if lease.is_held is None:
+        return ProbeResult(ok=False, message="the Lease has not been read yet")
+    return ProbeResult(ok=True, message="holding the Lease" if lease.is_held else "waiting for the Lease")
 
-        Return if another operator must follow, because the key has changed.
-        """
-        host = self._settings.host
-        async with AsyncExitStack() as stack:
-            health = HealthServer(host, self._settings.health_port, alive=self._heart.verdict, ready=self._readiness)
-            stack.callback(health.close)
-            stack.callback(self._metrics.serve(host, self._settings.metrics_port))
-            _ = await stack.enter_async_context(background(self._heart.run(), "heart"))
-            log.info("health on port %d of %s", health.server_port, host)
-            for client in (self._api, self._own_api, self._lease_api):
-                stack.push_async_callback(client.close)
-            key = await self._fetch_key()
-            self._shared = self._dependencies(key, self._open_programs(stack))
-            stack.push_async_callback(self._events.close, FLUSH_SECONDS)
-            self._watches.start()
-            stack.push_async_callback(asyncio.to_thread, self._watches.stop)
-            stack.push_async_callback(self._lease.release)
-            stack.push_async_callback(self._lead, False)
-            keeping = await stack.enter_async_context(background(self._lease.run(), "lease"))
-            guarding = await stack.enter_async_context(background(self._guard_key(key), "key"))
-            stack.callback(log.info, "stopping")
-            ended, _ = await asyncio.wait({keeping, guarding}, return_when=asyncio.FIRST_COMPLETED)
-            ended.pop().result()
 
-    def _dependencies(self, key: bytes, programs: Callable[[KubePods], Programs]) -> Dependencies:
-        return Dependencies(
-            api=self._api,
-            settings=self._settings.jobs,
-            programs=programs,
-            job_key=lambda uid: job_key(key, uid),
-            platform=_platform(self._settings.jobs, key),
-            clock=utc_now,
-            on_change=self._events.report,
-            want_model=self._supervisor.want_model,
-        )
+async def _lead(supervisor: Supervisor, leads: bool) -> None:  # noqa: FBT001 - a callback
+    """Start or stop driving jobs; exit if that fails, since another operator is about to drive them."""
+    if left := await supervisor.lead(leads):
+        log.critical("exiting, tasks did not stop within %g s: %s", END_SECONDS, ", ".join(left[:10]))
+        os._exit(os.EX_SOFTWARE)
 
-    async def _lead(self, leads: bool) -> None:  # noqa: FBT001 - a callback
-        """Start or stop to drive jobs; exit if that fails, since another operator is about to drive them."""
-        if left := await self._supervisor.lead(leads):
-            log.critical("exiting, tasks did not stop within %g s: %s", END_SECONDS, ", ".join(left[:10]))
-            os._exit(os.EX_SOFTWARE)
 
-    async def _fetch_key(self) -> bytes:
-        settings, new = self._settings, secrets.token_bytes(KEY_BYTES)
-        while True:
+async def _fetch_key(api: KubeClient, settings: OperatorSettings) -> bytes:
+    while True:
+        try:
+            return await operator_key(api, settings.namespace, settings.key_secret, secrets.token_bytes(KEY_BYTES))
+        except ApiError as error:
+            log.warning("cannot read or create the Secret %s: %s", settings.key_secret, error)
+            await asyncio.sleep(KEY_RETRY_SECONDS)
+
+
+async def _guard_key(api: KubeClient, settings: OperatorSettings, supervisor: Supervisor, key: bytes) -> None:
+    """Restore the key if its Secret is deleted while this operator leads; return if the Secret has another key."""
+    found = key
+    while found == key:
+        await asyncio.sleep(KEY_SECONDS)
+        if supervisor.is_leading:
             try:
-                return await operator_key(self._own_api, settings.namespace, settings.key_secret, new)
-            except ApiError as error:
-                log.warning("cannot read or create the Secret %s: %s", settings.key_secret, error)
-                await asyncio.sleep(KEY_RETRY_SECONDS)
-
-    async def _guard_key(self, key: bytes) -> None:
-        """Restore the key if its Secret is deleted while this operator leads; return if the Secret has another key."""
-        settings = self._settings
-        while True:
-            await asyncio.sleep(KEY_SECONDS)
-            if not self._supervisor.is_leading:
-                continue
-            try:
-                found = await operator_key(self._own_api, settings.namespace, settings.key_secret, key)
+                found = await operator_key(api, settings.namespace, settings.key_secret, key)
             except (ApiError, KeyUnusableError) as error:
                 log.warning("cannot check the Secret %s: %s", settings.key_secret, error)
-                continue
-            if found != key:
-                log.error("the key in Secret %s has changed, restarting the operator", settings.key_secret)
-                return
+    log.error("the key in Secret %s has changed, restarting the operator", settings.key_secret)
 
-    def _open_programs(self, stack: AsyncExitStack) -> Callable[[KubePods], Programs]:
-        """Open the session for calls to pods; return a factory of HTTP adapters."""
-        is_direct = self._settings.reach == "direct"
-        if is_direct:
-            session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=CONNECTIONS, keepalive_timeout=60))
-        else:
-            session = self._login.open_session()
-        stack.push_async_callback(session.close)
 
-        def programs(pods: KubePods) -> Programs:
-            via = None if is_direct else partial(through_api_server, self._login.server, pods.cache)
-            return HttpPrograms(session, job_key=pods.job_key, via=via)
-
-        return programs
-
-    def _drive(self, key: JobKey) -> JobDriver:
-        assert self._shared is not None, "the watches start last"
-        return JobDriver(key, self._shared)
+@asynccontextmanager
+async def _programs(settings: OperatorSettings, login: Login) -> AsyncIterator[Callable[[KubePods], Programs]]:
+    """Open the session for calls to pods; yield a factory of HTTP adapters."""
+    if settings.reach == "direct":
+        connector = aiohttp.TCPConnector(limit=CONNECTIONS, keepalive_timeout=60)
+        async with aiohttp.ClientSession(connector=connector) as session:
+            yield lambda pods: HttpPrograms(session, job_key=pods.job_key)
+    else:
+        async with login.open_session() as session:
+            via = partial(through_api_server, login.server)
+            yield lambda pods: HttpPrograms(session, job_key=pods.job_key, via=partial(via, pods.cache))
 
 
 def _platform(jobs: JobSettings, key: bytes) -> Platform:
