@@ -4,9 +4,8 @@ import asyncio
 import json
 import os
 import random
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -109,12 +108,12 @@ TRY_SECONDS: Final = 10.0
 FIRST_PAUSE_SECONDS: Final = 0.1
 MAX_PAUSE_SECONDS: Final = 2.0
 PAGE: Final = 500
+METHODS: Final = {"get": "GET", "list": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
+"""HTTP methods by verb, as in RBAC."""
 
 Body = Document | list[Document]
 Response = tuple[int, Mapping[str, str], Document]
 """Status, headers and body; status 0 is no answer."""
-OnRequest = Callable[[str, str], None]
-"""Called after each try with the verb, as in RBAC, and the status of the answer, or ``none``."""
 
 
 class KubeClient:
@@ -136,7 +135,7 @@ class KubeClient:
     async def get(self, kind: Kind, namespace: str, name: str) -> Document | None:
         """Return an object, or ``None`` if it does not exist."""
         try:
-            return await self._request("get", "GET", kind.path(namespace, name))
+            return await self._request("get", kind.path(namespace, name), {})
         except ApiRefusedError as error:
             if error.is_absent:
                 return None
@@ -151,7 +150,7 @@ class KubeClient:
         while True:
             query = {"limit": str(limit or PAGE), "labelSelector": labels, "fieldSelector": fields, "continue": proceed}
             try:
-                answer = await self._request("list", "GET", kind.path(namespace), query)
+                answer = await self._request("list", kind.path(namespace), query)
             except ApiRefusedError as error:
                 if error.status == 410 and proceed:  # the list has expired: start over
                     found, proceed = [], ""
@@ -165,11 +164,11 @@ class KubeClient:
     async def create(self, kind: Kind, namespace: str, document: Document, *, dry_run: bool = False) -> Document:
         """Create an object and return it; a dry run only validates it, and refuses unknown fields."""
         query = {"dryRun": "All", "fieldValidation": "Strict"} if dry_run else {}
-        return await self._request("create", "POST", kind.path(namespace), query, document)
+        return await self._request("create", kind.path(namespace), query, document)
 
     async def replace(self, kind: Kind, namespace: str, document: Document) -> Document:
         """Replace the version of an object that the document names; return the new version."""
-        return await self._request("update", "PUT", kind.path(namespace, name_of(document)), {}, document)
+        return await self._request("update", kind.path(namespace, name_of(document)), {}, document)
 
     async def replace_status(
         self, kind: Kind, namespace: str, name: str, status: Document, *, version: str
@@ -177,8 +176,7 @@ class KubeClient:
         """Replace the status of this version of an object; return the new version."""
         values = {"/metadata/resourceVersion": version, "/status": status}
         patch = [{"op": "add", "path": path, "value": value} for path, value in values.items()]
-        path = kind.path(namespace, name, "status")
-        return await self._request("patch", "PATCH", path, {}, patch, content="application/json-patch+json")
+        return await self._request("patch", f"{kind.path(namespace, name)}/status", {}, patch)
 
     async def delete(
         self, kind: Kind, namespace: str, name: str, *, uid: str, grace_seconds: int | None = None
@@ -196,65 +194,51 @@ class KubeClient:
         if grace_seconds is not None:
             options["gracePeriodSeconds"] = grace_seconds
         try:
-            return await self._request("delete", "DELETE", kind.path(namespace, name), {}, options)
+            return await self._request("delete", kind.path(namespace, name), {}, options)
         except ApiRefusedError as error:
             if error.is_absent or error.is_conflict:
                 return None
             raise
 
-    async def _request(
-        self,
-        verb: str,
-        method: str,
-        path: str,
-        query: Mapping[str, str] | None = None,
-        body: Body | None = None,
-        *,
-        content: str = "application/json",
-    ) -> Document:
+    async def _request(self, verb: str, path: str, query: Mapping[str, str], body: Body | None = None) -> Document:
         """Send a request until there is a usable answer."""
-        wanted = {key: value for key, value in (query or {}).items() if value}
+        wanted = {key: value for key, value in query.items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
-        send = partial(self._send, verb, method, url, body, content)
         loop, failures = asyncio.get_running_loop(), 0
         deadline, problem = loop.time() + DEADLINE_SECONDS, "no answer"
         while True:
             try:
                 async with asyncio.timeout_at(deadline):
-                    status, headers, answer = await self._with_new_credentials(send)
+                    status, headers, answer = await self._send(verb, url, body)
+                    if status == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
+                        await self._login.renew()
+                        status, headers, answer = await self._send(verb, url, body)
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
                 metrics.REQUESTS.labels(verb, "none").inc()
-                # A time limit that passed has no text, and says less than the failure before.
+                # A timeout has no message, so report the previous failure.
                 said = f"{type(error).__name__}: {error}" if str(error) else problem
                 status, headers, answer = 0, {}, {"message": said}
             if 200 <= status < 300:
                 return answer
-            problem = text(answer.get("message"))[:MAX_MESSAGE] or f"{method} {path}: status {status}"
+            problem = text(answer.get("message"))[:MAX_MESSAGE] or f"{METHODS[verb]} {path}: status {status}"
             if 0 < status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
                 raise ApiRefusedError(problem, status=status, reason=text(answer.get("reason")))
             failures += 1
             pause = backoff_seconds(failures, FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS) * random.uniform(0.5, 1.0)  # noqa: S311 - jitter
             pause = max(pause, _retry_after(headers))
             if loop.time() + pause >= deadline:
-                raise ApiUnavailableError(f"{method} {path}: {problem}")
+                raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
             await asyncio.sleep(pause)
 
-    async def _with_new_credentials(self, send: Callable[[], Awaitable[Response]]) -> Response:
-        """Send a request, and once more if the API server rejected the credentials."""
-        response = await send()
-        if response[0] != HTTPStatus.UNAUTHORIZED:
-            return response
-        await self._login.renew()
-        return await send()
-
-    async def _send(self, verb: str, method: str, url: str, body: Body | None, content: str) -> Response:
+    async def _send(self, verb: str, url: str, body: Body | None) -> Response:
+        content = "application/json-patch+json" if verb == "patch" else "application/json"
         headers = {"Accept": "application/json", "Content-Type": content, "User-Agent": "fedjob-operator"}
         headers |= await self._login.authorization()
         # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
         async with self._slots, asyncio.timeout(TRY_SECONDS):
             response = await self._client.call_api(
-                method, url, header_params=headers, body=body, _request_timeout=timeout
+                METHODS[verb], url, header_params=headers, body=body, _request_timeout=timeout
             )
             try:
                 raw = await response.read()  # type: ignore[no-untyped-call] # as above

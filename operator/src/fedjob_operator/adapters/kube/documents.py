@@ -146,13 +146,10 @@ class Kind:
     """Path before ``/namespaces``."""
     plural: str
 
-    def path(self, namespace: str | None, name: str | None = None, subresource: str | None = None) -> str:
-        """Return the path of an object, of its subresource, or of all objects in a namespace or the cluster."""
-        parts = [self.prefix]
-        if namespace is not None:
-            parts += ["namespaces", namespace]
-        parts += [self.plural, name or "", subresource or ""]
-        return "/" + "/".join(part for part in parts if part)
+    def path(self, namespace: str | None, name: str | None = None) -> str:
+        """Return the path of an object, or of all objects in a namespace or the cluster."""
+        scope = "" if namespace is None else f"/namespaces/{namespace}"
+        return f"/{self.prefix}{scope}/{self.plural}" + (f"/{name}" if name else "")
 
 
 JOBS: Final = Kind(f"apis/{API_VERSION}", PLURAL)
