@@ -443,12 +443,12 @@ class SeenBuilder:
 
     def acknowledged(self, action: StartTask) -> Self:
         """A client accepted a task."""
-        accepted = {**self.observed.accepted, action.index: action.key}
+        accepted = {**self.observed.accepted, action.pod.index: action.key}
         return self.noting(accepted=accepted)
 
     def failing(self, action: Action, code: str | None = None, message: str = "no answer") -> Self:
         """A call that failed the last time."""
-        incarnation = action.incarnation if isinstance(action, Call) else None
+        incarnation = action.pod.incarnation if isinstance(action, Call) else None
         said = CallFailure(code=code, message=message, since=EPOCH, incarnation=incarnation)
         return self.noting(failures={**self.observed.failures, action.key: said})
 

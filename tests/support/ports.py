@@ -42,7 +42,7 @@ class FakePods:
         """Take note, and remove it."""
         self._raise()
         self.deleted.append(action)
-        self.views = tuple(view for view in self.views if view.incarnation != action.incarnation)
+        self.views = tuple(view for view in self.views if view.incarnation != action.pod.incarnation)
 
     async def keep_volumes(self, job: FederatedJob) -> None:
         """Take note."""

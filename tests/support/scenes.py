@@ -126,7 +126,7 @@ class SceneMaker:
                 code=self._pick((None, *ErrorCode)),
                 message=self._pick(TEXTS),
                 since=self._time(),
-                incarnation=action.incarnation if isinstance(action, Call) else None,
+                incarnation=action.pod.incarnation if isinstance(action, Call) else None,
             )
             for action in actions
             if self._maybe(0.3)

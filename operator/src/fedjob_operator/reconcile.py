@@ -108,24 +108,24 @@ class Observations:
                 self.update(servers=answer)
             case _, OriginSeen():
                 self.update(origin=answer)
-            case actions.Evaluate(client=None), EvaluationView():
-                self._evaluator = action.incarnation
+            case actions.Evaluate(pod=PodView(role=PodRole.EVALUATOR)), EvaluationView():
+                self._evaluator = action.pod.incarnation
                 self.update(evaluation=answer)
-            case actions.Evaluate(client=int(client)), EvaluationView():
-                self.update(client_evaluations={**self._seen.client_evaluations, client: answer})
+            case actions.Evaluate(), EvaluationView():
+                self.update(client_evaluations={**self._seen.client_evaluations, action.pod.index: answer})
             case ((actions.ReadState() | actions.Appoint()), AggregatorState()):
-                self._set(action.incarnation, ReplicaSeen(state=answer, round=answer.current))
+                self._set(action.pod.incarnation, ReplicaSeen(state=answer, round=answer.current))
             case actions.ListReplaced(), ReplacedClients():
                 self._learn_replaced(answer.clients)
                 self._learn_members(answer.members)
             case actions.TurnAway(), ClientInfo():
-                self.update(turned_away=self._seen.turned_away | {action.incarnation})
+                self.update(turned_away=self._seen.turned_away | {action.pod.incarnation})
             case ((actions.FetchInfo() | actions.ConfigureClient()), ClientInfo()):
-                self.update(infos={**self._seen.infos, action.incarnation: answer})
+                self.update(infos={**self._seen.infos, action.pod.incarnation: answer})
             case Call(), RoundView():
-                self._learn_round(action.incarnation, answer)
+                self._learn_round(action.pod.incarnation, answer)
             case actions.StartTask(), TaskView():
-                self.update(accepted={**self._seen.accepted, action.index: action.key})
+                self.update(accepted={**self._seen.accepted, action.pod.index: action.key})
             case _:
                 pass
 
@@ -136,14 +136,14 @@ class Observations:
             code=code,
             message=message,
             since=before.since if before else now,
-            incarnation=action.incarnation if isinstance(action, Call) else None,
+            incarnation=action.pod.incarnation if isinstance(action, Call) else None,
             round=action.round if isinstance(action, (*_ON_ROUNDS, actions.StartTask)) else None,
         )
         self.update(failures={**self._seen.failures, action.key: failure})
         if code == ErrorCode.STALE_TERM and isinstance(action, Call) and action.pod.relay is None:
             self.update(replicas={})
         elif code in _OUT_OF_DATE and isinstance(action, _ON_ROUNDS):
-            self._set(action.incarnation, None)
+            self._set(action.pod.incarnation, None)
 
     def _keep_failures(self, is_kept: Callable[[str, CallFailure], bool]) -> None:
         failures = self._seen.failures
@@ -153,7 +153,7 @@ class Observations:
 
     def _forget_failures(self, action: Action) -> None:
         """Drop failures of an action that succeeded, and missing answers of the program that answered it."""
-        answered = action.incarnation if isinstance(action, Call) else None
+        answered = action.pod.incarnation if isinstance(action, Call) else None
         self._keep_failures(
             lambda key, failure: (
                 key != action.key and (failure.code is not None or answered is None or failure.incarnation != answered)
@@ -291,7 +291,7 @@ class Performer:
                 await self.store.delete(job)
                 return None
             case actions.ConfigureClient():
-                config = client_config(job, role=PodRole.CLIENT, index=action.index)
+                config = client_config(job, role=PodRole.CLIENT, index=action.pod.index)
                 return await self.programs.perform(replace(action, config=config))
             case actions.OpenRound():
                 if action.round > 0:

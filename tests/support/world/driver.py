@@ -190,7 +190,7 @@ class Driver:
 
         assert isinstance(action, actions.Call), action
         self._world.network.call(
-            action.url,
+            action.pod.url,
             lambda program, reply: _serve(program, action, reply),
             answered=lambda value: None if answer.done() else answer.set_result(value),
             failed=failed,

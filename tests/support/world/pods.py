@@ -143,9 +143,9 @@ class SimulatedPods:
 
     def delete(self, action: DeletePod) -> None:
         """Ask this very pod to end, which takes a while; its program goes on until then."""
-        place = (action.role, action.index, action.ordinal)
+        place = (action.pod.role, action.pod.index, action.pod.ordinal)
         view = self._pods.get(place)
-        if view is None or view.incarnation != action.incarnation or view.phase is PodPhase.STOPPING:
+        if view is None or view.incarnation != action.pod.incarnation or view.phase is PodPhase.STOPPING:
             return
         self._show(place, replace(view, phase=PodPhase.STOPPING, since=self._simulation.now))
         self._simulation.soon(lambda: self._remove(place, view.incarnation), most=STOP_SECONDS)

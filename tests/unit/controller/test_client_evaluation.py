@@ -39,7 +39,7 @@ def test_only_those_that_have_not_answered_are_asked_again():
     running = {"state": EvaluationState.RUNNING}
     what = answering(committed(), c0=accuracy(0.5, 10), c1=running)
     _, decision = settled(IN_ROUND, what)
-    assert [action.client for action in of_type(decision, Evaluate)] == [1, 2]
+    assert [action.pod.index for action in of_type(decision, Evaluate)] == [1, 2]
     assert of_type(decision, RecordEvaluation) == []
 
 

@@ -63,7 +63,7 @@ def calls_follow_from_what_is_written(job, decision):
                 goal = action.task.destination
                 written = (term, current.number, current.attempt, current.boot_id)
                 assert (goal.term, action.round, goal.attempt, goal.boot_id) == written
-                assert action.index in current.selected
+                assert action.pod.index in current.selected
             case ReportFailure(report=report):
                 assert (report.term, action.round, report.attempt) == (term, current.number, current.attempt)
                 assert action.client in current.selected

@@ -28,7 +28,7 @@ def test_the_evaluator_gets_the_committed_model_and_the_batch_size_of_the_traini
     job, decision = settled(IN_ROUND.having(training={"batchSize": 4}), committed())
     action = only(decision, Evaluate)
     assert action.task.batch_size == 4
-    assert action.url == "http://evaluator-0-0"
+    assert action.pod.url == "http://evaluator-0-0"
     assert (action.task.base.round, action.task.base.digest) == (1, chain_digest(1))
     assert action.task.model_url == "http://aggregator-0-0/v1/models/1"
     assert job.status.rounds.committed == 0

@@ -27,7 +27,7 @@ def test_nobody_makes_or_deletes_them():
 def test_one_that_registered_is_told_the_job_through_the_aggregator():
     there = seen().aggregator().ready(0).members(1)
     told = only(decided(JOB.accepted(), there), ConfigureClient)
-    assert (told.index, told.url, told.holder) == (1, "http://aggregator-0-0/v1/members/1", "aggregator/0")
+    assert (told.pod.index, told.pod.url, told.holder) == (1, "http://aggregator-0-0/v1/members/1", "aggregator/0")
     assert of_type(decided(JOB.accepted(), seen().ready(0).members(1)), ConfigureClient) == [], "nobody passes it on"
 
 
@@ -36,7 +36,7 @@ def test_it_evaluates_like_a_pod():
     there = seen().aggregator(committed=0).ready(0).configured(1, 2)
     committed = there.round(1, RoundState.COMMITTED, record=record(1, 0, 1, 2, expects_evaluation=True))
     asked = of_type(decided(job, committed), Evaluate)
-    assert {action.client: action.holder for action in asked} == {0: "client/0", 1: "aggregator/0", 2: "aggregator/0"}
+    assert {call.pod.index: call.holder for call in asked} == {0: "client/0", 1: "aggregator/0", 2: "aggregator/0"}
 
 
 def test_the_job_starts_when_all_are_there_or_the_wait_is_over():
@@ -70,9 +70,9 @@ def test_a_participant_that_is_not_heard_of_any_more_is_reported_and_the_others_
     decision = decided(JOB.in_round(1, 0, 1, 2), there.configured(1).members(lost=(2,)))
     reported = only(decision, ReportFailure)
     assert (reported.client, reported.report.reason) == (2, Reason.CLIENT_LOST)
-    assert {action.index for action in of_type(decision, StartTask)} == {0, 1}
-    task = only(decision, StartTask, lambda action: action.index == 1)
-    assert task.url == "http://aggregator-0-0/v1/members/1"
+    assert {action.pod.index for action in of_type(decision, StartTask)} == {0, 1}
+    task = only(decision, StartTask, lambda action: action.pod.index == 1)
+    assert task.pod.url == "http://aggregator-0-0/v1/members/1"
     assert only(decision, ListReplaced), "who registered is asked for all the time"
 
 
@@ -89,7 +89,7 @@ def test_who_finds_all_places_taken_is_told_so_though_late_joiners_are_accepted(
     assert begun.status.start_time is not None
     known = there.members(1, 2, 9)
     turned = only(decided(begun, known, now=at(12)), TurnAway)
-    assert (turned.index, turned.notice.reason) == (9, Reason.LATE_JOINER)
+    assert (turned.pod.index, turned.notice.reason) == (9, Reason.LATE_JOINER)
     assert (
         turned.notice.message
         == f"{begun.metadata.name} started without this client and has no free slot: all 3 are taken"
@@ -128,7 +128,7 @@ def refusing(
 ):
     """A client that is asked to work for the job and says why it cannot."""
     plain, there = (builder.members(0, 1) for builder in (seen().aggregator(), seen().aggregator(**state)))
-    told = {action.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
+    told = {action.pod.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
     for each in index:
         there = there.failing(told[each], code="bad-request", message=message)
     return there

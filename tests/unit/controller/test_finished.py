@@ -92,7 +92,7 @@ def test_the_operators_time_to_live_is_for_jobs_without_one():
     assert decided(own, AGGREGATOR, now=at(60), platform=platform).actions == ()
 
 
-RELEASE = (DeletePod(role=PodRole.AGGREGATOR, index=0, ordinal=0, incarnation="aggregator-0-0"),)
+RELEASE = (DeletePod(pod=pod(PodRole.AGGREGATOR)),)
 RUN = (CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0),)
 LATER = at(600)
 """When a job that finished at the epoch releases its aggregator."""

@@ -20,7 +20,7 @@ def test_who_is_not_ready_at_the_start_is_written_down_and_gets_no_pod_any_more(
     assert begun(JOB).status.clients.late_indices == ()
     clients = begun().status.clients
     assert (clients.late_indices, clients.desired, clients.ready) == ((0, 2), 4, 2)
-    assert {action.index for action in of_type(decided(begun(), TWO, now=at(10)), DeletePod)} == {0, 2}
+    assert {action.pod.index for action in of_type(decided(begun(), TWO, now=at(10)), DeletePod)} == {0, 2}
     without = decided(begun(), seen().aggregator().ready(1, 3), now=at(10))
     assert of_type(without, CreatePod) == []
 

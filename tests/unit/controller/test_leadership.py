@@ -108,7 +108,7 @@ def test_every_aggregator_gets_a_pod_and_is_asked_what_it_holds():
     made = [action for action in of_type(decision, CreatePod) if action.role is PodRole.AGGREGATOR]
     assert [(action.index, action.ordinal) for action in made] == [(0, 0), (1, 0), (2, 0)]
     asked = of_type(decided(a_standby_job().accepted(), world(None, None, None)), ReadState)
-    assert [action.incarnation for action in asked] == [f"aggregator-{index}-0" for index in range(3)]
+    assert [action.pod.incarnation for action in asked] == [f"aggregator-{index}-0" for index in range(3)]
 
 
 def test_a_term_is_claimed_before_anybody_is_asked():
@@ -232,7 +232,7 @@ def test_a_leader_that_does_not_answer_for_a_while_is_deposed():
 
 def test_a_leader_that_refuses_to_lead_is_deposed_unless_its_disk_is_full():
     what = world(*(holding(commit(1), index=index, told=0) for index in range(3)))
-    told = only(decided(running(), what), Appoint, lambda action: action.incarnation == "aggregator-0-0")
+    told = only(decided(running(), what), Appoint, lambda action: action.pod.incarnation == "aggregator-0-0")
     assert decided(running(), what.failing(told, "wrong-base")).status.term == TERM + 1
     status = decided(running(), what.failing(told, "storage-full", "no space left")).status
     assert (status.term, status.reason) == (TERM, Reason.CHECKPOINT_FAILED)
@@ -262,7 +262,7 @@ def test_a_round_that_waits_for_standbys_is_watched_and_the_status_says_so():
     (standby,) = decision.status.aggregator.standbys
     assert (standby.committed, standby.silent_since) == (1, EPOCH - timedelta(seconds=30))
     told = only(decision, Appoint)
-    assert told.incarnation == "aggregator-1-0", "a silent standby is told again whom it follows"
+    assert told.pod.incarnation == "aggregator-1-0", "a silent standby is told again whom it follows"
 
 
 def test_the_folder_of_another_job_fails_the_job_whoever_has_it():

@@ -28,7 +28,7 @@ def made(decision, role=PodRole.CLIENT):
 
 
 def released(decision, role=PodRole.CLIENT):
-    return {action.index for action in of_type(decision, DeletePod) if action.role is role}
+    return {action.pod.index for action in of_type(decision, DeletePod) if action.pod.role is role}
 
 
 def queued(what, *indices):

@@ -141,7 +141,7 @@ async def test_pods_are_created_and_deleted_once_until_that_can_be_seen():
     """The watch that shows a new pod may lag behind, and the decision asks for it again meanwhile."""
     stage = Stage()
     create = CreatePod(role=PodRole.CLIENT, index=0, ordinal=0)
-    delete = DeletePod(role=PodRole.CLIENT, index=0, ordinal=0, incarnation="client-0-0")
+    delete = DeletePod(pod=pod(PodRole.CLIENT))
     for _ in range(3):
         await stage.start(create)
         await stage.start(delete)

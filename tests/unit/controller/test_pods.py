@@ -113,7 +113,7 @@ def test_who_became_ready_is_asked_what_it_is():
 def test_the_predecessor_of_a_pod_is_removed():
     what = seen().exited(index=1, ordinal=0).pod(pod(PodRole.CLIENT, 1, ordinal=1, phase=PodPhase.STARTING))
     action = only(decided(STARTED, what), DeletePod)
-    assert (action.index, action.ordinal, action.incarnation) == (1, 0, "client-1-0")
+    assert (action.pod.index, action.pod.ordinal, action.pod.incarnation) == (1, 0, "client-1-0")
 
 
 def test_pods_that_nobody_asks_for_any_more_are_removed_and_take_no_part():

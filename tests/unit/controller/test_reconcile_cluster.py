@@ -140,7 +140,7 @@ async def test_the_loop_outlives_its_job(stage):
 @within(playing, job=over(), pods=seen().aggregator(committed=2).observed.pods)
 async def test_a_finished_job_costs_nothing(stage):
     await asyncio.sleep(601)
-    assert [action.role for action in stage.pods.deleted] == [PodRole.AGGREGATOR]
+    assert [action.pod.role for action in stage.pods.deleted] == [PodRole.AGGREGATOR]
     stage.pods.views = ()
     await asyncio.sleep(60)
     written, reads = len(stage.store.written), stage.store.reads

@@ -41,7 +41,7 @@ def introduce(action: Action):
         case ReadState():
             return seen().aggregator().state
         case FetchInfo():
-            return info(action.index)
+            return info(action.pod.index)
         case _:
             return None
 
@@ -193,7 +193,7 @@ async def test_the_loop_wakes_when_the_decision_says_so(stage):
 
 
 def introduce_all_but_one(action):
-    return None if isinstance(action, FetchInfo) and action.index == 1 else introduce(action)
+    return None if isinstance(action, FetchInfo) and action.pod.index == 1 else introduce(action)
 
 
 @within(playing, pods=READY, answer=introduce_all_but_one)
@@ -343,7 +343,7 @@ async def test_a_finished_job_is_returned_as_it_is_once_nothing_is_left_to_relea
     stage = Stage(FINISHED, pods=seen().aggregator().ready(0).observed.pods)
     assert await stage.reconciler.run() == FINISHED
     assert stage.store.written == []
-    assert [action.index for action in stage.pods.deleted] == [0]
+    assert [action.pod.index for action in stage.pods.deleted] == [0]
 
 
 @within(playing, pods=READY)

@@ -20,7 +20,7 @@ def made(decision):
 
 
 def deleted(decision):
-    return {(action.role, action.index) for action in of_type(decision, DeletePod)}
+    return {(action.pod.role, action.pod.index) for action in of_type(decision, DeletePod)}
 
 
 def test_a_job_that_waits_too_long_releases_its_clients_and_makes_them_again():
@@ -90,7 +90,7 @@ def failed_pod(index=0, ordinal=0, *, since=0):
 
 
 def ended(decision):
-    return {(action.index, action.ordinal) for action in of_type(decision, DeletePod)}
+    return {(action.pod.index, action.pod.ordinal) for action in of_type(decision, DeletePod)}
 
 
 def test_the_client_that_made_a_job_fail_is_told_to_exit_and_its_pod_is_kept():
@@ -99,7 +99,7 @@ def test_the_client_that_made_a_job_fail_is_told_to_exit_and_its_pod_is_kept():
     over, decision = settled(job, what, platform=CLUSTER)
     assert over.status.phase is Phase.FAILED
     told = only(decision, TurnAway)
-    assert (told.incarnation, told.notice.reason) == ("client-1-0", "Failed")
+    assert (told.pod.incarnation, told.notice.reason) == ("client-1-0", "Failed")
     assert (ended(decision), decision.wake_at) == ({(0, 0), (2, 0)}, at(30))
     exited = what.pod(failed_pod(1, since=1))
     assert ended(settled(over, exited, now=at(500), platform=CLUSTER)[1]) == {(0, 0), (2, 0)}
@@ -212,7 +212,7 @@ def test_what_means_nobody_changes_nothing(wish):
 
 def test_who_replaces_is_asked_while_clients_are_missing_and_told_by_an_open_round():
     waiting = settled(JOB, LOST)[1]
-    assert only(waiting, ListReplaced).incarnation == "aggregator-0-0"
+    assert only(waiting, ListReplaced).pod.incarnation == "aggregator-0-0"
     everybody = settled(JOB, TWO.ready(2))[1]
     assert of_type(everybody, ListReplaced) == []
     open_round = JOB.in_round(1, 0, 1)

@@ -104,7 +104,7 @@ def test_a_round_is_opened_as_the_spec_says():
     _, decision = settled(job.in_round(1, 0, 1, 2, attempt=3, redraw=1), EVERYBODY)
     action = only(decision, OpenRound)
     spec = action.spec
-    assert (action.url, action.round) == ("http://aggregator-0-0", 1)
+    assert (action.pod.url, action.round) == ("http://aggregator-0-0", 1)
     assert (spec.term, spec.attempt, spec.redraw) == (1, 3, 1)
     assert (spec.base.round, spec.base.digest) == (0, chain_digest(0))
     assert (spec.clients_per_round, spec.min_reports, spec.deadline_seconds) == (3, 2, 60)
@@ -197,9 +197,9 @@ def test_a_task_says_what_to_train_with_which_seed_and_where_to_send_it():
     training = {"epochs": 2, "batchSize": 8, "learningRate": 0.5, "optimizer": {"parameters": {"momentum": 0.9}}}
     job = a_job().having(training=training).in_round(1, 0, 1, 2, attempt=2, deadline=at(60))
     _, decision = settled(job, EVERYBODY.round(1, attempt=2, seconds_left=50), now=at(10))
-    action = only(decision, StartTask, lambda action: action.index == 2)
+    action = only(decision, StartTask, lambda action: action.pod.index == 2)
     task, goal = action.task, action.task.destination
-    assert action.url == "http://client-2-0"
+    assert action.pod.url == "http://client-2-0"
     assert (task.config.epochs, task.config.batch_size, task.config.learning_rate) == (2, 8, 0.5)
     assert task.config.optimizer.parameters == {"momentum": 0.9}
     assert task.config.seed == training_seed(seed=7, round_number=1, index=2)
@@ -217,18 +217,18 @@ def test_the_initial_model_is_made_from_the_seed_of_the_job():
 
 def test_who_was_restarted_gets_its_task_again_in_the_same_attempt():
     job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
-    task = only(settled(job, what)[1], StartTask, lambda action: action.index == 1)
+    task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     away = what.acknowledged(task).exited(index=1)
-    assert [action.index for action in of_type(settled(job, away)[1], StartTask)] == [0, 2]
+    assert [action.pod.index for action in of_type(settled(job, away)[1], StartTask)] == [0, 2]
     written, decision = settled(job, away.ready(1, ordinal=1))
-    assert [action.index for action in of_type(decision, StartTask)] == [0, 1, 2]
+    assert [action.pod.index for action in of_type(decision, StartTask)] == [0, 1, 2]
     assert written.status.current_round.attempt == 1
 
 
 def test_who_reported_or_failed_needs_no_task():
     what = EVERYBODY.round(1, reported=[0], failed=[failure(2)])
     written, decision = settled(a_job().in_round(1, 0, 1, 2), what)
-    assert [action.index for action in of_type(decision, StartTask)] == [1]
+    assert [action.pod.index for action in of_type(decision, StartTask)] == [1]
     assert written.status.current_round.reported == 1
 
 
@@ -251,17 +251,17 @@ def test_a_lost_client_is_reported_in_its_place(reason, reported):
 
 def test_a_client_that_refuses_its_task_for_good_is_reported():
     job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
-    task = only(settled(job, what)[1], StartTask, lambda action: action.index == 1)
+    task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     _, decision = settled(job, what.failing(task, ErrorCode.UNSUPPORTED_PROTOCOL, "the peer speaks protocol 9"))
     report = only(decision, ReportFailure).report
     assert (report.reason, report.message) == (Reason.PROTOCOL_MISMATCH, "the peer speaks protocol 9")
-    assert [action.index for action in of_type(decision, StartTask)] == [0, 2]
+    assert [action.pod.index for action in of_type(decision, StartTask)] == [0, 2]
 
 
 @pytest.mark.parametrize("code", [None, ErrorCode.INTERNAL, ErrorCode.STALE_TERM, ErrorCode.STALE_ATTEMPT])
 def test_a_client_that_does_not_take_its_task_now_is_asked_again(code):
     job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
-    task = only(settled(job, what)[1], StartTask, lambda action: action.index == 1)
+    task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     _, decision = settled(job, what.failing(task, code))
     assert task in decision.actions
 

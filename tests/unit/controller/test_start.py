@@ -80,7 +80,7 @@ def test_the_initial_model_is_made_by_the_ready_client_with_the_lowest_index():
     written, decision = settled(job, what, now=at(60))
     assert written.status.current_round.selected == (1,)
     task = only(decision, StartTask)
-    assert task.index == 1
+    assert task.pod.index == 1
     assert isinstance(task.task, InitTask)
 
 

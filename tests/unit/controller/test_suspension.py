@@ -43,7 +43,7 @@ def test_all_pods_are_released_at_once_and_the_job_is_suspended_when_the_last_on
     job, decision = settled(edited(training(), suspend=True), THERE.round(2))
     assert (job.status.phase, job.status.reason) == (Phase.SUSPENDING, Reason.SUSPENDING)
     clients = {(PodRole.CLIENT, index) for index in range(3)}
-    released = {(action.role, action.index) for action in of_type(decision, DeletePod)}
+    released = {(action.pod.role, action.pod.index) for action in of_type(decision, DeletePod)}
     assert released == {(PodRole.AGGREGATOR, 0), (PodRole.EVALUATOR, 0), *clients}
     assert len(decision.actions) == 5
     job, decision = settled(job, seen().stopping(0, 1))
@@ -66,7 +66,7 @@ def test_a_job_whose_status_was_lost_is_suspended_when_the_last_pod_is_gone():
 def test_a_pod_that_turns_up_late_is_removed_and_the_job_stays_suspended():
     job, decision = settled(suspended(), seen().starting(1))
     assert job.status.phase is Phase.SUSPENDED
-    assert only(decision, DeletePod).index == 1
+    assert only(decision, DeletePod).pod.index == 1
 
 
 def test_a_resumed_job_tries_the_same_round_again_with_the_same_participants():

@@ -118,7 +118,7 @@ def answer(action):
         case actions.ReadState():
             return aggregator.state
         case actions.FetchInfo():
-            return info(action.index)
+            return info(action.pod.index)
         case actions.OpenRound():
             return aggregator.round(1, term=2, attempt=action.spec.attempt).view
         case _:

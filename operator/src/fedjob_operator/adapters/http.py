@@ -66,7 +66,7 @@ class HttpPrograms:
         if status == HTTPStatus.UPGRADE_REQUIRED and (older := _older_version(version)) is not None:
             # A program of the previous release refuses newer messages and reports its own version.
             status, raw, version = await self._send(action, request, older)
-        where = f"{request.method} {action.url}{request.path}"
+        where = f"{request.method} {action.pod.url}{request.path}"
         if status >= HTTPStatus.MULTIPLE_CHOICES:
             raise _error(where, status, raw)
         try:
@@ -81,7 +81,7 @@ class HttpPrograms:
 
     async def _send(self, action: Call, request: _HttpCall, version: int) -> tuple[int, bytes, str | None]:
         """Return status, body and protocol version of the answer."""
-        url = action.url + request.path
+        url = f"{action.pod.url}{request.path}"
         # Not compressed: a small answer could unpack to a large one.
         headers = {
             "Accept-Encoding": "identity",

@@ -227,9 +227,8 @@ class LocalPods:
 
     async def delete(self, action: DeletePod) -> None:
         """End a process and remove it."""
-        key = (action.role, action.index, action.ordinal)
-        child = self._children.get(key)
-        if child is None or child.view.incarnation != action.incarnation:
+        child = self._children.get((action.pod.role, action.pod.index, action.pod.ordinal))
+        if child is None or child.view.incarnation != action.pod.incarnation:
             return
         if child.view.phase is not PodPhase.EXITED:
             # Its end is intended, so it does not count as a failure of the client.

@@ -48,11 +48,8 @@ class CreatePod(_Keyed):
 class DeletePod(_Keyed):
     """Delete a pod, if it exists."""
 
-    KEY = "delete/{0.role}/{0.index}/{0.ordinal}"
-    role: PodRole
-    index: int
-    ordinal: int
-    incarnation: str
+    KEY = "delete/{0.pod.role}/{0.pod.index}/{0.pod.ordinal}"
+    pod: PodView
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,21 +96,6 @@ class Call(_Keyed):
     """The called pod."""
 
     @property
-    def url(self) -> str:
-        """URL of the program in the pod."""
-        return self.pod.url or ""
-
-    @property
-    def incarnation(self) -> str:
-        """Identity of the called program."""
-        return self.pod.incarnation
-
-    @property
-    def index(self) -> int:
-        """Index of the called pod."""
-        return self.pod.index
-
-    @property
     def holder(self) -> str:
         """Name in credentials of the pod that is called, which is an aggregator's for a member."""
         pod = self.pod
@@ -124,14 +106,14 @@ class Call(_Keyed):
 class FetchInfo(Call):
     """Read a client's ``/v1/info``."""
 
-    KEY = "info/{0.pod.role}/{0.pod.index}/{0.incarnation}"
+    KEY = "info/{0.pod.role}/{0.pod.index}/{0.pod.incarnation}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfigureClient(Call):
     """Send the job to a member. The reconcile loop fills in `config`."""
 
-    KEY = "configure/{0.pod.index}/{0.incarnation}"
+    KEY = "configure/{0.pod.index}/{0.pod.incarnation}"
     config: ClientConfig | None = None
 
 
@@ -139,7 +121,7 @@ class ConfigureClient(Call):
 class TurnAway(Call):
     """Notify a client that the job is finished or continues without it."""
 
-    KEY = "turn-away/{0.incarnation}"
+    KEY = "turn-away/{0.pod.incarnation}"
     notice: TurnedAway
 
 
@@ -147,14 +129,14 @@ class TurnAway(Call):
 class ReadState(Call):
     """Read the aggregator's ``/v1/state``."""
 
-    KEY = "state/{0.incarnation}"
+    KEY = "state/{0.pod.incarnation}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListReplaced(Call):
     """List the members, and the clients that are to be replaced."""
 
-    KEY = "replaced/{0.incarnation}"
+    KEY = "replaced/{0.pod.incarnation}"
     groups: ExternalGroups | None = None
     """The external groups, if their members have names: some may have been added."""
 
@@ -163,7 +145,7 @@ class ListReplaced(Call):
 class Appoint(Call):
     """Tell one of several aggregators which one leads, or that an election is under way."""
 
-    KEY = "appoint/{0.incarnation}/{0.leadership.term}/{0.leadership.leader}/{0.leadership.leader_boot_id}"
+    KEY = "appoint/{0.pod.incarnation}/{0.leadership.term}/{0.leadership.leader}/{0.leadership.leader_boot_id}"
     leadership: Leadership
 
 
@@ -171,7 +153,7 @@ class Appoint(Call):
 class OpenRound(Call):
     """Open a round, or pass the current term to an open one."""
 
-    KEY = "open/{0.incarnation}/{0.round}/{0.spec.term}/{0.spec.attempt}"
+    KEY = "open/{0.pod.incarnation}/{0.round}/{0.spec.term}/{0.spec.attempt}"
     round: int
     spec: RoundSpec
 
@@ -180,7 +162,7 @@ class OpenRound(Call):
 class WatchRound(Call):
     """Long-poll a round until it closes, or some seconds have passed."""
 
-    KEY = "watch/{0.incarnation}/{0.round}/{0.attempt}"
+    KEY = "watch/{0.pod.incarnation}/{0.round}/{0.attempt}"
     round: int
     attempt: int
     settled: int | None = None
@@ -210,7 +192,7 @@ def task_key(client: PodView, round_number: int, term: int, attempt: int, boot_i
 class ReportFailure(Call):
     """Report to the aggregator that a client will not send an update."""
 
-    KEY = "failure/{0.incarnation}/{0.client}/{0.round}/{0.report.term}/{0.report.attempt}"
+    KEY = "failure/{0.pod.incarnation}/{0.client}/{0.round}/{0.report.term}/{0.report.attempt}"
     client: int
     round: int
     report: FailureReport
@@ -221,20 +203,15 @@ class Evaluate(Call):
     """Let the evaluator or a client evaluate a committed model, and wait for the result."""
 
     # The URL changes when the aggregator restarts: the evaluation is repeated then.
-    KEY = "evaluate/{0.incarnation}/{0.task.base.round}/{0.task.base.digest}/{0.task.model_url}"
+    KEY = "evaluate/{0.pod.incarnation}/{0.task.base.round}/{0.task.base.digest}/{0.task.model_url}"
     task: EvaluateTask
-
-    @property
-    def client(self) -> int | None:
-        """Index of the client; ``None`` for the evaluator."""
-        return self.pod.index if self.pod.role is PodRole.CLIENT else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordEvaluation(Call):
     """Send the evaluation of a round to the aggregator, which completes the record."""
 
-    KEY = "record/{0.incarnation}/{0.round}/{0.evaluation.term}"
+    KEY = "record/{0.pod.incarnation}/{0.round}/{0.evaluation.term}"
     round: int
     evaluation: EvaluationReport
 

@@ -49,10 +49,10 @@ def look_after(context: Context) -> Step:
     actions, due = serve_model(context, leader) if is_served else ((), None)
     status, servers, check_at = _serve(context, _observed(context, leader, is_served=is_served))
     dismissals = _dismissals(context)
-    dismissed = [action.incarnation for action in dismissals]
+    dismissed = [action.pod.incarnation for action in dismissals]
     released = release_pods(context, keep_aggregators=is_served, dismissed=dismissed)
     dismissed_at = after(finished_at, EXIT_TIME) if dismissals else None
-    pending = (action for action in dismissals if action.incarnation not in seen.turned_away)
+    pending = (action for action in dismissals if action.pod.incarnation not in seen.turned_away)
     return Step(
         status=status,
         actions=(*released, *pending, *actions, *servers),

@@ -269,11 +269,7 @@ def replace_uncallable(job: FederatedJob, seen: Observed) -> tuple[Action, ...]:
 
 
 def _deletions(pods: Iterable[PodView]) -> tuple[Action, ...]:
-    return tuple(
-        DeletePod(role=pod.role, index=pod.index, ordinal=pod.ordinal, incarnation=pod.incarnation)
-        for pod in pods
-        if pod.phase is not PodPhase.STOPPING
-    )
+    return tuple(DeletePod(pod=pod) for pod in pods if pod.phase is not PodPhase.STOPPING)
 
 
 def serve_model(context: Context, leader: SlotState) -> tuple[tuple[Action, ...], datetime | None]:

@@ -212,14 +212,10 @@ async def test_why_a_pod_was_not_made(api, place, error, code):
 # Deleting
 
 
-def deleting(view):
-    return DeletePod(role=view.role, index=view.index, ordinal=view.ordinal, incarnation=view.incarnation)
-
-
 async def test_a_pod_that_takes_its_time_is_stopping_until_it_is_gone():
     place = Place(FakeApi(graceful=True))
     await place.pods.create(job(), CLIENT)
-    await place.pods.delete(deleting(place.pods.pods()[0]))
+    await place.pods.delete(DeletePod(pod=place.pods.pods()[0]))
     assert place.view() == [(PodRole.CLIENT, 1, 0, PodPhase.STOPPING)]
     assert place.api.find(PODS, "job-client-1-0")["metadata"]["deletionGracePeriodSeconds"] == GRACE_SECONDS
     place.cache.remove(uid_of(place.api.find(PODS, "job-client-1-0")))
@@ -228,7 +224,7 @@ async def test_a_pod_that_takes_its_time_is_stopping_until_it_is_gone():
 
 async def test_another_pod_under_that_name_is_left_alone(api, place):
     await place.pods.create(job(), CLIENT)
-    old = deleting(place.pods.pods()[0])
+    old = DeletePod(pod=place.pods.pods()[0])
     api.remove(PODS, "job-client-1-0")
     await Place(api).pods.create(job(), CLIENT)
     await place.pods.delete(old)
@@ -241,7 +237,7 @@ async def test_a_pod_that_cannot_be_deleted_now_is_tried_again(api, place, error
     await place.pods.create(job(), CLIENT)
     api.fail("delete", error)
     with pytest.raises(CallError, match="pod job-client-1-0 cannot be deleted"):
-        await place.pods.delete(deleting(place.pods.pods()[0]))
+        await place.pods.delete(DeletePod(pod=place.pods.pods()[0]))
     assert place.view() == [(PodRole.CLIENT, 1, 0, PodPhase.STARTING)]
 
 

@@ -422,8 +422,8 @@ class KubePods:
 
     async def delete(self, action: DeletePod) -> None:
         """Delete exactly this pod, unless it is gone already."""
-        uid = pod_uid(action.incarnation)
-        name = pod_name(self.key.name, action.role, action.index, action.ordinal)
+        uid = pod_uid(action.pod.incarnation)
+        name = pod_name(self.key.name, action.pod.role, action.pod.index, action.pod.ordinal)
         mark = self.cache.mark()
         try:
             left = await self.api.delete(PODS, self.key.namespace, name, uid=uid, grace_seconds=GRACE_SECONDS)
