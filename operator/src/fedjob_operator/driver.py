@@ -332,9 +332,7 @@ class JobDriver:
         self._log_fields: dict[str, object] = {"job": str(key)}
         api, clock = shared.api, shared.clock
         self.cache = PodCache(key, lambda: self.reconciler.wake(), shared.without_room)  # noqa: PLW0108 - created below
-        self._pods = KubePods(
-            api, self.cache, shared.settings, shared.job_key(key.uid), clock, failed=self.refresh_soon
-        )
+        self._pods = KubePods(api, self.cache, shared.settings, shared.job_key(key.uid), failed=self.refresh_soon)
         self._hold_ups = HoldUps(api, self.cache, clock)
         self.store = KubeJobStore(
             api,

@@ -5,26 +5,14 @@ On a cluster the API server provides pods and status; in ``fedjob run`` processe
 
 from typing import Protocol
 
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import Action, CreatePod, DeletePod, FindOrigin, ServeModel
+from fedjob_operator.core.actions import AnyCall, CreatePod, DeletePod, FindOrigin
 from fedjob_operator.core.observed import OriginSeen, PodCheck, PodView, ServersSeen
-from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundView
-from fedjob_protocol.client_api import ClientInfo, EvaluationView, TaskView
 from fedjob_protocol.errors import FedJobError
+from fedjob_protocol.wire import Message
 
-Answer = (
-    AggregatorState
-    | ClientInfo
-    | EvaluationView
-    | OriginSeen
-    | PodCheck
-    | ReplacedClients
-    | RoundView
-    | ServersSeen
-    | TaskView
-    | None
-)
+Answer = Message | OriginSeen | PodCheck | ServersSeen | None
 """Result of an action; ``None`` for pods."""
 
 
@@ -91,7 +79,7 @@ class Pods(Protocol):
         """Keep the aggregators' volumes after the job, unless the spec says otherwise; called before round 1."""
         ...
 
-    async def serve(self, job: FederatedJob, action: ServeModel) -> ServersSeen:
+    async def serve(self, job: FederatedJob, serving: Serving) -> None:
         """Scale the servers of the job's model."""
         ...
 
@@ -103,6 +91,6 @@ class Pods(Protocol):
 class Programs(Protocol):
     """HTTP APIs of aggregators and clients."""
 
-    async def perform(self, action: Action) -> Answer:
+    async def perform(self, action: AnyCall) -> Message:
         """Make the call of an action; raise `CallError` without a valid answer."""
         ...

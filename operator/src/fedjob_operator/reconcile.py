@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Any, assert_never
+from typing import Any
 
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -286,7 +286,9 @@ class Performer:
             case actions.CheckPods():
                 return await self.pods.check(as_accepted(job, self.platform))
             case actions.ServeModel():
-                return await self.pods.serve(job, action)
+                assert job.status.serving is not None
+                await self.pods.serve(job, job.status.serving)
+                return ServersSeen(replicas=action.replicas, at=self.clock())
             case actions.DeleteJob():
                 await self.store.delete(job)
                 return None
@@ -301,8 +303,6 @@ class Performer:
                 return await self.store.find_origin(action)
             case actions.Call():
                 return await self.programs.perform(action)
-            case _:
-                assert_never(action)
 
     def _fail(self, action: Action, code: str | None, message: str) -> float:
         """Record a failure; return how long not to repeat the action."""

@@ -11,14 +11,15 @@ from pydantic import BaseModel, ValidationError
 
 from fedjob_operator.api.problems import path_of
 from fedjob_operator.core import actions
-from fedjob_operator.core.actions import Action, Call
-from fedjob_operator.ports import Answer, CallError
+from fedjob_operator.core.actions import AnyCall, Call
+from fedjob_operator.ports import CallError
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundView
 from fedjob_protocol.client_api import ClientInfo, EvaluationView, InitTask, TaskView
 from fedjob_protocol.credentials import credential
 from fedjob_protocol.errors import ProblemDetails, Refusal
 from fedjob_protocol.routes import check_protocol
+from fedjob_protocol.wire import Message
 
 WATCH_SECONDS: Final = 5
 """Duration of one long poll of an open round, and so the interval of progress updates."""
@@ -40,7 +41,7 @@ _OF_CLIENTS: Final = (ClientInfo, TaskView, EvaluationView)
 class _HttpCall:
     method: str
     path: str
-    answer: type[AggregatorState | ClientInfo | EvaluationView | ReplacedClients | RoundView | TaskView]
+    answer: type[Message]
     body: BaseModel | None = None
     wait: float = 0.0
     """Seconds that the answer may take in addition to `ANSWER_SECONDS`."""
@@ -58,10 +59,9 @@ class HttpPrograms:
     via: Callable[[str], str] | None = None
     """Maps the URL of a pod to one that reaches it from here; may raise `CallError`."""
 
-    async def perform(self, action: Action) -> Answer:
+    async def perform(self, action: AnyCall) -> Message:
         """Make the call of an action."""
         request = _request(action)
-        assert isinstance(action, Call)
         status, raw, version = await self._send(action, request, routes.PROTOCOL_VERSION)
         if status == HTTPStatus.UPGRADE_REQUIRED and (older := _older_version(version)) is not None:
             # A program of the previous release refuses newer messages and reports its own version.
@@ -113,7 +113,7 @@ class HttpPrograms:
             raise CallError(f"{request.method} {url}: {type(error).__name__}: {error}") from error
 
 
-def _request(action: Action) -> _HttpCall:  # noqa: C901, PLR0912 - one case per action
+def _request(action: AnyCall) -> _HttpCall:  # noqa: C901 - one case per action
     match action:
         case actions.ReadState():
             return _HttpCall("GET", routes.STATE_PATH, AggregatorState)
@@ -144,15 +144,6 @@ def _request(action: Action) -> _HttpCall:  # noqa: C901, PLR0912 - one case per
         case actions.Evaluate():
             path = f"{routes.EVALUATE_PATH}?wait={EVALUATE_WAIT_SECONDS}"
             return _HttpCall("POST", path, EvaluationView, action.task, wait=EVALUATE_WAIT_SECONDS)
-        case (
-            actions.CreatePod()
-            | actions.DeletePod()
-            | actions.CheckPods()
-            | actions.DeleteJob()
-            | actions.FindOrigin()
-            | actions.ServeModel()
-        ):
-            raise TypeError(f"{action.key} is not an HTTP call")
 
 
 def _older_version(header: str | None) -> int | None:

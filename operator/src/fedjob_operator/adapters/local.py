@@ -24,13 +24,13 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
-from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin, ServeModel
+from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin
 from fedjob_operator.core.context import external_groups, leading_index
 from fedjob_operator.core.leadership import replica_name
-from fedjob_operator.core.observed import Exit, OriginSeen, PodCheck, PodPhase, PodRole, PodView, ServersSeen
+from fedjob_operator.core.observed import Exit, OriginSeen, PodCheck, PodPhase, PodRole, PodView
 from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError
 from fedjob_protocol.aggregator_api import checkpoint_name
@@ -113,13 +113,8 @@ class JobFile:
             raise StoreUnavailableError(f"{self._path} cannot be written: {error.strerror or error}") from error
 
     async def delete(self, job: FederatedJob) -> None:
-        """Delete the file, unless it is gone already."""
-        try:
-            self._path.unlink(missing_ok=True)
-        except OSError as error:
-            raise CallError(
-                f"job {job.metadata.name}: cannot delete {self._path}: {error.strerror or error}"
-            ) from error
+        """Refuse: local jobs have no time to live."""
+        raise CallError(f"job {job.metadata.name} is local, so it is not deleted automatically")
 
     async def find_origin(self, action: FindOrigin) -> OriginSeen:
         """Look for the checkpoint in the newest run of another job."""
@@ -244,9 +239,9 @@ class LocalPods:
     async def keep_volumes(self, job: FederatedJob) -> None:
         """Do nothing: the folder of a run is never deleted."""
 
-    async def serve(self, job: FederatedJob, action: ServeModel) -> ServersSeen:
+    async def serve(self, job: FederatedJob, serving: Serving) -> None:
         """Refuse: local jobs have no servers."""
-        raise CallError(f"job {job.metadata.name} requests {action.replicas} servers, which local jobs do not support")
+        raise CallError(f"job {job.metadata.name} requests {serving.replicas} servers, which local jobs do not support")
 
     async def close(self) -> None:
         """End all processes."""

@@ -216,14 +216,8 @@ class RecordEvaluation(Call):
     evaluation: EvaluationReport
 
 
-Action = (
-    CreatePod
-    | DeletePod
-    | CheckPods
-    | DeleteJob
-    | FindOrigin
-    | ServeModel
-    | FetchInfo
+AnyCall = (
+    FetchInfo
     | ConfigureClient
     | TurnAway
     | ReadState
@@ -236,4 +230,5 @@ Action = (
     | Evaluate
     | RecordEvaluation
 )
+Action = CreatePod | DeletePod | CheckPods | DeleteJob | FindOrigin | ServeModel | AnyCall
 """All actions."""

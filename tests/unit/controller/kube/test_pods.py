@@ -16,12 +16,12 @@ from fedjob_operator.adapters.kube.pods import KubePods, PodCache
 from fedjob_operator.api.status import CommittedModel, Serving
 from fedjob_operator.build.pods import GRACE_SECONDS
 from fedjob_operator.build.settings import JobSettings, NetworkSettings
-from fedjob_operator.core.actions import CreatePod, DeletePod, ServeModel
+from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_operator.ports import CallError
 from fedjob_protocol.credentials import aggregator_key, credential
 from fedjob_protocol.reasons import Reason
-from tests.support.builders import EPOCH, JobBuilder, chain_digest
+from tests.support.builders import JobBuilder, chain_digest
 from tests.unit.controller.kube.fake_api import FakeApi, conflict, refused, unavailable
 
 OLD, NEW = "11111111-old", "22222222-new"
@@ -45,14 +45,10 @@ class Place:
         key = JobKey(namespace="lab", name="job", uid=uid)
         self.cache = PodCache(key, lambda: self.woken.append(uid), set())
         self.uid = uid
-        self.pods = KubePods(
-            api,
-            self.cache,
-            settings,
-            job_key=f"key of {uid}",
-            failed=lambda: self.failed.append(1),
-            clock=lambda: EPOCH,
-        )
+        self.pods = KubePods(api, self.cache, settings, job_key=f"key of {uid}", failed=lambda: self.failed.append(1))
+
+    async def serve(self, job):
+        await self.pods.serve(job, job.status.serving)
 
     def view(self):
         return [(pod.role, pod.index, pod.ordinal, pod.phase) for pod in self.pods.pods()]
@@ -291,23 +287,24 @@ def serving(replicas, **spec):
 
 
 async def test_servers_are_made_with_what_they_need_and_then_only_scaled(api, place):
-    assert (await place.pods.serve(serving(2), ServeModel(replicas=2))).replicas == 2
+    await place.serve(serving(2))
+    assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 2
     assert made(api) == [
         ("secrets", "job-22222222-pods-0"),
         ("services", "job-serve"),
         ("deployments", "job-serve"),
     ]
-    await Place(api).pods.serve(serving(2), ServeModel(replicas=2))
+    await Place(api).serve(serving(2))
     assert [verb for verb, plural, _ in api.calls if plural == "deployments" and verb in ("update", "replace")] == []
-    await place.pods.serve(serving(0), ServeModel(replicas=0))
+    await place.serve(serving(0))
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 0
 
 
 async def test_servers_of_another_job_of_the_name_are_not_touched(api, place):
     old = serving(2).model_copy(update={"metadata": job(OLD).metadata})
-    await Place(api, OLD).pods.serve(old, ServeModel(replicas=2))
+    await Place(api, OLD).serve(old)
     with pytest.raises(CallError, match="is still being deleted"):
-        await place.pods.serve(serving(1), ServeModel(replicas=1))
+        await place.serve(serving(1))
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 2
 
 
@@ -315,6 +312,6 @@ async def test_servers_run_under_no_service_account_that_is_not_allowed(api):
     place = Place(api, settings=JobSettings(service_accounts=frozenset({"good"})))
     evaluation = {"template": {"spec": {"serviceAccountName": "mighty"}}}
     with pytest.raises(CallError, match="mighty") as caught:
-        await place.pods.serve(serving(1, evaluation=evaluation), ServeModel(replicas=1))
+        await place.serve(serving(1, evaluation=evaluation))
     assert caught.value.code == Reason.INVALID_POD_TEMPLATE
     assert made(api) == []

@@ -49,7 +49,7 @@ from fedjob_operator.adapters.kube.documents import (
     uid_of,
     view,
 )
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.types import as_object, entries
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
 from fedjob_operator.build.access import (
@@ -74,10 +74,10 @@ from fedjob_operator.build.pods import (
     server_service,
 )
 from fedjob_operator.build.settings import JobSettings
-from fedjob_operator.core.actions import CreatePod, DeletePod, ServeModel
+from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.context import has_external, needs_evaluator, pod_name
-from fedjob_operator.core.observed import MAX_MESSAGE, PodCheck, PodRole, PodView, ServersSeen, Waiting
+from fedjob_operator.core.observed import MAX_MESSAGE, PodCheck, PodRole, PodView, Waiting
 from fedjob_operator.ports import CallError
 from fedjob_protocol.reasons import Reason
 
@@ -322,7 +322,6 @@ class KubePods:
     settings: JobSettings
     job_key: str
     """Key from which the job's credentials are derived."""
-    clock: Callable[[], datetime]
     failed: Callable[[], None] = lambda: None
     """Called after a request without a usable answer: the cache may be out of date."""
 
@@ -394,11 +393,8 @@ class KubePods:
             message = f"cannot remove the job from the owners of the volume claim {name}: {error}"
             raise CallError(message, code=Reason.VOLUME_UNAVAILABLE) from error
 
-    async def serve(self, job: FederatedJob, action: ServeModel) -> ServersSeen:
+    async def serve(self, job: FederatedJob, serving: Serving) -> None:
         """Create or scale the Deployment that serves the job's model."""
-        serving = job.status.serving
-        if serving is None or serving.replicas != action.replicas:
-            raise CallError("the number of servers in the status has changed")
         try:
             wanted = server_deployment(job, serving, self.settings)
         except ValueError as error:
@@ -418,7 +414,6 @@ class KubePods:
                 await self.api.replace(DEPLOYMENTS, self.key.namespace, {**found, "spec": changed})
         except ApiError as error:
             raise _call_error(f"cannot create the servers of job {job.metadata.name}", error) from error
-        return ServersSeen(replicas=serving.replicas, at=self.clock())
 
     async def delete(self, action: DeletePod) -> None:
         """Delete exactly this pod, unless it is gone already."""
