@@ -1,8 +1,8 @@
 """Our check of pods says what Kubernetes says."""
 
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.build.pod_security import violations
 from fedjob_operator.build.pods import build_pod
-from fedjob_operator.build.settings import JobSettings
 from tests.support.pod_changes import POD_CHANGES
 from tests.unit.controller.documents.test_pods import CLIENT, a_job
 

@@ -15,7 +15,7 @@ from pydantic import ValidationError
 
 from fedjob_operator.adapters.kube.client import LoginError
 from fedjob_operator.api.problems import problems_of
-from fedjob_operator.build.settings import JobSettings
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.service import HEALTH_PORT, KeyUnusableError, OperatorSettings, serve
 from fedjob_protocol.process import log_to_stderr
 from fedjob_protocol.routes import METRICS_PORT, __version__

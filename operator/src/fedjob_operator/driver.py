@@ -47,7 +47,6 @@ from fedjob_operator.adapters.kube.store import KubeJobStore
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase, as_object
 from fedjob_operator.api.v1alpha1 import GROUP, PLURAL, VERSION, FederatedJob
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.context import Platform
 from fedjob_operator.core.observed import PodView
 from fedjob_operator.ports import CallError, Programs
@@ -296,7 +295,6 @@ class Dependencies:
     """Shared dependencies of the drivers of all jobs."""
 
     api: KubeClient
-    settings: JobSettings
     programs: Callable[[KubePods], Programs]
     """Returns the HTTP adapter of a job for its pods."""
     job_key: Callable[[str], str]
@@ -332,7 +330,7 @@ class JobDriver:
         self._log_fields: dict[str, object] = {"job": str(key)}
         api, clock = shared.api, shared.clock
         self.cache = PodCache(key, lambda: self.reconciler.wake(), shared.without_room)  # noqa: PLW0108 - created below
-        self._pods = KubePods(api, self.cache, shared.settings, shared.job_key(key.uid), failed=self.refresh_soon)
+        self._pods = KubePods(api, self.cache, shared.platform.jobs, shared.job_key(key.uid), failed=self.refresh_soon)
         self._hold_ups = HoldUps(api, self.cache, clock)
         self.store = KubeJobStore(
             api,

@@ -25,10 +25,10 @@ from fedjob_operator.adapters.kube.events import EventWriter
 from fedjob_operator.adapters.kube.lease import LeaseKeeper
 from fedjob_operator.adapters.kube.pods import KubePods, through_api_server
 from fedjob_operator.adapters.metrics import OperatorMetrics
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import Images
 from fedjob_operator.api.types import as_object
 from fedjob_operator.build.names import MANAGED_BY_LABEL, MANAGER
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.context import Platform
 from fedjob_operator.driver import END_SECONDS, Dependencies, JobDriver, Supervisor, Watches, background
 from fedjob_operator.health import HealthServer, Heart, ProbeResult
@@ -112,12 +112,14 @@ async def serve(settings: OperatorSettings) -> None:
         for client in (api, own_api, lease_api):
             stack.push_async_callback(client.close)
         key = await _fetch_key(own_api, settings)
+        images = Images(client=settings.jobs.client.image, aggregator=settings.jobs.aggregator.image)
         shared: Dependencies = Dependencies(
             api=api,
-            settings=settings.jobs,
             programs=await stack.enter_async_context(_programs(settings, login)),
             job_key=partial(job_key, key),
-            platform=_platform(settings.jobs, key),
+            platform=Platform(
+                jobs=settings.jobs, images=images, looks_after_finished=True, kept_pods=3, key_id=key_id(key)
+            ),
             clock=utc_now,
             on_change=events.report,
             want_model=supervisor.want_model,
@@ -183,18 +185,6 @@ async def _programs(settings: OperatorSettings, login: Login) -> AsyncIterator[C
         async with login.open_session() as session:
             via = partial(through_api_server, login.server)
             yield lambda pods: HttpPrograms(session, job_key=pods.job_key, via=partial(via, pods.cache))
-
-
-def _platform(jobs: JobSettings, key: bytes) -> Platform:
-    return Platform(
-        images=Images(client=jobs.client.image, aggregator=jobs.aggregator.image),
-        looks_after_finished=True,
-        kept_pods=3,
-        key_id=key_id(key),
-        release_after_seconds=jobs.release_after_seconds,
-        active_deadline_seconds=jobs.active_deadline_seconds,
-        ttl_seconds_after_finished=jobs.ttl_seconds_after_finished,
-    )
 
 
 class KeyUnusableError(FedJobError):

@@ -32,9 +32,9 @@ from fedjob_operator.adapters.kube.documents import (
     uid_of,
 )
 from fedjob_operator.adapters.metrics import OperatorMetrics
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.types import entries
 from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.driver import Supervisor
 from fedjob_operator.service import OperatorSettings

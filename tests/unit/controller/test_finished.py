@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import Serve
 from fedjob_operator.api.status import AggregatorStatus
 from fedjob_operator.api.types import ConditionType, Phase
@@ -86,7 +87,7 @@ def test_a_job_is_deleted_when_its_time_to_live_is_over(status):
 
 
 def test_the_operators_time_to_live_is_for_jobs_without_one():
-    platform = replace(CLUSTER, ttl_seconds_after_finished=60)
+    platform = replace(CLUSTER, jobs=JobSettings(ttl_seconds_after_finished=60))
     assert decided(over(), AGGREGATOR, now=at(60), platform=platform).actions == (DeleteJob(),)
     own = over(TRAINED.having(ttlSecondsAfterFinished=100))
     assert decided(own, AGGREGATOR, now=at(60), platform=platform).actions == ()

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import BestModel, Metric
 from fedjob_operator.api.types import ConditionType, Phase
 from fedjob_operator.core.context import LOCAL
@@ -115,7 +116,7 @@ def test_a_finished_job_stays_as_it_is():
 def test_a_job_that_runs_too_long_fails(own, operators):
     job = a_job().having(activeDeadlineSeconds=own).in_round(1, 0, 1, 2)
     what = seen().aggregator(committed=0).ready(0, 1, 2).round(1)
-    platform = replace(LOCAL, active_deadline_seconds=operators)
+    platform = replace(LOCAL, jobs=JobSettings(active_deadline_seconds=operators))
     written, decision = settled(job, what, now=at(99), platform=platform)
     assert decision.wake_at == at(100)
     written, decision = settled(job, what, now=at(100), platform=platform)

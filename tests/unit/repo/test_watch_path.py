@@ -14,7 +14,6 @@ import pytest
 import fedjob_operator
 from fedjob_operator.adapters.kube.documents import JOBS, PODS
 from fedjob_operator.api.types import dump
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core import actions
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.driver import Dependencies, JobDriver, Supervisor, Watches
@@ -77,7 +76,6 @@ class World:
     def drive(self, key):
         shared = Dependencies(
             api=self.api,
-            settings=JobSettings(),
             programs=lambda *_: self.programs,
             job_key=lambda uid: f"key of {uid}",
             platform=CLUSTER,

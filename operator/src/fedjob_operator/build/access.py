@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from fedjob_operator.api.settings import NetworkSettings
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import (
@@ -14,7 +15,6 @@ from fedjob_operator.build.names import (
     selecting_labels,
     unique_name,
 )
-from fedjob_operator.build.settings import NetworkSettings
 from fedjob_operator.core.context import client_indices
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.credentials import (

@@ -7,8 +7,8 @@ https://kubernetes.io/docs/concepts/security/pod-security-standards/#restricted
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.types import as_object, entries
-from fedjob_operator.build.settings import JobSettings
 
 _CONTAINERS: Final = ("initContainers", "containers", "ephemeralContainers")
 _HOOKS: Final = ("livenessProbe", "readinessProbe", "startupProbe")

@@ -15,6 +15,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from fedjob_operator.api.resolve import num_clients
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
 from fedjob_operator.api.types import WhenDeleted, as_object, entries
@@ -40,7 +41,6 @@ from fedjob_operator.build.names import (
     unique_name,
 )
 from fedjob_operator.build.pod_security import check_allowed
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.context import (
     client_group,

@@ -16,6 +16,7 @@ from hashlib import sha256
 from typing import Final, Self
 
 from fedjob_operator.api.resolve import clients_per_round, group_size, has_on_demand_pods, over_select
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.status import FederatedJobStatus, Images, LayoutEntry
 from fedjob_operator.api.types import EvaluationMode
@@ -518,8 +519,6 @@ class Platform:
     """Default images of clients and aggregator; ``None`` if programs do not run in containers."""
     looks_after_finished: bool = False
     """Serve the models of finished jobs, and delete jobs after their time to live."""
-    release_after_seconds: int = 600
-    """Time that a finished job keeps its aggregator."""
     key_id: str | None = None
     """Fingerprint of the key that pods' credentials are derived from; ``None`` if it never changes."""
     progress_seconds: float = 5.0
@@ -532,10 +531,8 @@ class Platform:
     """Fail a job that needs all clients at the first exception of a trainer or data before round 1 is committed."""
     kept_pods: int = 0
     """Failed pods of a job that are kept for their logs."""
-    active_deadline_seconds: int | None = None
-    """Default of ``activeDeadlineSeconds``."""
-    ttl_seconds_after_finished: int | None = None
-    """Default of ``ttlSecondsAfterFinished``."""
+    jobs: JobSettings = field(default_factory=JobSettings)
+    """Defaults and limits of all jobs."""
 
     @property
     def patience(self) -> timedelta:

@@ -249,7 +249,7 @@ def may_start(context: Context) -> tuple[bool, datetime | None]:
 
 
 def _active_limit(context: Context) -> int | None:
-    return context.spec.active_deadline_seconds or context.platform.active_deadline_seconds
+    return context.spec.active_deadline_seconds or context.platform.jobs.active_deadline_seconds
 
 
 def _active_until(context: Context, status: FederatedJobStatus) -> datetime | None:

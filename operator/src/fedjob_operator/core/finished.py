@@ -39,7 +39,7 @@ def look_after(context: Context) -> Step:
     job, seen, now, platform = context.job, context.seen, context.now, context.platform
     finished_at = _finished_at(context)
     ttl = job.spec.ttl_seconds_after_finished
-    ttl = platform.ttl_seconds_after_finished if ttl is None else ttl
+    ttl = platform.jobs.ttl_seconds_after_finished if ttl is None else ttl
     end = None if ttl is None else after(finished_at, ttl)
     if end is not None and now >= end:
         return Step(status=job.status, actions=(DeleteJob(),))
@@ -89,7 +89,7 @@ def _served_until(context: Context) -> datetime:
     if job.spec.serve.replicas > 0 and job.status.holds(ConditionType.COMPLETE):
         return END_OF_TIME
     is_due = job.spec.suspend or seen.others_lack_room or _was_released(job)
-    released = now if is_due else after(_finished_at(context), context.platform.release_after_seconds)
+    released = now if is_due else after(_finished_at(context), context.platform.jobs.release_after_seconds)
     wanted = after(seen.model_wanted_at, WANTED) if seen.model_wanted_at else now
     return max(released, wanted, _annotated_until(job, now) or now)
 

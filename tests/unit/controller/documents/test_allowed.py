@@ -2,8 +2,8 @@
 
 import pytest
 
+from fedjob_operator.api.settings import JobSettings, OperatorAccount
 from fedjob_operator.build.pods import build_pod
-from fedjob_operator.build.settings import JobSettings, OperatorAccount
 from tests.support.pod_changes import POD_CHANGES
 from tests.unit.controller.documents.test_pods import AGGREGATOR, CLIENT, SETTINGS, a_job
 

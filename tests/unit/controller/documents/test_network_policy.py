@@ -1,10 +1,10 @@
 """Who may talk to a job's pods."""
 
+from fedjob_operator.api.settings import JobSettings, NetworkSettings
 from fedjob_operator.api.status import Origin
 from fedjob_operator.build.access import network_policy
 from fedjob_operator.build.names import pod_labels
 from fedjob_operator.build.pods import build_pod
-from fedjob_operator.build.settings import JobSettings, NetworkSettings
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.observed import PodRole
 from tests.support.builders import a_job

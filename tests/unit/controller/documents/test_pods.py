@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fedjob_operator.api.resolve import layout
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import FederatedJobStatus, Images
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.access import (
@@ -17,7 +18,6 @@ from fedjob_operator.build.access import (
     token_secret,
 )
 from fedjob_operator.build.pods import aggregator_claim, aggregator_service, build_pod, client_claims
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.config import ClientConfig

@@ -7,7 +7,6 @@ from fedjob_operator import driver as drivers
 from fedjob_operator.adapters.kube.documents import JOBS, PODS, SERVICES
 from fedjob_operator.api.status import Images
 from fedjob_operator.api.types import Phase
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.context import Platform
 from fedjob_operator.driver import Dependencies, JobDriver
 from fedjob_operator.ports import CallError
@@ -31,7 +30,6 @@ class World:
         self.figure = counting()
         shared = Dependencies(
             api=self.api,
-            settings=JobSettings(),
             programs=lambda *_: Silence(),
             job_key=lambda uid: f"key of {uid}",
             platform=Platform(images=Images(client="c:1", aggregator="a:1"), looks_after_finished=True),

@@ -13,9 +13,9 @@ from fedjob_operator.adapters.kube.documents import (
     uid_of,
 )
 from fedjob_operator.adapters.kube.pods import KubePods, PodCache
+from fedjob_operator.api.settings import JobSettings, NetworkSettings
 from fedjob_operator.api.status import CommittedModel, Serving
 from fedjob_operator.build.pods import GRACE_SECONDS
-from fedjob_operator.build.settings import JobSettings, NetworkSettings
 from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_operator.ports import CallError

@@ -49,6 +49,7 @@ from fedjob_operator.adapters.kube.documents import (
     uid_of,
     view,
 )
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.types import as_object, entries
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
@@ -73,7 +74,6 @@ from fedjob_operator.build.pods import (
     server_deployment,
     server_service,
 )
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.context import has_external, needs_evaluator, pod_name
