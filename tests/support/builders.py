@@ -18,14 +18,13 @@ from fedjob_operator.core.context import LOCAL, Platform, Step
 from fedjob_operator.core.decide import decide
 from fedjob_operator.core.observed import (
     CallFailure,
-    Exit,
+    Cause,
     Observed,
     PodCheck,
     PodPhase,
     PodRole,
     PodView,
     ReplicaSeen,
-    Waiting,
     incarnation_of,
 )
 from fedjob_protocol.aggregator_api import (
@@ -197,8 +196,8 @@ def pod(
     ordinal: int = 0,
     phase: PodPhase = PodPhase.READY,
     since: datetime = EPOCH,
-    exit: Exit | None = None,  # noqa: A002 - the field's name
-    waiting: Waiting | None = None,
+    exit: Cause | None = None,  # noqa: A002 - the field's name
+    waiting: Cause | None = None,
     gpus_held: int = 0,
     is_kept: bool = False,
     pod_group: int | None = None,
@@ -360,7 +359,7 @@ class SeenBuilder:
 
     def waiting(self, index: int, reason: Reason, message: str, role: PodRole = PodRole.CLIENT) -> Self:
         """A pod that something holds up."""
-        held = Waiting(reason=reason, message=message)
+        held = Cause(reason=reason, message=message)
         return self.pod(pod(role, index, phase=PodPhase.STARTING, waiting=held))
 
     def stopping(self, *indices: int, role: PodRole = PodRole.CLIENT) -> Self:
@@ -386,7 +385,7 @@ class SeenBuilder:
         message: str = "exit code 1",
     ) -> Self:
         """A pod that ended."""
-        end = Exit(reason=reason, message=message)
+        end = Cause(reason=reason, message=message)
         return self.pod(pod(role, index, ordinal=ordinal, phase=PodPhase.EXITED, since=since, exit=end))
 
     def lost(self, *indices: int, limit: int = 3, reason: Reason = Reason.CRASHED) -> Self:

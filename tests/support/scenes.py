@@ -26,7 +26,7 @@ from fedjob_operator.core.conditions import describe, finish, set_condition
 from fedjob_operator.core.context import LOCAL
 from fedjob_operator.core.observed import (
     CallFailure,
-    Exit,
+    Cause,
     Observed,
     OriginSeen,
     PodCheck,
@@ -35,7 +35,6 @@ from fedjob_operator.core.observed import (
     PodView,
     ReplicaSeen,
     ServersSeen,
-    Waiting,
     incarnation_of,
 )
 from fedjob_protocol.aggregator_api import (
@@ -292,8 +291,8 @@ class SceneMaker:
                     phase=phase,
                     since=self._time(),
                     url=f"http://{title}" if phase is PodPhase.READY else None,
-                    exit=Exit(reason=reason, message=self._pick(TEXTS)) if ended else None,
-                    waiting=Waiting(reason=reason, message=self._pick(TEXTS)) if waits else None,
+                    exit=Cause(reason=reason, message=self._pick(TEXTS)) if ended else None,
+                    waiting=Cause(reason=reason, message=self._pick(TEXTS)) if waits else None,
                     gpus_held=self._mostly(0, 1),
                 )
             )

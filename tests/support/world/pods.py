@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from fedjob_operator.core.actions import CreatePod, DeletePod
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole, PodView, Waiting
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole, PodView
 from fedjob_protocol.reasons import Reason
 from tests.support.world.network import Network
 from tests.support.world.simulation import Simulation
@@ -85,7 +85,7 @@ class SimulatedPods:
         if self._has_room(action.role):
             self._place(place, view)
         else:
-            self._show(place, replace(view, waiting=Waiting(reason=Reason.GPU_UNAVAILABLE, message=NO_ROOM)))
+            self._show(place, replace(view, waiting=Cause(reason=Reason.GPU_UNAVAILABLE, message=NO_ROOM)))
 
     def _has_room(self, role: PodRole) -> bool:
         return role is not PodRole.CLIENT or self._gpus is None or self._held() < self._gpus
@@ -120,7 +120,7 @@ class SimulatedPods:
         """A program ends by itself."""
         place = (view.role, view.index, view.ordinal)
         self._end(view.incarnation)
-        end = Exit(reason=reason, message="exit code 1")
+        end = Cause(reason=reason, message="exit code 1")
         self._show(place, replace(view, phase=PodPhase.EXITED, since=self._simulation.now, url=None, exit=end))
         self._schedule()
 

@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import OpenRound
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import BOOT, a_job, chain_digest, digest_of, only, pod, seen, settled
@@ -49,7 +49,7 @@ def test_what_the_status_says_and_one_round_more_are_no_contradiction():
 
 @pytest.mark.parametrize("reason", [Reason.FOREIGN_VOLUME, Reason.CHECKPOINT_LOST])
 def test_an_aggregator_that_ends_because_of_its_folder_fails_the_job_also_where_it_is_started_again(reason):
-    end = Exit(reason=reason, message="the folder is another's")
+    end = Cause(reason=reason, message="the folder is another's")
     for phase in (PodPhase.EXITED, PodPhase.STARTING):
         written, _ = settled(a_job().accepted(), seen().pod(pod(PodRole.AGGREGATOR, phase=phase, exit=end)))
         assert (written.status.phase, written.status.reason) == (Phase.FAILED, reason)

@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_operator.api.types import ConditionType, Phase
 from fedjob_operator.core.actions import CreatePod, FetchInfo, ListReplaced
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole, Waiting
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
@@ -97,7 +97,7 @@ def test_an_evaluator_that_is_held_up_is_named_while_a_model_waits_for_it():
 
 
 def again(phase):
-    end = Exit(reason=Reason.CRASHED, message="exit code 3")
+    end = Cause(reason=Reason.CRASHED, message="exit code 3")
     return seen().ready(0, 1, 2).pod(pod(PodRole.AGGREGATOR, phase=phase, exit=end))
 
 
@@ -112,7 +112,7 @@ def test_why_the_aggregator_ended_is_shown_until_it_is_ready_again():
 
 
 def test_what_holds_an_aggregator_up_now_counts_more_than_why_it_ended():
-    end, held = Exit(reason=Reason.CRASHED, message="no"), Waiting(reason=Reason.VOLUME_UNAVAILABLE, message="gone")
+    end, held = Cause(reason=Reason.CRASHED, message="no"), Cause(reason=Reason.VOLUME_UNAVAILABLE, message="gone")
     what = seen().pod(pod(PodRole.AGGREGATOR, phase=PodPhase.STARTING, exit=end, waiting=held))
     assert settled(STARTING, what)[0].status.reason == Reason.VOLUME_UNAVAILABLE
 

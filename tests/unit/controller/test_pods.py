@@ -9,7 +9,7 @@ from fedjob_operator.api.status import Startup
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import CreatePod, DeletePod, FetchInfo, ReadState
 from fedjob_operator.core.context import LOCAL, SILENCE, Context, Platform
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_operator.core.pods import plan_pods, replacement_delay
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import CLUSTER, EPOCH, a_job, at, decided, of_type, only, pod, seen, settled
@@ -71,7 +71,7 @@ def test_a_replacement_is_not_due_before_its_delay():
 
 
 def test_a_client_whose_data_are_away_for_45_seconds_is_not_lost():
-    gone = Exit(reason=Reason.DATA_ERROR, message="store:443: connection refused")
+    gone = Cause(reason=Reason.DATA_ERROR, message="store:443: connection refused")
     ordinal, now, elsewhere = 0, at(0), Platform()
     while now < at(45):
         what = seen().pod(pod(index=1, ordinal=ordinal, phase=PodPhase.EXITED, since=now, exit=gone)).observed

@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import CreatePod, DeletePod, ListReplaced, TurnAway
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_operator.reconcile import Observations
 from fedjob_protocol.aggregator_api import ClientReplacements, ReplacedClients
 from fedjob_protocol.reasons import Reason
@@ -50,7 +50,7 @@ def test_a_resumed_job_has_as_long_as_any_other_to_get_its_clients():
 
 
 def test_a_job_that_cannot_do_without_a_lost_client_holds_nothing_until_that_is_replaced():
-    end = Exit(reason=Reason.OOM_KILLED, message="it needed more")
+    end = Cause(reason=Reason.OOM_KILLED, message="it needed more")
     lost = pod(index=2, ordinal=3, phase=PodPhase.EXITED, exit=end)
     job, _ = settled(WAITING, AGGREGATOR.ready(0, 1).pod(lost), platform=CLUSTER)
     for now in (100, 250, 1000):
@@ -85,7 +85,7 @@ def test_a_message_names_the_client_that_a_round_waits_for():
 
 
 def failed_pod(index=0, ordinal=0, *, since=0):
-    end = Exit(reason=Reason.OOM_KILLED, message="it needed more")
+    end = Cause(reason=Reason.OOM_KILLED, message="it needed more")
     return pod(index=index, ordinal=ordinal, phase=PodPhase.EXITED, since=at(since), exit=end)
 
 

@@ -30,7 +30,7 @@ from fedjob_operator.build.config import client_config
 from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin
 from fedjob_operator.core.context import external_groups, leading_index
 from fedjob_operator.core.leadership import replica_name
-from fedjob_operator.core.observed import Exit, OriginSeen, PodCheck, PodPhase, PodRole, PodView
+from fedjob_operator.core.observed import Cause, OriginSeen, PodCheck, PodPhase, PodRole, PodView
 from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError
 from fedjob_protocol.aggregator_api import checkpoint_name
@@ -377,19 +377,19 @@ class LocalPods:
             json.dump({"url": url, "token": token}, file)
         os.replace(new, path)  # noqa: PTH105 - fault runs count Path.replace as a write of the status
 
-    def _update(self, child: _Child, *, phase: PodPhase, url: str | None, exit: Exit | None = None) -> None:  # noqa: A002
+    def _update(self, child: _Child, *, phase: PodPhase, url: str | None, exit: Cause | None = None) -> None:  # noqa: A002
         child.view = replace(child.view, phase=phase, url=url, since=self._clock(), exit=exit)
 
     def _remove(self, child: _Child) -> None:
         if self._children.get(child.key) is child:
             del self._children[child.key]
 
-    def _explain(self, key: ProcessKey, code: int) -> Exit:
+    def _explain(self, key: ProcessKey, code: int) -> Cause:
         """Return why a process ended: by its termination log, or else by its exit code."""
         with suppress(OSError):
-            if own := Exit.reported(self._termination_log(key).read_bytes()):
+            if own := Cause.reported(self._termination_log(key).read_bytes()):
                 return own
-        return Exit.with_code(code if code >= 0 else 128 - code)
+        return Cause.with_code(code if code >= 0 else 128 - code)
 
 
 def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:

@@ -22,7 +22,7 @@ from fedjob_operator.api.status import FederatedJobStatus, Images, LayoutEntry
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import Action, Call, ConfigureClient, CreatePod, FetchInfo
-from fedjob_operator.core.observed import CallFailure, Exit, Observed, PodPhase, PodRole, PodView, incarnation_of
+from fedjob_operator.core.observed import CallFailure, Cause, Observed, PodPhase, PodRole, PodView, incarnation_of
 from fedjob_protocol.aggregator_api import AggregatorState, FailedClient, Member, ReplicaRole, RoundView
 from fedjob_protocol.config import Device
 from fedjob_protocol.errors import ErrorCode
@@ -439,7 +439,7 @@ def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
 
 def _member_pod(member: Member, aggregator: PodView | None) -> PodView:
     message = f"it left, or was silent for {LOST_SECONDS:g} s"
-    gone = Exit(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
+    gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
     url = None if aggregator is None or aggregator.url is None else aggregator.url + member_path(member.client)
     return PodView(
         role=PodRole.CLIENT,
@@ -466,13 +466,13 @@ def _member_problem(pod: PodView | None, seen: Observed, now: datetime) -> NotRe
     return unanswered(ConfigureClient(pod=pod), seen, now) or NotReady(reason=None, message=JUST_REGISTERED)
 
 
-def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedelta) -> Exit | None:
+def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedelta) -> Cause | None:
     """Return why a member has been refusing the job for a while; its message begins with a reason."""
     failure = seen.failures.get(ConfigureClient(pod=member).key)
     if failure is None or failure.code != ErrorCode.BAD_REQUEST or now - failure.since < patience:
         return None
     code = failure.message.partition(": ")[0]
-    return Exit(reason=Reason(code), message=failure.message) if code in PERMANENT else None
+    return Cause(reason=Reason(code), message=failure.message) if code in PERMANENT else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -48,7 +48,7 @@ from fedjob_operator.core.context import (
 from fedjob_operator.core.evaluation import completion, diverges
 from fedjob_operator.core.finished import look_after, notify_members, with_resume_hint
 from fedjob_operator.core.leadership import appointments, lead, leadership_condition, with_standbys
-from fedjob_operator.core.observed import Exit, Observed, PodPhase, PodRole, after
+from fedjob_operator.core.observed import Cause, Observed, PodPhase, PodRole, after
 from fedjob_operator.core.pods import (
     clients_on_cpu,
     listening,
@@ -285,7 +285,7 @@ def _unrecoverable(context: Context) -> tuple[Reason, str] | None:
     return None
 
 
-def _refusing(context: Context) -> dict[int, Exit]:
+def _refusing(context: Context) -> dict[int, Cause]:
     """Return the members that keep refusing the job, with their reason."""
     pods, patience = context.pods, max(context.platform.patience, UNREACHABLE_AFTER)
     return {

@@ -57,8 +57,8 @@ MAX_TERMINATION: Final = 8192
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Exit:
-    """Reason why a pod ended."""
+class Cause:
+    """Reason why a pod ended, or does not become ready."""
 
     reason: Reason
     message: str
@@ -86,14 +86,6 @@ class Exit:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Waiting:
-    """Reason why a pod does not become ready."""
-
-    reason: Reason
-    message: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class PodView:
     """One pod."""
 
@@ -109,9 +101,9 @@ class PodView:
     """Time of the last change of phase."""
     url: str | None = None
     """URL of the program, once ready."""
-    exit: Exit | None = None
+    exit: Cause | None = None
     """Set once exited; for a program that is restarted in place, the reason of its last exit."""
-    waiting: Waiting | None = None
+    waiting: Cause | None = None
     """Set while starting, if something blocks the pod."""
     silent_since: datetime | None = None
     """While stopping: end of the grace period, if the node has not confirmed the end of the pod."""

@@ -8,7 +8,7 @@ import pytest
 from fedjob_operator.adapters.kube import pods
 from fedjob_operator.adapters.kube.documents import CLAIMS, EVENTS, held_up
 from fedjob_operator.adapters.kube.pods import HoldUps, PodCache, waiting_from_events
-from fedjob_operator.core.observed import PodRole, Waiting
+from fedjob_operator.core.observed import Cause, PodRole
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import EPOCH
 from tests.support.virtual_time import now
@@ -68,14 +68,14 @@ def test_other_pods_are_not(document):
 
 @pytest.mark.parametrize("reason", ["FailedMount", "FailedAttachVolume", "FailedMapVolume"])
 def test_the_words_of_whoever_mounts_volumes_are_passed_on(reason):
-    assert waiting_from_events([event(reason=reason)]) == Waiting(
+    assert waiting_from_events([event(reason=reason)]) == Cause(
         reason=Reason.VOLUME_MOUNT_FAILED, message=f"{reason}: {MISSING}"
     )
 
 
 def test_a_pod_without_a_sandbox_says_why_too():
     found = waiting_from_events([event('no runtime for "kata"', reason="FailedCreatePodSandBox")])
-    assert found == Waiting(reason=Reason.CONTAINER_CANNOT_RUN, message='FailedCreatePodSandBox: no runtime for "kata"')
+    assert found == Cause(reason=Reason.CONTAINER_CANNOT_RUN, message='FailedCreatePodSandBox: no runtime for "kata"')
 
 
 def test_the_newest_warning_counts_and_one_that_only_sums_up_does_not():
@@ -120,7 +120,7 @@ class World:
 
 
 LIST = ("list", "events")
-MOUNT_FAILED = Waiting(reason=Reason.VOLUME_MOUNT_FAILED, message=f"FailedMount: {MISSING}")
+MOUNT_FAILED = Cause(reason=Reason.VOLUME_MOUNT_FAILED, message=f"FailedMount: {MISSING}")
 
 
 @asynccontextmanager
@@ -196,7 +196,7 @@ async def test_a_pod_whose_claim_has_no_volume_names_the_claim_and_what_is_said_
             world.api.put(EVENTS, event(warning, about="uid-c", reason="ProvisioningFailed"))
         await asyncio.sleep(11)
         message = f"the volume claim c has no volume yet: {warning or 'it is being provisioned'}"
-        assert world.why(0, PodRole.AGGREGATOR) == Waiting(reason=Reason.VOLUME_UNAVAILABLE, message=message)
+        assert world.why(0, PodRole.AGGREGATOR) == Cause(reason=Reason.VOLUME_UNAVAILABLE, message=message)
 
 
 @within(watching, unbound())

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedjob_operator.adapters.kube.documents import pod_uid, view
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole, Waiting
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
 from tests.unit.controller.kube.pod_documents import (
@@ -160,7 +160,7 @@ def test_an_init_container_that_cannot_be_pulled_holds_the_pod_up():
     document = waiting("PodInitializing")
     state = {"waiting": {"reason": "ErrImagePull", "message": "not found"}}
     document["status"]["initContainerStatuses"] = [{"name": "fetch", "image": "own:1", "state": state, "lastState": {}}]
-    assert view(document).waiting == Waiting(reason=Reason.IMAGE_PULL_FAILED, message="cannot pull own:1: not found")
+    assert view(document).waiting == Cause(reason=Reason.IMAGE_PULL_FAILED, message="cannot pull own:1: not found")
 
 
 def left(reason, message):
@@ -237,7 +237,7 @@ def test_why_a_pod_ended_without_its_program(document, reason, words):
 def test_a_failed_init_container_is_named():
     document = waiting("PodInitializing", phase="Failed")
     document["status"]["initContainerStatuses"] = [{"name": "fetch", "state": {"terminated": ended(4)}}]
-    assert view(document).exit == Exit(reason=Reason.CRASHED, message="container fetch: exit code 4")
+    assert view(document).exit == Cause(reason=Reason.CRASHED, message="container fetch: exit code 4")
 
 
 def test_a_client_whose_program_ended_is_over_although_another_container_goes_on():
@@ -365,7 +365,7 @@ def lost_node(**more):
 def test_a_pod_whose_node_is_lost_says_so():
     seen = view(lost_node())
     assert seen.phase is PodPhase.STARTING
-    assert seen.waiting == Waiting(reason=Reason.NODE_UNREACHABLE, message="node node-1 is unreachable")
+    assert seen.waiting == Cause(reason=Reason.NODE_UNREACHABLE, message="node node-1 is unreachable")
 
 
 def test_neither_a_readiness_gate_nor_a_probe_that_fails_is_a_lost_node():

@@ -24,7 +24,7 @@ from fedjob_operator.build.names import (
     ORDINAL_LABEL,
     POD_GROUP_LABEL,
 )
-from fedjob_operator.core.observed import MAX_MESSAGE, Exit, PodPhase, PodRole, PodView, Waiting
+from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView
 from fedjob_operator.core.pods import gpus_of, names_gpu
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.reasons import Reason
@@ -347,7 +347,7 @@ def _number(value: str, *, most: int = MAX_INDEX) -> int | None:
     return int(value) if int(value) <= most else None
 
 
-def _phase(pod: _Pod) -> tuple[PodPhase, Exit | None]:
+def _phase(pod: _Pod) -> tuple[PodPhase, Cause | None]:
     """Return the pod's phase, and why the program ended, for good or the last time."""
     if pod.meta.get("deletionTimestamp"):
         return PodPhase.STOPPING, None
@@ -402,11 +402,11 @@ def _silent_since(pod: _Pod) -> datetime | None:
 # Pods that do not start
 
 
-def _waiting(pod: _Pod) -> Waiting | None:
+def _waiting(pod: _Pod) -> Cause | None:
     """Return why a pod is not ready."""
     if _lost_node(pod):
         node = one_line(text(pod.spec.get("nodeName")), 253)
-        return Waiting(reason=Reason.NODE_UNREACHABLE, message=f"node {node} is unreachable")
+        return Cause(reason=Reason.NODE_UNREACHABLE, message=f"node {node} is unreachable")
     scheduled = pod.condition("PodScheduled")
     if scheduled.get("status") == "False":
         return _unscheduled(one_line(text(scheduled.get("message")) or text(scheduled.get("reason"))))
@@ -424,68 +424,67 @@ def _lost_node(pod: _Pod) -> bool:
     return text(pod.status.get("reason")) == "NodeLost" or ready == ("False", "True")
 
 
-def _unscheduled(message: str) -> Waiting:
+def _unscheduled(message: str) -> Cause:
     reason = Reason.UNSCHEDULABLE
     if any(names_gpu(found) for found in _INSUFFICIENT.findall(message)):
         reason = Reason.GPU_UNAVAILABLE
     elif _MISSING_CLAIM.search(message):
         reason = Reason.VOLUME_UNAVAILABLE
-    return Waiting(reason=reason, message=message)
+    return Cause(reason=reason, message=message)
 
 
 def _waiting_reason(state: Document) -> str:
     return text(as_object(state.get("waiting")).get("reason"))
 
 
-def _container_waiting(container: Document) -> Waiting | None:
+def _container_waiting(container: Document) -> Cause | None:
     """Return why a container does not start."""
     state = as_object(container.get("state"))
     reason, message = _waiting_reason(state), text(as_object(state.get("waiting")).get("message"))
     last = _last_terminated(container)
     if last and reason == "CrashLoopBackOff":
-        end = _exit_of(last, container=text(container.get("name")))
-        return Waiting(reason=end.reason, message=end.message)
+        return _exit_of(last, container=text(container.get("name")))
     if _CANNOT_PULL.match(reason):
         # The kubelet gives the same reasons for a failed pull and for the back-off. The image is in quotes.
         cause = one_line(message.rpartition('": ')[2], MAX_PULL_CAUSE) or reason
         message = one_line(f"cannot pull {text(container.get('image'))}: {cause}")
-        return Waiting(reason=Reason.IMAGE_PULL_FAILED, message=message)
+        return Cause(reason=Reason.IMAGE_PULL_FAILED, message=message)
     if _CANNOT_START.match(reason):
-        return Waiting(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(_joined(reason, message)))
+        return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(_joined(reason, message)))
     return None
 
 
 # Pods that ended
 
 
-def _end(pod: _Pod) -> Exit:
+def _end(pod: _Pod) -> Cause:
     """Return why a pod ended for good."""
     reason, message = text(pod.status.get("reason")), text(pod.status.get("message"))
     disruption = pod.condition("DisruptionTarget")
     if reason in _EVICTED or disruption.get("status") == "True":
-        return Exit(reason=Reason.EVICTED, message=one_line(message or text(disruption.get("message")) or reason))
+        return Cause(reason=Reason.EVICTED, message=one_line(message or text(disruption.get("message")) or reason))
     if _REFUSED.match(reason):
         # Also when a device plugin is gone or has no healthy device left.
         cause = Reason.GPU_UNAVAILABLE if names_gpu(f"{reason} {message}") else Reason.POD_REFUSED
-        return Exit(reason=cause, message=one_line(f"{reason}: {message}"))
+        return Cause(reason=cause, message=one_line(f"{reason}: {message}"))
     for container in entries(pod.status.get("initContainerStatuses")):
         terminated = as_object(as_object(container.get("state")).get("terminated"))
         if integer(terminated.get("exitCode")):
             return _exit_of(terminated, container=text(container.get("name")))
     if pod.terminated:
         return _exit(pod, pod.terminated)
-    return Exit(
+    return Cause(
         reason=Reason.CRASHED, message=one_line(f"{reason}: {message}" if reason else message or "the pod ended")
     )
 
 
-def _exit(pod: _Pod, terminated: Document) -> Exit:
+def _exit(pod: _Pod, terminated: Document) -> Cause:
     """Return why the program ended."""
     limits = as_object(as_object(_first(pod.spec.get("containers"), "name", pod.main).get("resources")).get("limits"))
     return _exit_of(terminated, memory=str(limits.get("memory") or ""))
 
 
-def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> Exit:
+def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> Cause:
     """Return why a container ended; ``container`` is its name, or empty for our program."""
     reason, code = text(terminated.get("reason")), integer(terminated.get("exitCode")) or 0
     prefix = f"container {one_line(container, 63)}: " if container else ""
@@ -493,19 +492,19 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
     if reason == "OOMKilled":
         limit = f" of {one_line(memory, 32)}" if memory else ""
         cause = f"{prefix}exceeded its memory limit{limit}, exit code {code}"
-        return Exit(reason=Reason.OOM_KILLED, message=cause)
+        return Cause(reason=Reason.OOM_KILLED, message=cause)
     if _CANNOT_START.match(reason):
-        return Exit(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
-    if not container and (own := Exit.reported(message)):
-        return Exit(reason=own.reason, message=one_line(own.message))
+        return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
+    if not container and (own := Cause.reported(message)):
+        return Cause(reason=own.reason, message=one_line(own.message))
     reason = Reason.CONTAINER_CANNOT_RUN if code in _NO_PROGRAM else Reason.CRASHED
     # Without a termination message this is the end of the log, whose last line is the most useful one.
     last = one_line(message.strip().rpartition("\n")[2], 256)
-    return Exit(reason=reason, message=prefix + _joined(_meaning(code), last))
+    return Cause(reason=reason, message=prefix + _joined(_meaning(code), last))
 
 
 def _meaning(code: int) -> str:
-    return f"{_NO_PROGRAM[code]} (exit code {code})" if code in _NO_PROGRAM else Exit.with_code(code).message
+    return f"{_NO_PROGRAM[code]} (exit code {code})" if code in _NO_PROGRAM else Cause.with_code(code).message
 
 
 def _joined(first: str, rest: str) -> str:

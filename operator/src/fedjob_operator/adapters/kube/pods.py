@@ -77,7 +77,7 @@ from fedjob_operator.build.pods import (
 from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.context import has_external, needs_evaluator, pod_name
-from fedjob_operator.core.observed import MAX_MESSAGE, PodCheck, PodRole, PodView, Waiting
+from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodCheck, PodRole, PodView
 from fedjob_operator.ports import CallError
 from fedjob_protocol.reasons import Reason
 
@@ -95,7 +95,7 @@ class _Entry:
     heard: int
     """Time of the last news, on the cache's own clock, which ticks with every document."""
     held_up: HeldUp | None
-    why: Waiting | None
+    why: Cause | None
     """Cause of a hold-up from other sources."""
 
     @property
@@ -131,7 +131,7 @@ class PodCache:
         """Return the pods that wait for volumes, and whose status does not say why."""
         return [entry.held_up for entry in self._entries.values() if entry.held_up]
 
-    def explain(self, pod_uid: str, why: Waiting | None) -> None:
+    def explain(self, pod_uid: str, why: Cause | None) -> None:
         """Record why a pod is held up, for as long as it is."""
         entry = self._entries.get(pod_uid)
         if entry is not None and entry.held_up and entry.why != why:
@@ -224,22 +224,22 @@ _SUMMARY: Final = "Unable to attach or mount volumes"
 """Start of Events that name the missing volumes but not the cause."""
 
 
-def unprovisioned(claim: Document, events: Iterable[Document]) -> Waiting:
+def unprovisioned(claim: Document, events: Iterable[Document]) -> Cause:
     """Return why a claim has no volume, by the newest warning about it. Pure."""
     newest = max(events, key=_relevance, default={})
     why = text(newest.get("message")) or "it is being provisioned"
     message = one_line(f"the volume claim {name_of(claim)} has no volume yet: {why}")
-    return Waiting(reason=Reason.VOLUME_UNAVAILABLE, message=message)
+    return Cause(reason=Reason.VOLUME_UNAVAILABLE, message=message)
 
 
-def waiting_from_events(events: Iterable[Document]) -> Waiting | None:
+def waiting_from_events(events: Iterable[Document]) -> Cause | None:
     """Return why a pod does not start, by the newest warning about it; ``None`` if there is none. Pure."""
     relevant = [event for event in events if text(event.get("reason")) in _REASONS]
     newest = max(relevant, key=_relevance, default=None)
     if newest is None:
         return None
     reason, message = text(newest.get("reason")), text(newest.get("message"))
-    return Waiting(reason=_REASONS[reason], message=one_line(f"{reason}: {message}" if message else reason))
+    return Cause(reason=_REASONS[reason], message=one_line(f"{reason}: {message}" if message else reason))
 
 
 def _relevance(event: Document) -> tuple[bool, datetime]:
@@ -297,7 +297,7 @@ class HoldUps:
             self._looks[pod.uid] += 1
             self.cache.explain(pod.uid, await self._explain(pod))
 
-    async def _explain(self, pod: HeldUp) -> Waiting | None:
+    async def _explain(self, pod: HeldUp) -> Cause | None:
         for name in pod.claims:
             claim = await self.api.get(CLAIMS, self.cache.key.namespace, name)
             if claim is not None and as_object(claim.get("status")).get("phase") == "Pending":
