@@ -32,7 +32,6 @@ from fedjob_operator.adapters.kube.documents import (
     ApiError,
     ApiRefusedError,
     ApiUnavailableError,
-    Document,
     JobKey,
     cut,
     job_of,
@@ -45,7 +44,7 @@ from fedjob_operator.adapters.kube.documents import (
 from fedjob_operator.adapters.kube.pods import WATCHED, HoldUps, KubePods, PodCache
 from fedjob_operator.adapters.kube.store import KubeJobStore
 from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Phase, as_object
+from fedjob_operator.api.types import Document, Phase, as_object
 from fedjob_operator.api.v1alpha1 import GROUP, PLURAL, VERSION, FederatedJob
 from fedjob_operator.core.context import Platform
 from fedjob_operator.core.observed import PodView

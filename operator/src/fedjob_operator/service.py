@@ -20,14 +20,14 @@ import aiohttp
 
 from fedjob_operator.adapters.http import HttpPrograms
 from fedjob_operator.adapters.kube.client import KubeClient, Login, log_in
-from fedjob_operator.adapters.kube.documents import SECRETS, ApiError, ApiRefusedError, Document, text
+from fedjob_operator.adapters.kube.documents import SECRETS, ApiError, ApiRefusedError, text
 from fedjob_operator.adapters.kube.events import EventWriter
 from fedjob_operator.adapters.kube.lease import LeaseKeeper
 from fedjob_operator.adapters.kube.pods import KubePods, through_api_server
 from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import Images
-from fedjob_operator.api.types import as_object
+from fedjob_operator.api.types import Document, as_object
 from fedjob_operator.build.names import MANAGED_BY_LABEL, MANAGER
 from fedjob_operator.core.context import Platform
 from fedjob_operator.driver import END_SECONDS, Dependencies, JobDriver, Supervisor, Watches, background

@@ -24,7 +24,6 @@ from fedjob_operator.adapters.kube.documents import (
     JOBS,
     PODS,
     ApiRefusedError,
-    Document,
     Kind,
     label,
     meta,
@@ -33,7 +32,7 @@ from fedjob_operator.adapters.kube.documents import (
 )
 from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.settings import JobSettings
-from fedjob_operator.api.types import entries
+from fedjob_operator.api.types import Document, entries
 from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.driver import Supervisor

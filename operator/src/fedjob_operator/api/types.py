@@ -160,17 +160,21 @@ CONTROLLER_PATTERN = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?/[-A-Za-z0-9._/]+$"
 _RFC_3339 = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}T")
 
 
-def as_object(value: object) -> dict[str, Any]:
+Document = dict[str, Any]
+"""A Kubernetes object, or a part of one, as JSON."""
+
+
+def as_object(value: object) -> Document:
     """Return a JSON object; anything else counts as an empty one."""
     return value if isinstance(value, dict) else {}
 
 
-def entries(value: object) -> list[dict[str, Any]]:
+def entries(value: object) -> list[Document]:
     """Return the JSON objects in a list; anything else is skipped."""
     return [item for item in value if isinstance(item, dict)] if isinstance(value, list) else []
 
 
-def dump(model: BaseModel) -> dict[str, Any]:
+def dump(model: BaseModel) -> Document:
     """Return a model as a JSON document like the API server's: in camelCase, without absent fields."""
     return model.model_dump(mode="json", by_alias=True, exclude_none=True)
 
@@ -253,7 +257,7 @@ CountOrPercentOrZero = Annotated[int | str, _count_or_percent(0), _count_or_perc
 """A count, or "1%" to "100%"."""
 
 
-def _strategy_parameters() -> dict[str, Any]:
+def _strategy_parameters() -> Document:
     """Return the schema of each parameter; it has the same range in all strategies that have it."""
     schemas = [kind.model_json_schema()["properties"] for kind in STRATEGIES.values()]
     return {

@@ -5,12 +5,12 @@ from typing import Any, Final
 
 from fedjob_operator.api.settings import NetworkSettings
 from fedjob_operator.api.status import Origin
+from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import (
     SERVER_ROLE,
     TOKEN_KEY,
-    Document,
-    owned_metadata,
+    owned,
     secret_name,
     selecting_labels,
     unique_name,
@@ -83,14 +83,7 @@ def _key(variable: str, role: str, index: int) -> str:
 
 
 def _secret(job: FederatedJob, name: str, data: dict[str, str]) -> Document:
-    return {
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "metadata": owned_metadata(job, name),
-        "type": "Opaque",
-        "immutable": True,
-        "stringData": data,
-    }
+    return owned(job, "v1", "Secret", name, type="Opaque", immutable=True, stringData=data)
 
 
 # NetworkPolicies. Those for the same pods add up.
@@ -136,12 +129,8 @@ def server_policy(job: FederatedJob) -> Document:
 
 def ingress_policy(job: FederatedJob, suffix: str, pods: Document, ingress: list[Document]) -> Document:
     """Return a policy with rules for incoming connections to the selected pods."""
-    return {
-        "apiVersion": "networking.k8s.io/v1",
-        "kind": "NetworkPolicy",
-        "metadata": owned_metadata(job, unique_name(job, suffix)),
-        "spec": {**pods, "policyTypes": ["Ingress"], "ingress": ingress},
-    }
+    spec = {**pods, "policyTypes": ["Ingress"], "ingress": ingress}
+    return owned(job, "networking.k8s.io/v1", "NetworkPolicy", unique_name(job, suffix), spec=spec)
 
 
 def pod_selector(uid: str, role: str | None = None) -> Document:

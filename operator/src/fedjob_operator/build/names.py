@@ -3,14 +3,13 @@
 A job's name has at most 40 characters, so that every name here fits into the 63 characters of a DNS label.
 """
 
-from typing import Any, Final
+from typing import Final
 
+from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import GROUP, INDEX_LABEL, JOB_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator.core.context import client_group
 from fedjob_operator.core.observed import PodRole
 
-Document = dict[str, Any]
-"""A Kubernetes object, or a part of one, as JSON."""
 MANAGED_BY_LABEL: Final = "app.kubernetes.io/managed-by"
 MANAGER: Final = "fedjob-operator"
 """Value of `MANAGED_BY_LABEL`, which selects the objects that the operator watches."""
@@ -92,8 +91,8 @@ def selecting_labels(job_uid: str, role: str | None = None) -> dict[str, str]:
     return {JOB_UID_LABEL: job_uid, **({ROLE_LABEL: str(role)} if role else {})}
 
 
-def owned_metadata(job: FederatedJob, name: str) -> Document:
-    """Return the metadata of an object that is deleted with the job."""
+def owned(job: FederatedJob, api_version: str, kind: str, name: str, **fields: object) -> Document:
+    """Return an object with these fields that is deleted with the job."""
     owner = {
         "apiVersion": job.api_version,
         "kind": job.kind,
@@ -103,9 +102,10 @@ def owned_metadata(job: FederatedJob, name: str) -> Document:
         # The deletion of the job does not wait for its objects, so its name is free again at once.
         "blockOwnerDeletion": False,
     }
-    return {
+    metadata = {
         "name": name,
         "namespace": job.metadata.namespace,
         "labels": job_labels(job),
         "ownerReferences": [owner],
     }
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}

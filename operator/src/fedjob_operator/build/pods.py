@@ -18,7 +18,7 @@ from fedjob_operator.api.resolve import num_clients
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
-from fedjob_operator.api.types import WhenDeleted, as_object, entries
+from fedjob_operator.api.types import Document, WhenDeleted, as_object, entries
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, FederatedJob
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator.build.config import client_config, server_config
@@ -29,11 +29,10 @@ from fedjob_operator.build.names import (
     POD_GROUP_LABEL,
     SERVER_ROLE,
     TOKEN_KEY,
-    Document,
     claim_name,
     job_labels,
     key_labels,
-    owned_metadata,
+    owned,
     pod_labels,
     secret_name,
     selecting_labels,
@@ -109,28 +108,24 @@ def merged(base: Mapping[str, Any], over: Mapping[str, Any]) -> Document:
     """Return a JSON object with another one merged over it; neither is changed."""
     result = dict(base)
     for key, value in over.items():
+        below = result.get(key)
         if value is None:
             result.pop(key, None)
+        elif isinstance(below, Mapping) and isinstance(value, Mapping):
+            result[key] = merged(below, value)
+        elif key in MERGE_KEYS and isinstance(below, list) and isinstance(value, list):
+            result[key] = _merged_list(MERGE_KEYS[key], below, value)
         else:
-            result[key] = _merged_value(key, result.get(key), value)
+            result[key] = value
     return result
-
-
-def _merged_value(key: str, below: Any, above: Any) -> Any:
-    if isinstance(below, Mapping) and isinstance(above, Mapping):
-        return merged(below, above)
-    if key in MERGE_KEYS and isinstance(below, list) and isinstance(above, list):
-        return _merged_list(MERGE_KEYS[key], below, above)
-    return above
 
 
 def _merged_list(keys: tuple[str, ...], below: list[Any], above: list[Any]) -> list[Any]:
     """Return the entries of `below`, merged with those of the same identity, then the new ones of `above`."""
     result = list(below)
-    places = {identity: place for place, entry in enumerate(below) if (identity := _identity(keys, entry)) is not None}
+    places = {identity: place for place, entry in enumerate(below) if (identity := _identity(keys, entry))}
     for entry in above:
-        identity = _identity(keys, entry)
-        place = places.get(identity) if identity is not None else None
+        place = places.get(_identity(keys, entry))
         if place is None:
             result.append(entry)
         else:
@@ -138,10 +133,10 @@ def _merged_list(keys: tuple[str, ...], below: list[Any], above: list[Any]) -> l
     return result
 
 
-def _identity(keys: tuple[str, ...], entry: Any) -> tuple[str, ...] | None:
-    """Return the identity of a list entry; ``None`` for an invalid one, which the API server will refuse."""
+def _identity(keys: tuple[str, ...], entry: Any) -> tuple[str, ...]:
+    """Return the identity of a list entry; empty for an invalid one, which the API server will refuse."""
     if not isinstance(entry, Mapping) or entry.get(keys[0]) is None:
-        return None
+        return ()
     return tuple(str(entry.get(key, "")) for key in keys)
 
 
@@ -171,7 +166,7 @@ def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = Fa
     spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
     if storage.storage_class_name is not None:
         spec["storageClassName"] = storage.storage_class_name
-    claim = _claim(job, claim_name(job, index), spec)
+    claim = owned(job, "v1", "PersistentVolumeClaim", claim_name(job, index), spec=spec)
     if storage.retention_policy.when_deleted is WhenDeleted.RETAIN and has_rounds:
         del claim["metadata"]["ownerReferences"]
     return claim
@@ -187,13 +182,10 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
         extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
-        claim = _claim(job, unique_name(job, f"{volume}-{index}"), dict(as_object(template.get("spec"))))
+        name = unique_name(job, f"{volume}-{index}")
+        claim = owned(job, "v1", "PersistentVolumeClaim", name, spec=dict(as_object(template.get("spec"))))
         claims[volume] = merged({"metadata": extra}, claim)
     return claims
-
-
-def _claim(job: FederatedJob, name: str, spec: Document) -> Document:
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": owned_metadata(job, name), "spec": spec}
 
 
 def aggregator_service(job: FederatedJob) -> Document:
@@ -209,7 +201,7 @@ def server_service(job: FederatedJob, serving: Serving) -> Document:
 def _service(job: FederatedJob, name: str, role: str, port: int, extra: Document) -> Document:
     ports = [{"name": "http", "port": port, "targetPort": "http"}]
     spec = {"selector": selecting_labels(job.metadata.uid, role), "ports": ports, **extra}
-    return {"apiVersion": "v1", "kind": "Service", "metadata": owned_metadata(job, name), "spec": spec}
+    return owned(job, "v1", "Service", name, spec=spec)
 
 
 # Pods
@@ -230,18 +222,19 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
         _check_gpus(section.gpus, section.template or {})
         body, template, annotations = _client(job, action, settings, gpus=section.gpus), section.template, {}
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
-    body["spec"]["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
+    body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
     pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
     # Templates cannot change the identity and the owner of a pod.
     given, slot = as_object(pod.get("metadata")), (action.role, action.index, action.ordinal)
-    metadata = owned_metadata(job, pod_name(job.metadata.name, *slot))
+    pod = owned(job, "v1", "Pod", pod_name(job.metadata.name, *slot), spec=pod["spec"])
+    metadata = pod["metadata"]
     labels, queue_annotations = _queue_metadata(job, action)
     metadata["labels"] = {**labels, **as_object(given.get("labels")), **pod_labels(job, *slot)}
     if given.get("finalizers"):
         metadata["finalizers"] = given["finalizers"]
     if annotations := {**queue_annotations, **_annotations(given), **annotations}:
         metadata["annotations"] = annotations
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod["spec"]}
+    return pod
 
 
 def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings) -> Document:
@@ -256,7 +249,7 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     config = server_config(job, digest=serving.model.digest, model_url=root + model_path(serving.model.round))
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = _probe(READY_PATH)  # there is a Service in front of them
-    body = {"spec": _pod_spec(container, [], settings)}
+    body = _pod_spec(container, [], settings)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
     given, selector = as_object(pod.get("metadata")), selecting_labels(job.metadata.uid, SERVER_ROLE)
     own = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
@@ -267,8 +260,7 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
         "selector": {"matchLabels": selector},
         "template": {"metadata": metadata, "spec": pod["spec"]},
     }
-    metadata = owned_metadata(job, serving.service)
-    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}
+    return owned(job, "apps/v1", "Deployment", serving.service, spec=spec)
 
 
 def _annotations(metadata: Mapping[str, Any]) -> Document:
@@ -286,7 +278,7 @@ def _log_variables(job: FederatedJob, role: str, index: int, settings: JobSettin
 
 def _with_templates(
     job: FederatedJob,
-    pod: Document,
+    spec: Document,
     template: Mapping[str, Any] | None,
     settings: JobSettings,
     *,
@@ -298,9 +290,9 @@ def _with_templates(
     Raises:
         ValueError: The spec or the container of the program is missing, invalid or not allowed.
     """
-    own, policy = pod["spec"]["containers"][0], pod["spec"]["restartPolicy"]
+    own, policy = spec["containers"][0], spec["restartPolicy"]
     own["env"] += credential_variables(job, role, index) + _log_variables(job, role, index, settings)
-    pod = merged(merged(pod, _defaults(own["name"], settings)), template or {})
+    pod = merged(merged({"spec": spec}, _defaults(own["name"], settings)), template or {})
     spec = _required(pod.get("spec"), "template.spec")
     spec["restartPolicy"] = policy
     container = next((item for item in entries(spec.get("containers")) if item.get("name") == own["name"]), None)
@@ -385,7 +377,7 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
         for volume, claim in claims.items()
     ]
     volumes += _initial_model_volumes(job, container)
-    return {"spec": _pod_spec(container, volumes, settings)}
+    return _pod_spec(container, volumes, settings)
 
 
 def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Document]:
@@ -401,7 +393,9 @@ def _client_container(
     job: FederatedJob, config: ClientConfig, resources: Mapping[str, Any], settings: JobSettings
 ) -> Document:
     images = job.status.images or Images()
-    container = _container(
+    # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients
+    # that hang.
+    return _container(
         name=CLIENT_CONTAINER,
         # The evaluator's index is 0, so it has the image of that client's group.
         image=client_group(job, config.index).image or images.client or settings.client.image,
@@ -416,10 +410,6 @@ def _client_container(
             "FEDJOB_STATE_DIR": STATE_FOLDER,
         },
     )
-    # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients
-    # that hang.
-    container["startupProbe"] = _startup_probe()
-    return container
 
 
 def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Document:
@@ -434,7 +424,6 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
         resources=settings.aggregator.resources,
         environment=environment,
     )
-    container["startupProbe"] = _startup_probe()
     container["livenessProbe"] = _probe(HEALTH_PATH, periodSeconds=10, timeoutSeconds=5, failureThreshold=12)
     container["volumeMounts"].append({"name": "data", "mountPath": DATA_FOLDER})
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_name(job, index)}}]
@@ -449,7 +438,7 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
         }
         preferred = [{"weight": 100, "podAffinityTerm": term}]
         spec["affinity"] = {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}
-    return {"spec": spec}
+    return spec
 
 
 def _registration_tokens(job: FederatedJob, container: Document) -> list[Document]:
@@ -497,6 +486,11 @@ def _container(
             {"name": "metrics", "containerPort": METRICS_PORT, "protocol": "TCP"},
         ],
         "resources": dict(resources),
+        # Makes a pod ready once its program serves. A program answers the probe only when it is ready, so a slow start
+        # causes no Warning events. Nor does the end of a pod, unlike with a readiness probe.
+        "startupProbe": _probe(
+            READY_PATH, initialDelaySeconds=1, periodSeconds=1, timeoutSeconds=600, failureThreshold=3600
+        ),
         "securityContext": {
             "allowPrivilegeEscalation": False,
             "readOnlyRootFilesystem": True,
@@ -511,15 +505,6 @@ def _container(
             {"name": "shm", "mountPath": "/dev/shm"},  # noqa: S108 - a volume of the pod's own
         ],
     }
-
-
-def _startup_probe() -> Document:
-    """Return the probe that makes a pod ready once its program serves.
-
-    A program answers the probe only when it is ready, so a slow start causes no Warning events. Nor does the end of a
-    pod, unlike with a readiness probe.
-    """
-    return _probe(READY_PATH, initialDelaySeconds=1, periodSeconds=1, timeoutSeconds=600, failureThreshold=3600)
 
 
 def _probe(path: str, **settings: int) -> Document:

@@ -21,14 +21,13 @@ from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.documents import (
     ApiRefusedError,
     ApiUnavailableError,
-    Document,
     Kind,
     cut,
     meta,
     name_of,
     text,
 )
-from fedjob_operator.api.types import as_object, entries
+from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.core.observed import MAX_MESSAGE
 from fedjob_protocol.errors import FedJobError, backoff_seconds
 

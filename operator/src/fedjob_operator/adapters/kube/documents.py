@@ -11,11 +11,11 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Final
 
 from typing_extensions import override
 
-from fedjob_operator.api.types import as_object, entries
+from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import API_VERSION, INDEX_LABEL, KIND, PLURAL, ROLE_LABEL
 from fedjob_operator.build.names import (
     AGGREGATOR_CONTAINER,
@@ -67,9 +67,6 @@ def cut(raw: bytes, levels: int = MAX_DEPTH) -> bytes:
                 start = mark.start()
             depth -= 1
     return b"".join([*parts, raw[start:]])
-
-
-Document = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

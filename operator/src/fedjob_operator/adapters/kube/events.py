@@ -11,9 +11,9 @@ from typing import Final
 
 from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.client import KubeClient
-from fedjob_operator.adapters.kube.documents import EVENTS, ApiError, Document
+from fedjob_operator.adapters.kube.documents import EVENTS, ApiError
 from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Phase
+from fedjob_operator.api.types import Document, Phase
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator.build.names import MANAGER
 from fedjob_protocol.errors import shortened

@@ -17,12 +17,11 @@ from fedjob_operator.adapters.kube.documents import (
     LEASES,
     ApiError,
     ApiRefusedError,
-    Document,
     integer,
     text,
     version_of,
 )
-from fedjob_operator.api.types import as_object
+from fedjob_operator.api.types import Document, as_object
 
 log = logging.getLogger(__name__)
 

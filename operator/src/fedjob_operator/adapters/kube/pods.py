@@ -33,7 +33,6 @@ from fedjob_operator.adapters.kube.documents import (
     SERVICES,
     ApiError,
     ApiRefusedError,
-    Document,
     HeldUp,
     JobKey,
     Kind,
@@ -51,7 +50,7 @@ from fedjob_operator.adapters.kube.documents import (
 )
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import FederatedJobStatus, Serving
-from fedjob_operator.api.types import as_object, entries
+from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
 from fedjob_operator.build.access import (
     READER_SECRET,

@@ -16,7 +16,6 @@ from fedjob_operator.adapters.kube.documents import (
     JOBS,
     ApiError,
     ApiRefusedError,
-    Document,
     JobKey,
     integer,
     is_nested,
@@ -27,7 +26,7 @@ from fedjob_operator.adapters.kube.documents import (
 )
 from fedjob_operator.api.problems import problems_of
 from fedjob_operator.api.status import Condition, FederatedJobStatus
-from fedjob_operator.api.types import ConditionStatus, ConditionType, Phase, as_object, dump, entries
+from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase, as_object, dump, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob, ObjectMeta
 from fedjob_operator.core.actions import FindOrigin
 from fedjob_operator.core.context import newest_aggregator
