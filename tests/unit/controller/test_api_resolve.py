@@ -14,8 +14,8 @@ from fedjob_operator.api.resolve import (
     over_select,
 )
 from fedjob_operator.api.rules import spec_problems
-from fedjob_operator.api.spec import Storage
-from fedjob_operator.api.types import count_of, parse_percent
+from fedjob_operator.api.spec import RoundPolicy, Storage
+from fedjob_operator.api.types import count_of
 from tests.unit.controller.api_samples import spec
 
 THREE_GROUPS = [
@@ -89,7 +89,7 @@ def test_a_percentage_is_never_none_and_never_more_than_all(percent, whole):
 @pytest.mark.parametrize("text", ["0%", "101%", "1000%", "5", "%", "-5%", "5.5%", "05%", " 5%", "5%\n", "\u0665%"])
 def test_what_is_no_percentage_is_refused(text):
     with pytest.raises(ValueError, match="percentage"):
-        parse_percent(text)
+        RoundPolicy(clients_per_round=text)
 
 
 @pytest.mark.parametrize("text", ["1", "1k", "100P", "1E", "1Ki", "1.5Gi", ".5Mi", "2.", "1Ei", "1e3", "1.5e-1"])

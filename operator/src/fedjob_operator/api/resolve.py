@@ -13,11 +13,10 @@ too. Here r is the round (the first is 1), R the number of rounds, and L the spe
 import math
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
-from typing import Annotated, Final, TypeAlias, assert_never
+from typing import Annotated, Final, TypeAlias
 
 from pydantic import Field
 
-from fedjob_operator.api.problems import not_built_in
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
 from fedjob_operator.api.status import LayoutEntry
 from fedjob_operator.api.types import ClientPods, NumRounds, count_of
@@ -146,15 +145,9 @@ SCHEDULES: Final[Mapping[str, type[Schedule]]] = MappingProxyType(
 
 
 def schedule_of(given: LearningRateSchedule | None) -> Schedule:
-    """Return the schedule of a spec; by default the learning rate is constant.
-
-    Raises:
-        ValueError: There is no such schedule, or (as pydantic's ValidationError) its parameters are wrong.
-    """
+    """Return the schedule of a spec without `training_problems`; by default the learning rate is constant."""
     if given is None:
         return ConstantSchedule()
-    if given.name not in SCHEDULES:
-        raise ValueError(str(not_built_in("training.learningRateSchedule.name", given.name, SCHEDULES)))
     return SCHEDULES[given.name].model_validate(dict(given.parameters))
 
 
@@ -176,6 +169,4 @@ def learning_rate(spec: FederatedJobSpec, round_number: int) -> float:
             rate = base * gamma**passed
         case CosineSchedule(min_learning_rate=least):
             rate = least + (base - least) / 2 * (1 + math.cos(math.pi * min(passed / spec.rounds, 1.0)))
-        case other:
-            assert_never(other)
     return float(f"{max(rate, SMALLEST):.{DIGITS}g}")

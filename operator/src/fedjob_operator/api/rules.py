@@ -109,7 +109,6 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_model(spec),
         *_data(spec),
         *_strategy(spec),
-        *_round_policy(spec),
         *_clients(spec),
         *_groups(spec),
         *_storage(spec),
@@ -190,7 +189,7 @@ def _of_custom_strategy(path: str, given: Mapping[str, object]) -> Iterator[Prob
         yield from (problem for problem in problems if problem.path == f"{path}.{name}")
 
 
-def _round_policy(spec: FederatedJobSpec) -> Iterator[Problem]:
+def _clients(spec: FederatedJobSpec) -> Iterator[Problem]:
     if not _is_counted(spec):
         return
     clients, wanted, extra = num_clients(spec), clients_per_round(spec), over_select(spec)
@@ -202,12 +201,6 @@ def _round_policy(spec: FederatedJobSpec) -> Iterator[Problem]:
     reports = spec.round_policy.min_reports
     if reports is not None and reports > wanted:
         yield Problem(f"{_POLICY}.minReports", f"{reports} is more than clientsPerRound ({wanted})")
-
-
-def _clients(spec: FederatedJobSpec) -> Iterator[Problem]:
-    if not _is_counted(spec):
-        return
-    clients = num_clients(spec)
     if spec.min_clients is not None and spec.min_clients > clients:
         yield Problem("spec.minClients", f"{spec.min_clients} is more than the number of clients ({clients})")
     if clients == 0:

@@ -25,7 +25,7 @@ from fedjob_operator.api.types import (
     Text,
     Time,
 )
-from fedjob_protocol.wire import Amount, Answer, Identifier, Number, Path, Whole
+from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Identifier, Number, Path, Whole
 
 MAX_RECENT_ROUNDS = 10
 """Most rows of `status.recentRounds`."""
@@ -33,8 +33,6 @@ MAX_CONTRIBUTORS = 1000
 """Most contributors in a row of `status.recentRounds`, so that the object stays small."""
 MAX_JUDGEMENTS = 10
 """Most judgements in a row of `status.recentRounds`."""
-MAX_METRICS = 64
-"""Most metrics of one round."""
 
 
 class Metric(Answer):

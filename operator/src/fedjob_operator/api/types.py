@@ -31,26 +31,11 @@ QUANTITY_PATTERN: Final = r"^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE
 """A positive Kubernetes quantity of bytes: a decimal number with a binary (Ki, Mi, Gi, …) or decimal suffix."""
 
 
-def parse_percent(text: str) -> int:
-    """Return the number of a percentage: 20 for "20%".
-
-    Raises:
-        ValueError: The text is not a whole percentage from 1% to 100%.
-    """
-    if re.fullmatch(PERCENT_PATTERN, text) is None:
-        raise ValueError(f'should be a count, or a percentage from "1%" to "100%", but is "{text}"')
-    return int(text[:-1])
-
-
 def count_of(value: int | str, whole: int) -> int:
-    """Return a count, or a percentage of `whole` as a count: rounded up, and at least 1.
-
-    Raises:
-        ValueError: The text is not a percentage.
-    """
+    """Return a count, or a percentage of `whole` as a count: rounded up, and at least 1."""
     if isinstance(value, int):
         return value
-    return max(1, -(-parse_percent(value) * whole // 100))
+    return max(1, -(-int(value.removesuffix("%")) * whole // 100))
 
 
 class Checkpoint(StrEnum):
@@ -185,7 +170,8 @@ def _count_or_percent(least: int) -> BeforeValidator:
     def check(value: object) -> object:
         value = integral(value)
         if isinstance(value, str):
-            parse_percent(value)
+            if re.fullmatch(PERCENT_PATTERN, value) is None:
+                raise ValueError(f'should be a count, or a percentage from "1%" to "100%", but is "{value}"')
         elif isinstance(value, bool) or not isinstance(value, int):
             # pydantic reports a ValueError with its field, but not a TypeError
             raise ValueError('should be an integer or a percentage such as "20%"')  # noqa: TRY004

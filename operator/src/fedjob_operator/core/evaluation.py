@@ -8,7 +8,7 @@ the job fails.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from math import fsum, isfinite, sqrt
+from math import fsum, sqrt
 from statistics import median
 from typing import Final
 
@@ -17,7 +17,6 @@ from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
     MAX_CONTRIBUTORS,
     MAX_JUDGEMENTS,
-    MAX_METRICS,
     MAX_RECENT_ROUNDS,
     BestModel,
     CommittedModel,
@@ -48,7 +47,7 @@ from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluateTask, Evaluat
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import model_path
-from fedjob_protocol.wire import MAX_SAFE_INTEGER
+from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS, MAX_SAFE_INTEGER
 
 CLIENTS_PREFIX: Final = "clients/"
 """Prefix of the clients' metrics in a job that also has an evaluator."""
@@ -183,7 +182,7 @@ def combined(answers: Sequence[ClientEvaluation], pending: Sequence[int] = (), *
     answers = sorted(answers, key=lambda item: item.client)
     names = sorted({name for item in answers for name in item.metrics})
     measured = {name: [item for item in answers if name in item.metrics] for name in names[:MAX_METRICS]}
-    spread = {name: found for name, items in measured.items() if (found := _spread(items, name))}
+    spread = {name: _spread(items, name) for name, items in measured.items()}
     means = {name: item.mean for name, item in spread.items()}
     medians = {name: median(item.metrics[name] for item in items) for name, items in measured.items()}
     return Result(
@@ -195,18 +194,13 @@ def combined(answers: Sequence[ClientEvaluation], pending: Sequence[int] = (), *
     )
 
 
-def _spread(items: Sequence[ClientEvaluation], name: str) -> Spread | None:
-    """Return the spread of a metric over the clients; ``None`` if the values are too large for it."""
+def _spread(items: Sequence[ClientEvaluation], name: str) -> Spread:
+    """Return the spread of a metric over the clients; `LARGEST_METRIC` keeps it finite."""
     weights = [item.weight or (1 if item.examples is None else item.examples) for item in items]
     weights = weights if any(weights) else [1] * len(items)
     values, total = [item.metrics[name] for item in items], sum(weights)
-    try:
-        mean = fsum(value * (weight / total) for value, weight in zip(values, weights, strict=True))
-        variance = fsum((value - mean) ** 2 * (weight / total) for value, weight in zip(values, weights, strict=True))
-    except OverflowError:
-        return None
-    if not (isfinite(mean) and isfinite(variance)):
-        return None
+    mean = fsum(value * (weight / total) for value, weight in zip(values, weights, strict=True))
+    variance = fsum((value - mean) ** 2 * (weight / total) for value, weight in zip(values, weights, strict=True))
     return Spread(clients=len(items), mean=mean, deviation=sqrt(variance), lowest=min(values), highest=max(values))
 
 
@@ -249,7 +243,7 @@ def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) 
         best=improves(context.spec, metrics, context.status.best),
         problem=problem[:MAX_MESSAGE] if problem else None,
         clients=tuple(item for result in results for item in result.clients),
-        spread={name: item for name, item in spread.items() if 1 <= len(name) <= MAX_METRIC_NAME},
+        spread=dict(spread),
     )
     action = RecordEvaluation(pod=context.leader, round=record.round, evaluation=evaluation)
     return Step(status=context.status, actions=(action,))
@@ -325,8 +319,6 @@ def missing_objective(spec: FederatedJobSpec, record: RoundRecord) -> str | None
 
 # The objective
 
-MAX_METRIC_NAME: Final = 64
-"""Longest name of a metric, in characters."""
 DIVERGENCE_FACTOR: Final = 10.0
 """A loss over this many times the lowest one is too high."""
 DIVERGENCE_ROUNDS: Final = 3

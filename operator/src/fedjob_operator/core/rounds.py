@@ -560,7 +560,6 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
 
     Raises:
         pydantic.ValidationError: A parameter of the optimizer, of the schedule or of FedProx is invalid.
-        ValueError: There is no such schedule.
     """
     training, strategy = job.spec.training, job.spec.strategy
     mu: Any = strategy.parameters.get("mu", 0.0) if strategy.name == FEDPROX else 0.0
