@@ -134,7 +134,7 @@ def _unfinished(context: Context) -> Step:
     if job.spec.suspend:
         return suspend(context)
     if problem := spec_drift(context):
-        return Step(status=refused(context, Reason.INVALID_SPEC, problem))
+        return Step(status=judged(context, Reason.INVALID_SPEC, problem))
     if is_suspended(status):
         return check_pods(context) or resume(context, accepted(context))
     job = job.model_copy(update={"status": accepted(context)})
@@ -423,7 +423,7 @@ def accept(context: Context) -> Step:
         message = shortened(problems, _MAX_PROBLEMS, "; ")
         if not context.platform.has_containers:  # a local run cannot be edited
             return failed(context, context.status, Reason.INVALID_SPEC, message)
-        return Step(status=refused(context, Reason.INVALID_SPEC, message))
+        return Step(status=judged(context, Reason.INVALID_SPEC, message))
     if not context.spec.suspend and (waiting := check_pods(context)):
         return waiting
     context = replace(context, job=as_accepted(context.job, context.platform))
@@ -451,27 +451,24 @@ def check_pods(context: Context) -> Step | None:
     action, status = CheckPods(generation=generation), context.status
     if check is None or check.generation != generation:
         if failure := context.seen.failures.get(action.key):
-            status = refused(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
+            status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
     elif check.problem is None:
         return None
     else:
-        status = refused(context, Reason.INVALID_POD_TEMPLATE, check.problem)
+        status = judged(context, Reason.INVALID_POD_TEMPLATE, check.problem)
     return Step(status=status, actions=(action,))
 
 
 def accepted(context: Context) -> FederatedJobStatus:
     """Return the status with its Accepted condition true."""
     message = f"{num_clients(context.spec)} clients, {context.spec.rounds} rounds"
-    return _judged(context, Reason.ACCEPTED, message, holds=True)
+    return judged(context, Reason.ACCEPTED, message)
 
 
-def refused(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
-    """Return the status with its Accepted condition false."""
-    return _judged(context, reason, message, holds=False)
-
-
-def _judged(context: Context, reason: Reason, message: str, *, holds: bool) -> FederatedJobStatus:
+def judged(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
+    """Return the status with its Accepted condition: true for the reason Accepted, and false for all others."""
     kind, generation = ConditionType.ACCEPTED, context.job.metadata.generation
+    holds = reason is Reason.ACCEPTED
     return set_condition(context.status, kind, reason, message, holds=holds, now=context.now, generation=generation)
 
 

@@ -4,7 +4,7 @@ from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
 from fedjob_operator.api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving
-from fedjob_operator.api.types import Checkpoint, ConditionStatus, ConditionType
+from fedjob_operator.api.types import Checkpoint, ConditionType
 from fedjob_operator.api.v1alpha1 import GROUP, FederatedJob
 from fedjob_operator.core.actions import Action, DeleteJob, ServeModel, TurnAway
 from fedjob_operator.core.conditions import aggregator_status, describe, set_condition
@@ -47,22 +47,17 @@ def look_after(context: Context) -> Step:
     is_served = until > now
     leader = take_inventory(job, seen)[PodRole.AGGREGATOR, leading_index(job)]
     actions, due = serve_model(context, leader) if is_served else ((), None)
-    status, servers, check_at = _serve(context, _observed(context, leader, is_served=is_served))
+    step = _serve(context, _observed(context, leader, is_served=is_served))
     dismissals = _dismissals(context)
     dismissed = [action.pod.incarnation for action in dismissals]
     released = release_pods(context, keep_aggregators=is_served, dismissed=dismissed)
     dismissed_at = after(finished_at, EXIT_TIME) if dismissals else None
     pending = (action for action in dismissals if action.pod.incarnation not in seen.turned_away)
-    return Step(
-        status=status,
-        actions=(*released, *pending, *actions, *servers),
-        wake_at=earliest(check_at, dismissed_at, end, due, until if now < until < END_OF_TIME else None),
-    )
+    wake_at = earliest(dismissed_at, end, due, until if now < until < END_OF_TIME else None)
+    return step.acting(*released, *pending, *actions).waking(wake_at)
 
 
-def _serve(
-    context: Context, status: FederatedJobStatus
-) -> tuple[FederatedJobStatus, tuple[Action, ...], datetime | None]:
+def _serve(context: Context, status: FederatedJobStatus) -> Step:
     """Return the status with the servers that the spec requests, the action that makes them, and the next check."""
     written, seen = context.status.serving, context.seen.servers
     replicas = context.spec.serve.replicas if status.holds(ConditionType.COMPLETE) else 0
@@ -74,11 +69,11 @@ def _serve(
         serving = Serving(replicas=replicas, service=f"{context.job.metadata.name}-serve", model=model)
     status = status.model_copy(update={"serving": serving})
     if written is None or written != serving:  # the status is written before anything is made
-        return status, (), None
+        return Step(status=status)
     due = after(seen.at, CHECK_SERVERS) if seen and seen.replicas == written.replicas else context.now
     if due <= context.now:
-        return status, (ServeModel(replicas=written.replicas),), None
-    return status, (), due
+        return Step(status=status, actions=(ServeModel(replicas=written.replicas),))
+    return Step(status=status, wake_at=due)
 
 
 def _served_until(context: Context) -> datetime:
@@ -210,11 +205,9 @@ def resume_point(status: FederatedJobStatus) -> ResumePoint | None:
 def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status of a job that has just failed, with the command that continues it in the message."""
     job, failure, point = context.job, status.condition(ConditionType.FAILED), resume_point(status)
-    has_failed = failure is not None and failure.status is ConditionStatus.TRUE
-    if failure is None or not has_failed or point is None or not context.platform.has_containers:
+    if failure is None or not status.holds(failure.type) or point is None or not context.platform.has_containers:
         return status
     command = f"fedjob resume {job.metadata.name} -n {job.metadata.namespace}"
     hint = f"; `{command}` continues from round {point.round} in a new job"
-    failure = failure.model_copy(update={"message": failure.message[: MAX_MESSAGE - len(hint)] + hint})
-    conditions = tuple(failure if item.type == ConditionType.FAILED else item for item in status.conditions)
-    return status.model_copy(update={"conditions": conditions})
+    message = failure.message[: MAX_MESSAGE - len(hint)] + hint
+    return set_condition(status, ConditionType.FAILED, Reason(failure.reason), message, now=context.now)

@@ -19,11 +19,11 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from fedjob_operator.api.resolve import clients_per_round, has_on_demand_pods, min_clients, over_select
 from fedjob_operator.api.status import Condition, CurrentRound, FederatedJobStatus, Gpus, ReplacedClient
-from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, as_object
+from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, as_object, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import (
     Action,
@@ -479,25 +479,21 @@ def names_gpu(message: str) -> bool:
 
 def gpus_of(pod: object) -> int:
     """Return the number of GPUs in the limits of a pod or PodTemplateSpec; malformed parts count as none."""
-    return sum(
-        _count(value) for limits in _resources(pod, "limits") for name, value in limits.items() if is_gpu(str(name))
-    )
+    return sum(_count(value) for _, value in _gpus(pod, "limits"))
 
 
 def gpu_limits(pod: object) -> Mapping[str, str]:
     """Return the GPUs among the limits and requests of a pod's containers, by resource name."""
-    found = [*_resources(pod, "limits"), *_resources(pod, "requests")]
-    return {str(name): str(value) for values in found for name, value in values.items() if is_gpu(str(name))}
+    return dict(_gpus(pod, "limits") + _gpus(pod, "requests"))
 
 
-def _resources(pod: object, kind: str) -> Iterable[Mapping[str, Any]]:
-    containers = as_object(as_object(pod).get("spec")).get("containers")
-    for container in containers if isinstance(containers, list) else []:
-        yield as_object(as_object(as_object(container).get("resources")).get(kind))
+def _gpus(pod: object, kind: str) -> list[tuple[str, str]]:
+    containers = entries(as_object(as_object(pod).get("spec")).get("containers"))
+    resources = (as_object(as_object(container.get("resources")).get(kind)) for container in containers)
+    return [(name, str(value)) for values in resources for name, value in values.items() if is_gpu(name)]
 
 
-def _count(value: object) -> int:
-    text = str(value)
+def _count(text: str) -> int:
     return int(text) if text.isascii() and text.isdigit() and len(text) < 10 else 0
 
 

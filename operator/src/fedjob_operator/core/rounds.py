@@ -365,8 +365,7 @@ def _assign(context: Context, step: Step, current: CurrentRound, index: int, vie
     failure = context.seen.failures.get(task.key)
     # A member may just have been restarted.
     if failure and failure.code in _FINAL_REFUSALS and pod.relay is None:
-        reason = Reason.PROTOCOL_MISMATCH
-        return step.acting(_report(context, current, index, reason, failure.message))
+        return step.acting(_report(context, current, index, Reason.PROTOCOL_MISMATCH, failure.message))
     return step.acting(task)
 
 
@@ -510,7 +509,7 @@ def open_round(context: Context, current: CurrentRound) -> OpenRound:
         initial_model=initial_model(context, current.attempt) if starts_at_member else None,
         participants=_participants(context, current.selected),
         clients_per_round=wanted,
-        min_reports=1 if is_init else min(min_reports(spec), wanted),
+        min_reports=min(min_reports(spec), wanted),
         deadline_seconds=spec.round_policy.deadline_seconds,
         weighting=_weighting(spec),
         max_weight=current.max_weight,
