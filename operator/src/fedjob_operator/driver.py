@@ -50,7 +50,7 @@ from fedjob_operator.core.context import Platform
 from fedjob_operator.core.observed import PodView
 from fedjob_operator.ports import CallError, Programs
 from fedjob_operator.reconcile import OnChange, Reconciler
-from fedjob_protocol.errors import FedJobError
+from fedjob_protocol.errors import FedJobError, backoff_seconds
 from fedjob_protocol.process import task_fields
 
 log = logging.getLogger(__name__)
@@ -345,7 +345,7 @@ class JobDriver:
             programs=shared.programs(self._pods),
             clock=clock,
             on_change=self._changed,
-            on_pass=self._passed,
+            on_pass=_count_pass,
             platform=shared.platform,
             others_lack_room=lambda: bool(shared.without_room),
         )
@@ -380,17 +380,16 @@ class JobDriver:
                 async with asyncio.timeout(REFRESH_SECONDS * random.uniform(0.8, 1.0)):  # noqa: S311 - jitter
                     await self._stale.wait()
 
-    def _passed(self, seconds: float) -> None:
-        metrics.PASSES.inc()
-        metrics.PASS_DURATIONS.observe(seconds)
-
     def _changed(self, job: FederatedJob, before: FederatedJobStatus) -> None:
         if job.status.current_round:
             self._log_fields["round"] = job.status.current_round.number
-        committed = job.status.rounds.committed - before.rounds.committed
-        if committed > 0:
-            metrics.ROUNDS.inc(committed)
+        metrics.ROUNDS.inc(max(job.status.rounds.committed - before.rounds.committed, 0))
         self._shared.on_change(job, before)
+
+
+def _count_pass(seconds: float) -> None:
+    metrics.PASSES.inc()
+    metrics.PASS_DURATIONS.observe(seconds)
 
 
 FIRST_BACKOFF_SECONDS: Final = 1.0
@@ -417,7 +416,7 @@ class Supervisor:
 
     def __post_init__(self) -> None:
         self._jobs: dict[str, _Job] = {}
-        self._ending: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
         self.is_leading = False
         """Whether this operator drives the jobs; may be read from another thread."""
 
@@ -444,7 +443,9 @@ class Supervisor:
             return
         if is_deleted or meta(document).get("deletionTimestamp"):
             # Nothing may be created while the job's dependents are being deleted.
-            self._end(key)
+            ended = self._jobs.pop(key.uid, None)
+            if ended is not None and ended.task is not None:
+                ended.task.cancel()
             return
         job = self._jobs.setdefault(key.uid, _Job(key))
         with contextlib.suppress(ValueError):
@@ -478,7 +479,7 @@ class Supervisor:
             driver.refresh_soon()
 
     async def lead(self, leads: bool) -> list[str]:  # noqa: FBT001 - a callback
-        """Start to drive all jobs, or stop.
+        """Start or stop driving all jobs.
 
         Return the names of tasks that are still running `END_SECONDS` after their cancellation, which is a bug.
         """
@@ -487,52 +488,38 @@ class Supervisor:
             for job in self._jobs.values():
                 self._start(job)
             return []
-        tasks = [job.task for job in self._jobs.values() if job.task is not None] + list(self._ending)
-        if not tasks:
+        if not self._tasks:
             return []
-        for task in tasks:
+        for task in self._tasks:
             task.cancel()
-        _, left = await asyncio.wait(tasks, timeout=END_SECONDS)
+        _, left = await asyncio.wait(self._tasks, timeout=END_SECONDS)
         return sorted(task.get_name() for task in left)
 
     def _start(self, job: _Job) -> None:
-        if self.is_leading and job.task is None:
+        if self.is_leading and (job.task is None or job.task.done()):
             job.task = asyncio.get_running_loop().create_task(self._keep(job), name=f"job {job.key}")
-
-    def _end(self, key: JobKey) -> None:
-        job = self._jobs.pop(key.uid, None)
-        if job is not None and job.task is not None:
-            job.task.cancel()
-            self._ending.add(job.task)
-            job.task.add_done_callback(self._ending.discard)
+            self._tasks.add(job.task)
+            job.task.add_done_callback(self._tasks.discard)
 
     async def _keep(self, job: _Job) -> None:
         """Drive a job until it is deleted; start again after unexpected errors, with a growing back-off."""
         loop = asyncio.get_running_loop()
-        pause, reported, started = FIRST_BACKOFF_SECONDS, "", loop.time()
-        try:
-            while error := await self._run(job):
-                if loop.time() - started > STEADY_SECONDS:
-                    pause = FIRST_BACKOFF_SECONDS
+        failures, reported = 0, ""
+        while True:
+            started = loop.time()
+            try:
+                job.driver = self.drive(job.key)
+                await job.driver.run()
+                break
+            except Exception as error:  # an error of one job must not end the others
+                failures = 1 if loop.time() - started > STEADY_SECONDS else failures + 1
+                pause = backoff_seconds(failures, FIRST_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS)
                 metrics.RESTARTS.inc()
                 what = f"{type(error).__name__}: {error}"
                 message = "reconciling job %s failed, retrying in %g s: %s"
-                log.error(message, job.key, pause, what, exc_info=error if what != reported else None)
+                log.exception(message, job.key, pause, what, exc_info=error if what != reported else None)
                 reported = what
-                del error  # its traceback refers to the whole job
-                await asyncio.sleep(pause * random.uniform(0.75, 1.0))  # noqa: S311 - jitter
-                pause, started = min(pause * 2, MAX_BACKOFF_SECONDS), loop.time()
-        finally:
-            job.task = None
-        self._end(job.key)
-
-    async def _run(self, job: _Job) -> Exception | None:
-        """Drive a job until it is deleted, or return the error that ended its driver before."""
-        try:
-            job.driver = self.drive(job.key)
-            await job.driver.run()
-        except Exception as error:  # noqa: BLE001 - an error of one job must not end the others
-            return error
-        finally:
-            job.driver = None
-        return None
+            finally:
+                job.driver = None
+            await asyncio.sleep(pause * random.uniform(0.75, 1.0))  # noqa: S311 - jitter
+        self._jobs.pop(job.key.uid, None)

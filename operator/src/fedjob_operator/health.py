@@ -65,19 +65,15 @@ class Heart:
 class HealthServer(ThreadingHTTPServer):
     """Serves ``/healthz`` and ``/readyz``: 200 or 500, with one line of JSON. Port 0 picks a free one."""
 
-    daemon_threads = True
-
     def __init__(self, host: str, port: int, *, alive: Probe, ready: Probe) -> None:
         super().__init__((host, port), _Handler)
         self.probes = {"/healthz": alive, "/readyz": ready}
-        self._thread = threading.Thread(target=self.serve_forever, name="health", daemon=True)
-        self._thread.start()
+        threading.Thread(target=self.serve_forever, name="health", daemon=True).start()
 
     def close(self) -> None:
         """Stop listening."""
         self.shutdown()
         self.server_close()
-        self._thread.join(timeout=1)
 
     @override
     def handle_error(self, request: object, client_address: object) -> None:

@@ -60,12 +60,11 @@ class OperatorMetrics(Collector):
 
     def serve(self, host: str, port: int) -> Callable[[], None]:
         """Serve the page from its own thread; return a function that stops it."""
-        server, thread = start_http_server(port, addr=host, registry=self.registry)
+        server, _ = start_http_server(port, addr=host, registry=self.registry)
 
         def stop() -> None:
             server.shutdown()
             server.server_close()
-            thread.join(timeout=1)
 
         return stop
 
