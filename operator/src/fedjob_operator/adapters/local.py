@@ -234,7 +234,7 @@ class LocalPods:
 
     async def check(self, job: FederatedJob) -> PodCheck:
         """Report no problem: processes have no templates."""
-        return PodCheck(generation=job.metadata.generation or 0)
+        return PodCheck(generation=job.metadata.generation)
 
     async def keep_volumes(self, job: FederatedJob) -> None:
         """Do nothing: the folder of a run is never deleted."""
@@ -290,7 +290,7 @@ class LocalPods:
         """Return module, arguments and additional environment of a program."""
         settings = self._settings
         if action.role is PodRole.AGGREGATOR:
-            folder = str(settings.folder / aggregator_folder(action.index))
+            folder = str(settings.folder / _title(action.role, action.index))
             replica = ["--replica", replica_name(action.index)] if job.spec.aggregator.replicas > 1 else []
             host, port = settings.listening.getsockname()[:2] if settings.listening else ("127.0.0.1", 0)
             address = ["--host", host, "--port", str(port and port + action.index), "--dir", folder]
@@ -345,7 +345,8 @@ class LocalPods:
         if child.view.phase is PodPhase.STOPPING:
             self._remove(child)  # here, too, since `delete` may have been cancelled
         else:
-            self._update(child, phase=PodPhase.EXITED, url=None, exit=self._explain(child.key, code))
+            cause = self._explain(child.key, code)
+            child.view = replace(child.view, phase=PodPhase.EXITED, since=self._clock(), url=None, exit=cause)
         self.on_event()
 
     def _read_line(self, child: _Child, line: bytes) -> None:
@@ -363,7 +364,7 @@ class LocalPods:
             except OSError as error:
                 log.warning("cannot write the aggregator's URL to %s: %s", ACCESS_FILE, error.strerror or error)
         if child.view.phase is not PodPhase.STOPPING:
-            self._update(child, phase=PodPhase.READY, url=url)
+            child.view = replace(child.view, phase=PodPhase.READY, since=self._clock(), url=url)
         self.on_event()
 
     def _write_access(self, url: str, index: int) -> None:
@@ -376,9 +377,6 @@ class LocalPods:
         with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             json.dump({"url": url, "token": token}, file)
         os.replace(new, path)  # noqa: PTH105 - fault runs count Path.replace as a write of the status
-
-    def _update(self, child: _Child, *, phase: PodPhase, url: str | None, exit: Cause | None = None) -> None:  # noqa: A002
-        child.view = replace(child.view, phase=phase, url=url, since=self._clock(), exit=exit)
 
     def _remove(self, child: _Child) -> None:
         if self._children.get(child.key) is child:
@@ -406,20 +404,14 @@ def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
     return sorted(found)
 
 
-def aggregator_folder(index: int) -> str:
-    """Return the folder of an aggregator in the folder of a run."""
-    return f"{PodRole.AGGREGATOR}-{index}" if index else str(PodRole.AGGREGATOR)
-
-
 def leader_folder(job: FederatedJob) -> str:
     """Return the folder of the current or last leading aggregator in the folder of a run."""
-    return aggregator_folder(leading_index(job))
+    return _title(PodRole.AGGREGATOR, leading_index(job))
 
 
 def _title(role: PodRole, index: int) -> str:
-    if role is PodRole.AGGREGATOR:
-        return aggregator_folder(index)
-    return f"client-{index}" if role is PodRole.CLIENT else str(role)
+    """Return the name of a program and its log, and of an aggregator's folder in the folder of a run."""
+    return f"{role}-{index}" if index or role is PodRole.CLIENT else str(role)
 
 
 async def _stop(process: Process) -> None:
