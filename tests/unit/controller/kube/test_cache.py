@@ -56,7 +56,7 @@ def test_a_list_brings_what_the_watch_lost(cache, woken):
     woken.clear()
     cache.replace([numbered(1, ready), numbered(2)], mark=cache.mark())
     assert places(cache) == [(1, PodPhase.READY), (2, PodPhase.STARTING)]
-    assert woken == [JOB]
+    assert woken == [JOB] * 3
 
 
 def test_a_list_does_not_undo_what_was_heard_since_it_was_asked_for(cache):
@@ -68,12 +68,12 @@ def test_a_list_does_not_undo_what_was_heard_since_it_was_asked_for(cache):
     assert places(cache) == [(0, PodPhase.READY), (1, PodPhase.STARTING)]
 
 
-def test_a_list_that_says_nothing_new_wakes_nobody_but_the_first_time(cache, woken):
+def test_a_list_that_says_nothing_new_wakes_nobody(cache, woken):
     assert not cache.listed.is_set()
     cache.replace([], mark=cache.mark())
     assert cache.listed.is_set()
     cache.replace([], mark=cache.mark())
-    assert woken == [JOB]
+    assert woken == []
 
 
 def owned_by(**reference):

@@ -143,46 +143,10 @@ class PodCache:
 
     def put(self, document: Document) -> None:
         """Record a pod from the watch."""
-        if self._put(document):
-            self.changed()
-
-    def answered(self, document: Document, *, mark: int) -> None:
-        """Record a pod from the answer to a request, unless the watch reported it since the request's ``mark``."""
-        if not self._is_newer(uid_of(document), mark):
-            self.put(document)
-
-    def remove(self, pod_uid: str) -> None:
-        """Record that a pod does not exist any more."""
-        if pod_uid not in self._gone:
-            self._bury(pod_uid)
-            self.changed()
-
-    def replace(self, documents: Iterable[Document], *, mark: int) -> None:
-        """Record the complete list of pods, requested at ``mark``."""
-        is_new = not self.listed.is_set()
-        self.listed.set()
-        listed = {uid_of(document): document for document in documents}
-        lost = [uid for uid, entry in self._entries.items() if uid not in listed and entry.heard <= mark]
-        for uid in lost:
-            self._bury(uid)
-        fresh = [self._put(document) for uid, document in listed.items() if not self._is_newer(uid, mark)]
-        if is_new or lost or any(fresh):
-            self.changed()
-
-    def close(self) -> None:
-        """Remove the pods from the shared set."""
-        self.without_room.difference_update(self._entries)
-
-    def _is_newer(self, uid: str, mark: int) -> bool:
-        entry = self._entries.get(uid)
-        return entry is not None and entry.heard > mark
-
-    def _put(self, document: Document) -> bool:
-        """Store a document; return whether it changes anything."""
         self._ticks += 1
         uid, seen = uid_of(document), view(document)
         if seen is None or job_of(document) != self.key or uid in self._gone:
-            return False
+            return
         before = self._entries.get(uid)
         if seen.waiting is not None and _ROOM.search(seen.waiting.message):
             self.without_room.add(uid)
@@ -191,15 +155,40 @@ class PodCache:
         waits = held_up(document)
         why = before.why if before and waits else None
         now = self._entries[uid] = _Entry(seen, self._ticks, waits, why)
-        return before is None or before.view != now.view
+        if before is None or before.view != now.view:
+            self.changed()
 
-    def _bury(self, uid: str) -> None:
+    def answered(self, document: Document, *, mark: int) -> None:
+        """Record a pod from the answer to a request, unless the watch reported it since the request's ``mark``."""
+        entry = self._entries.get(uid_of(document))
+        if entry is None or entry.heard <= mark:
+            self.put(document)
+
+    def remove(self, pod_uid: str) -> None:
+        """Record that a pod does not exist any more."""
+        if pod_uid in self._gone:
+            return
         self._ticks += 1
-        self._entries.pop(uid, None)
-        self.without_room.discard(uid)
-        self._gone[uid] = None
+        self._entries.pop(pod_uid, None)
+        self.without_room.discard(pod_uid)
+        self._gone[pod_uid] = None
         if len(self._gone) > MAX_GONE:
             del self._gone[next(iter(self._gone))]
+        self.changed()
+
+    def replace(self, documents: Iterable[Document], *, mark: int) -> None:
+        """Record the complete list of pods, requested at ``mark``."""
+        self.listed.set()
+        listed = {uid_of(document): document for document in documents}
+        lost = [uid for uid, entry in self._entries.items() if uid not in listed and entry.heard <= mark]
+        for uid in lost:
+            self.remove(uid)
+        for document in listed.values():
+            self.answered(document, mark=mark)
+
+    def close(self) -> None:
+        """Remove the pods from the shared set."""
+        self.without_room.difference_update(self._entries)
 
 
 PATIENCE: Final = timedelta(seconds=10)
