@@ -9,7 +9,7 @@ import contextlib
 import logging
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
@@ -216,18 +216,15 @@ SEEN_SECONDS = 1.0
 """Time for a created or deleted pod to show up, during which the action is not repeated."""
 
 
-@dataclass(eq=False, kw_only=True)
+@dataclass(eq=False)
 class Performer:
     """Runs actions in the background, each one once at a time, with a back-off after failures."""
 
-    store: JobStore
-    pods: Pods
-    programs: Programs
+    perform: Callable[[FederatedJob, Action], Awaitable[Answer]]
     observations: Observations
     wake: Callable[[], None]
     """Called after each answer or failure, and when an action may be repeated."""
     clock: Callable[[], datetime]
-    platform: Platform = LOCAL
 
     def __post_init__(self) -> None:
         self._tasks: dict[str, asyncio.Task[None]] = {}
@@ -256,7 +253,7 @@ class Performer:
     async def _run(self, job: FederatedJob, action: Action) -> None:
         key = action.key
         try:
-            answer = await self._perform(job, action)
+            answer = await self.perform(job, action)
             self.observations.learn(action, answer)
         except CallError as error:
             seconds = self._fail(action, error.code, str(error))
@@ -274,35 +271,6 @@ class Performer:
         # An accepted task changes nothing until the round ends.
         if seconds or not isinstance(action, actions.StartTask):
             self.wake()
-
-    async def _perform(self, job: FederatedJob, action: Action) -> Answer:
-        match action:
-            case actions.CreatePod():
-                await self.pods.create(job, action)
-                return None
-            case actions.DeletePod():
-                await self.pods.delete(action)
-                return None
-            case actions.CheckPods():
-                return await self.pods.check(as_accepted(job, self.platform))
-            case actions.ServeModel():
-                assert job.status.serving is not None
-                await self.pods.serve(job, job.status.serving)
-                return ServersSeen(replicas=action.replicas, at=self.clock())
-            case actions.DeleteJob():
-                await self.store.delete(job)
-                return None
-            case actions.ConfigureClient():
-                config = client_config(job, role=PodRole.CLIENT, index=action.pod.index)
-                return await self.programs.perform(replace(action, config=config))
-            case actions.OpenRound():
-                if action.round > 0:
-                    await self.pods.keep_volumes(job)
-                return await self.programs.perform(action)
-            case actions.FindOrigin():
-                return await self.store.find_origin(action)
-            case actions.Call():
-                return await self.programs.perform(action)
 
     def _fail(self, action: Action, code: str | None, message: str) -> float:
         """Record a failure; return how long not to repeat the action."""
@@ -401,15 +369,7 @@ class Reconciler:
     def _begin(self) -> None:
         """Start without observations and without running actions."""
         self._observations = Observations(self.clock(), has_rival=self._takeovers.count > 0)
-        self._performer = Performer(
-            store=self.store,
-            pods=self.pods,
-            programs=self.programs,
-            observations=self._observations,
-            wake=self.wake,
-            clock=self.clock,
-            platform=self.platform,
-        )
+        self._performer = Performer(self.perform, self._observations, self.wake, self.clock)
 
     def wake(self) -> None:
         """Start a pass: something about the job's pods changed."""
@@ -480,6 +440,35 @@ class Reconciler:
             if is_finished(decision.status) and not decision.actions and not self.platform.looks_after_finished:
                 return job
             await self._wait(decision, now, held_back)
+
+    async def perform(self, job: FederatedJob, action: Action) -> Answer:
+        """Perform an action through its port."""
+        match action:
+            case actions.CreatePod():
+                await self.pods.create(job, action)
+                return None
+            case actions.DeletePod():
+                await self.pods.delete(action)
+                return None
+            case actions.CheckPods():
+                return await self.pods.check(as_accepted(job, self.platform))
+            case actions.ServeModel():
+                assert job.status.serving is not None
+                await self.pods.serve(job, job.status.serving)
+                return ServersSeen(replicas=action.replicas, at=self.clock())
+            case actions.DeleteJob():
+                await self.store.delete(job)
+                return None
+            case actions.ConfigureClient():
+                config = client_config(job, role=PodRole.CLIENT, index=action.pod.index)
+                return await self.programs.perform(replace(action, config=config))
+            case actions.OpenRound() if action.round > 0:
+                await self.pods.keep_volumes(job)
+                return await self.programs.perform(action)
+            case actions.FindOrigin():
+                return await self.store.find_origin(action)
+            case actions.Call():
+                return await self.programs.perform(action)
 
     def _is_outdated(self) -> bool:
         """Return whether a version was reported that was neither read nor written here."""

@@ -6,7 +6,14 @@ import logging
 from fedjob_operator.core.actions import CreatePod, DeletePod, OpenRound, ReadState
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import CallError
-from fedjob_operator.reconcile import FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS, SEEN_SECONDS, Observations, Performer
+from fedjob_operator.reconcile import (
+    FIRST_DELAY_SECONDS,
+    MAX_DELAY_SECONDS,
+    SEEN_SECONDS,
+    Observations,
+    Performer,
+    Reconciler,
+)
 from tests.support.builders import a_job, callee, decided, of_type, pod, seen
 from tests.support.ports import FakePods, FakePrograms, FakeStore
 from tests.support.virtual_time import now, settle
@@ -25,14 +32,8 @@ class Stage:
         self.pods, self.programs, self.observations = FakePods(), FakePrograms(), Observations()
         self.observations.look(PODS)
         self.wakes, self.woken = 0, asyncio.Event()
-        self.performer = Performer(
-            store=FakeStore(JOB),
-            pods=self.pods,
-            programs=self.programs,
-            observations=self.observations,
-            wake=self.wake,
-            clock=now,
-        )
+        loop = Reconciler(store=FakeStore(JOB), pods=self.pods, programs=self.programs, clock=now, on_change=print)
+        self.performer = Performer(loop.perform, self.observations, self.wake, now)
 
     def wake(self):
         self.wakes += 1
