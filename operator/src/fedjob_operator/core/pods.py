@@ -343,20 +343,18 @@ def _ahead(
         return frozenset()
     running = frozenset(slot for slot, state in inventory.items() if state.is_running)
     may_create = all(slot in inventory and inventory[slot].is_ready for slot in clients)
-    following = [(PodRole.CLIENT, index) for index in _next_participants(job, current, candidates)]
+    number, size = current.number + 1, clients_per_round(job.spec) + over_select(job.spec)
+    selected = select(seed=job.spec.seed, round_number=number, redraw=0, candidates=candidates, count=size)
+    following = [(PodRole.CLIENT, index) for index in selected] if number <= job.spec.rounds else []
     ahead = [slot for slot in following if slot not in slots and (may_create or slot in running)]
     ahead.sort(key=lambda slot: slot not in running)
-    room = _round_size(job) - len(clients)
+    room = size - len(clients)
     cost = 1 if job.spec.evaluation.gpus else 0
     if EVALUATOR in slots:
         room -= cost
     elif _needs_evaluation(job, current, view) and (may_create or EVALUATOR in running) and room >= cost:
         return frozenset([EVALUATOR, *ahead[: room - cost]])
     return frozenset(ahead[: max(room, 0)])
-
-
-def _round_size(job: FederatedJob) -> int:
-    return clients_per_round(job.spec) + over_select(job.spec)
 
 
 def _is_about(view: RoundView, current: CurrentRound) -> bool:
@@ -386,14 +384,6 @@ def _needs_evaluation(job: FederatedJob, current: CurrentRound, view: RoundView 
     if view is not None and view.record is not None:
         return view.record.expects_evaluation and view.state is not RoundState.EVALUATED
     return is_due(job.spec, current.number)
-
-
-def _next_participants(job: FederatedJob, current: CurrentRound, candidates: Collection[int]) -> tuple[int, ...]:
-    """Return the participants of the next round."""
-    number = current.number + 1
-    if number > job.spec.rounds:
-        return ()
-    return select(seed=job.spec.seed, round_number=number, redraw=0, candidates=candidates, count=_round_size(job))
 
 
 # Replaced clients

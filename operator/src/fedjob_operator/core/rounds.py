@@ -481,12 +481,6 @@ def base_of_round(job: FederatedJob, number: int) -> ModelReference | None:
     return ModelReference(round=model.round, digest=model.digest) if model else None
 
 
-def learning_rate_factor(status: FederatedJobStatus, number: int) -> float:
-    """Return the factor of a round's learning rate: less than 1 after a divergence."""
-    found = status.divergence.recovery if status.divergence else None
-    return found.learning_rate_factor if found and number >= found.round else 1.0
-
-
 FEDPROX: Final = "FedProx"
 """FedAvg on the server; clients need its parameter `mu` (Li et al., MLSys 2020, equation 2)."""
 MAX_LABEL_COUNTS: Final = 20_000
@@ -562,7 +556,10 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     """
     training, strategy = job.spec.training, job.spec.strategy
     mu: Any = strategy.parameters.get("mu", 0.0) if strategy.name == FEDPROX else 0.0
-    rate = learning_rate(job.spec, round_number) * learning_rate_factor(job.status, round_number)
+    rate = learning_rate(job.spec, round_number)
+    recovery = job.status.divergence.recovery if job.status.divergence else None
+    if recovery and round_number >= recovery.round:
+        rate *= recovery.learning_rate_factor
     return TrainingConfig(
         **{name: getattr(training, name) for name in TrainingSettings.model_fields if name != "learning_rate"},
         learning_rate=rate,

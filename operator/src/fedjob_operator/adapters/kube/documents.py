@@ -494,14 +494,12 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
         return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
     if not container and (own := Cause.reported(message)):
         return Cause(reason=own.reason, message=one_line(own.message))
-    reason = Reason.CONTAINER_CANNOT_RUN if code in _NO_PROGRAM else Reason.CRASHED
+    end = Cause.with_code(code)
+    if code in _NO_PROGRAM:
+        end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")
     # Without a termination message this is the end of the log, whose last line is the most useful one.
     last = one_line(message.strip().rpartition("\n")[2], 256)
-    return Cause(reason=reason, message=prefix + _joined(_meaning(code), last))
-
-
-def _meaning(code: int) -> str:
-    return f"{_NO_PROGRAM[code]} (exit code {code})" if code in _NO_PROGRAM else Cause.with_code(code).message
+    return Cause(reason=end.reason, message=prefix + _joined(end.message, last))
 
 
 def _joined(first: str, rest: str) -> str:
