@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from fedjob_operator.core.actions import CreatePod, DeletePod
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole, PodView, Waiting
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole, PodView
 from fedjob_protocol.reasons import Reason
 from tests.support.world.network import Network
 from tests.support.world.simulation import Simulation
@@ -85,7 +85,7 @@ class SimulatedPods:
         if self._has_room(action.role):
             self._place(place, view)
         else:
-            self._show(place, replace(view, waiting=Waiting(reason=Reason.GPU_UNAVAILABLE, message=NO_ROOM)))
+            self._show(place, replace(view, waiting=Cause(reason=Reason.GPU_UNAVAILABLE, message=NO_ROOM)))
 
     def _has_room(self, role: PodRole) -> bool:
         return role is not PodRole.CLIENT or self._gpus is None or self._held() < self._gpus
@@ -120,7 +120,7 @@ class SimulatedPods:
         """Crash a program."""
         place = (view.role, view.index, view.ordinal)
         self._end(view.incarnation)
-        end = Exit(reason=reason, message="exit code 1")
+        end = Cause(reason=reason, message="exit code 1")
         self._show(place, replace(view, phase=PodPhase.EXITED, since=self._simulation.now, url=None, exit=end))
         self._schedule()
 
@@ -143,9 +143,9 @@ class SimulatedPods:
 
     def delete(self, action: DeletePod) -> None:
         """Delete this pod instance. Its program keeps running until termination completes."""
-        place = (action.role, action.index, action.ordinal)
+        place = (action.pod.role, action.pod.index, action.pod.ordinal)
         view = self._pods.get(place)
-        if view is None or view.incarnation != action.incarnation or view.phase is PodPhase.STOPPING:
+        if view is None or view.incarnation != action.pod.incarnation or view.phase is PodPhase.STOPPING:
             return
         self._show(place, replace(view, phase=PodPhase.STOPPING, since=self._simulation.now))
         self._simulation.soon(lambda: self._remove(place, view.incarnation), most=STOP_SECONDS)

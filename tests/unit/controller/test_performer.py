@@ -6,7 +6,14 @@ import logging
 from fedjob_operator.core.actions import CreatePod, DeletePod, OpenRound, ReadState
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import CallError
-from fedjob_operator.reconcile import FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS, SEEN_SECONDS, Observations, Performer
+from fedjob_operator.reconcile import (
+    FIRST_DELAY_SECONDS,
+    MAX_DELAY_SECONDS,
+    SEEN_SECONDS,
+    Observations,
+    Performer,
+    Reconciler,
+)
 from tests.support.builders import a_job, callee, decided, of_type, pod, seen
 from tests.support.ports import FakePods, FakePrograms, FakeStore
 from tests.support.virtual_time import now, settle
@@ -25,14 +32,8 @@ class Stage:
         self.pods, self.programs, self.observations = FakePods(), FakePrograms(), Observations()
         self.observations.look(PODS)
         self.wakes, self.woken = 0, asyncio.Event()
-        self.performer = Performer(
-            store=FakeStore(JOB),
-            pods=self.pods,
-            programs=self.programs,
-            observations=self.observations,
-            wake=self.wake,
-            clock=now,
-        )
+        loop = Reconciler(store=FakeStore(JOB), pods=self.pods, programs=self.programs, clock=now, on_change=print)
+        self.performer = Performer(loop.perform, self.observations, self.wake, now)
 
     def wake(self):
         self.wakes += 1
@@ -141,7 +142,7 @@ async def test_pods_are_created_and_deleted_once_until_that_can_be_seen():
     """The watch that shows a new pod may lag behind, and the decision asks for it again meanwhile."""
     stage = Stage()
     create = CreatePod(role=PodRole.CLIENT, index=0, ordinal=0)
-    delete = DeletePod(role=PodRole.CLIENT, index=0, ordinal=0, incarnation="client-0-0")
+    delete = DeletePod(pod=pod(PodRole.CLIENT))
     for _ in range(3):
         await stage.start(create)
         await stage.start(delete)

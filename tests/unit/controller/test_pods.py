@@ -9,7 +9,7 @@ from fedjob_operator.api.status import Startup
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import CreatePod, DeletePod, FetchInfo, ReadState
 from fedjob_operator.core.context import LOCAL, SILENCE, Context, Platform
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_operator.core.pods import plan_pods, replacement_delay
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import CLUSTER, EPOCH, a_job, at, decided, of_type, only, pod, seen, settled
@@ -71,7 +71,7 @@ def test_a_replacement_is_not_due_before_its_delay():
 
 
 def test_a_client_whose_data_are_away_for_45_seconds_is_not_lost():
-    gone = Exit(reason=Reason.DATA_ERROR, message="store:443: connection refused")
+    gone = Cause(reason=Reason.DATA_ERROR, message="store:443: connection refused")
     ordinal, now, elsewhere = 0, at(0), Platform()
     while now < at(45):
         what = seen().pod(pod(index=1, ordinal=ordinal, phase=PodPhase.EXITED, since=now, exit=gone)).observed
@@ -113,7 +113,7 @@ def test_a_newly_ready_pod_is_queried():
 def test_the_predecessor_of_a_pod_is_removed():
     what = seen().exited(index=1, ordinal=0).pod(pod(PodRole.CLIENT, 1, ordinal=1, phase=PodPhase.STARTING))
     action = only(decided(STARTED, what), DeletePod)
-    assert (action.index, action.ordinal, action.incarnation) == (1, 0, "client-1-0")
+    assert (action.pod.index, action.pod.ordinal, action.pod.incarnation) == (1, 0, "client-1-0")
 
 
 def test_pods_that_nobody_asks_for_any_more_are_removed_and_take_no_part():

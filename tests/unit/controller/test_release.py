@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import CreatePod, DeletePod, ListReplaced, TurnAway
-from fedjob_operator.core.observed import Exit, PodPhase, PodRole
+from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_operator.reconcile import Observations
 from fedjob_protocol.aggregator_api import ClientReplacements, ReplacedClients
 from fedjob_protocol.reasons import Reason
@@ -20,7 +20,7 @@ def made(decision):
 
 
 def deleted(decision):
-    return {(action.role, action.index) for action in of_type(decision, DeletePod)}
+    return {(action.pod.role, action.pod.index) for action in of_type(decision, DeletePod)}
 
 
 def test_a_job_that_waits_too_long_releases_its_clients_and_makes_them_again():
@@ -50,7 +50,7 @@ def test_a_resumed_job_has_as_long_as_any_other_to_get_its_clients():
 
 
 def test_a_job_that_cannot_do_without_a_lost_client_holds_nothing_until_that_is_replaced():
-    end = Exit(reason=Reason.OOM_KILLED, message="it needed more")
+    end = Cause(reason=Reason.OOM_KILLED, message="it needed more")
     lost = pod(index=2, ordinal=3, phase=PodPhase.EXITED, exit=end)
     job, _ = settled(WAITING, AGGREGATOR.ready(0, 1).pod(lost), platform=CLUSTER)
     for now in (100, 250, 1000):
@@ -85,12 +85,12 @@ def test_a_message_names_the_client_that_a_round_waits_for():
 
 
 def failed_pod(index=0, ordinal=0, *, since=0):
-    end = Exit(reason=Reason.OOM_KILLED, message="it needed more")
+    end = Cause(reason=Reason.OOM_KILLED, message="it needed more")
     return pod(index=index, ordinal=ordinal, phase=PodPhase.EXITED, since=at(since), exit=end)
 
 
 def ended(decision):
-    return {(action.index, action.ordinal) for action in of_type(decision, DeletePod)}
+    return {(action.pod.index, action.pod.ordinal) for action in of_type(decision, DeletePod)}
 
 
 def test_the_client_that_made_a_job_fail_is_told_to_exit_and_its_pod_is_kept():
@@ -99,7 +99,7 @@ def test_the_client_that_made_a_job_fail_is_told_to_exit_and_its_pod_is_kept():
     over, decision = settled(job, what, platform=CLUSTER)
     assert over.status.phase is Phase.FAILED
     told = only(decision, TurnAway)
-    assert (told.incarnation, told.notice.reason) == ("client-1-0", "Failed")
+    assert (told.pod.incarnation, told.notice.reason) == ("client-1-0", "Failed")
     assert (ended(decision), decision.wake_at) == ({(0, 0), (2, 0)}, at(30))
     exited = what.pod(failed_pod(1, since=1))
     assert ended(settled(over, exited, now=at(500), platform=CLUSTER)[1]) == {(0, 0), (2, 0)}
@@ -212,7 +212,7 @@ def test_a_request_that_matches_no_client_changes_nothing(wish):
 
 def test_replacements_are_polled_while_clients_are_missing_and_reported_by_an_open_round():
     waiting = settled(JOB, LOST)[1]
-    assert only(waiting, ListReplaced).incarnation == "aggregator-0-0"
+    assert only(waiting, ListReplaced).pod.incarnation == "aggregator-0-0"
     everybody = settled(JOB, TWO.ready(2))[1]
     assert of_type(everybody, ListReplaced) == []
     open_round = JOB.in_round(1, 0, 1)

@@ -13,9 +13,7 @@ import pytest
 
 import fedjob_operator
 from fedjob_operator.adapters.kube.documents import JOBS, PODS
-from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.types import dump
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core import actions
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.driver import Dependencies, JobDriver, Supervisor, Watches
@@ -71,21 +69,19 @@ class World:
     def __init__(self):
         self.trace = Trace()
         self.api, self.programs = TracedApi(self.trace), FakePrograms(answer)
-        self.supervisor = Supervisor(drive=self.drive, on_restart=pytest.fail)
+        self.supervisor = Supervisor(drive=self.drive)
         registry = Watches(pytest.fail, self.supervisor).registry(asyncio.Event())
         self.handlers = {handler.id: handler.fn for handler in registry._watching.get_all_handlers()}
 
     def drive(self, key):
         shared = Dependencies(
             api=self.api,
-            settings=JobSettings(),
             programs=lambda *_: self.programs,
             job_key=lambda uid: f"key of {uid}",
             platform=CLUSTER,
             clock=now,
             on_change=lambda *_: None,
             want_model=pytest.fail,
-            metrics=OperatorMetrics(pods=tuple, phases=tuple, jobs=tuple, is_leading=lambda: True),
         )
         return JobDriver(key, shared)
 
@@ -120,7 +116,7 @@ def answer(action):
         case actions.ReadState():
             return aggregator.state
         case actions.FetchInfo():
-            return info(action.index)
+            return info(action.pod.index)
         case actions.OpenRound():
             return aggregator.round(1, term=2, attempt=action.spec.attempt).view
         case _:

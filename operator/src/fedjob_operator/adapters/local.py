@@ -24,13 +24,13 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
-from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin, ServeModel
+from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin
 from fedjob_operator.core.context import external_groups, leading_index
 from fedjob_operator.core.leadership import replica_name
-from fedjob_operator.core.observed import Exit, OriginSeen, PodCheck, PodPhase, PodRole, PodView, ServersSeen
+from fedjob_operator.core.observed import Cause, OriginSeen, PodCheck, PodPhase, PodRole, PodView
 from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError
 from fedjob_protocol.aggregator_api import checkpoint_name
@@ -113,13 +113,8 @@ class JobFile:
             raise StoreUnavailableError(f"{self._path} cannot be written: {error.strerror or error}") from error
 
     async def delete(self, job: FederatedJob) -> None:
-        """Delete the file, unless it is gone already."""
-        try:
-            self._path.unlink(missing_ok=True)
-        except OSError as error:
-            raise CallError(
-                f"job {job.metadata.name}: cannot delete {self._path}: {error.strerror or error}"
-            ) from error
+        """Refuse: local jobs have no time to live."""
+        raise CallError(f"job {job.metadata.name} is local, so it is not deleted automatically")
 
     async def find_origin(self, action: FindOrigin) -> OriginSeen:
         """Look for the checkpoint in the newest run of another job."""
@@ -227,9 +222,8 @@ class LocalPods:
 
     async def delete(self, action: DeletePod) -> None:
         """End a process and remove it."""
-        key = (action.role, action.index, action.ordinal)
-        child = self._children.get(key)
-        if child is None or child.view.incarnation != action.incarnation:
+        child = self._children.get((action.pod.role, action.pod.index, action.pod.ordinal))
+        if child is None or child.view.incarnation != action.pod.incarnation:
             return
         if child.view.phase is not PodPhase.EXITED:
             # Its end is intended, so it does not count as a failure of the client.
@@ -240,14 +234,14 @@ class LocalPods:
 
     async def check(self, job: FederatedJob) -> PodCheck:
         """Report no problem: processes have no templates."""
-        return PodCheck(generation=job.metadata.generation or 0)
+        return PodCheck(generation=job.metadata.generation)
 
     async def keep_volumes(self, job: FederatedJob) -> None:
         """Do nothing: the folder of a run is never deleted."""
 
-    async def serve(self, job: FederatedJob, action: ServeModel) -> ServersSeen:
+    async def serve(self, job: FederatedJob, serving: Serving) -> None:
         """Refuse: local jobs have no servers."""
-        raise CallError(f"job {job.metadata.name} requests {action.replicas} servers, which local jobs do not support")
+        raise CallError(f"job {job.metadata.name} requests {serving.replicas} servers, which local jobs do not support")
 
     async def close(self) -> None:
         """End all processes."""
@@ -296,7 +290,7 @@ class LocalPods:
         """Return module, arguments and additional environment of a program."""
         settings = self._settings
         if action.role is PodRole.AGGREGATOR:
-            folder = str(settings.folder / aggregator_folder(action.index))
+            folder = str(settings.folder / _title(action.role, action.index))
             replica = ["--replica", replica_name(action.index)] if job.spec.aggregator.replicas > 1 else []
             host, port = settings.listening.getsockname()[:2] if settings.listening else ("127.0.0.1", 0)
             address = ["--host", host, "--port", str(port and port + action.index), "--dir", folder]
@@ -351,7 +345,8 @@ class LocalPods:
         if child.view.phase is PodPhase.STOPPING:
             self._remove(child)  # here, too, since `delete` may have been cancelled
         else:
-            self._update(child, phase=PodPhase.EXITED, url=None, exit=self._explain(child.key, code))
+            cause = self._explain(child.key, code)
+            child.view = replace(child.view, phase=PodPhase.EXITED, since=self._clock(), url=None, exit=cause)
         self.on_event()
 
     def _read_line(self, child: _Child, line: bytes) -> None:
@@ -369,7 +364,7 @@ class LocalPods:
             except OSError as error:
                 log.warning("cannot write the aggregator's URL to %s: %s", ACCESS_FILE, error.strerror or error)
         if child.view.phase is not PodPhase.STOPPING:
-            self._update(child, phase=PodPhase.READY, url=url)
+            child.view = replace(child.view, phase=PodPhase.READY, since=self._clock(), url=url)
         self.on_event()
 
     def _write_access(self, url: str, index: int) -> None:
@@ -383,19 +378,16 @@ class LocalPods:
             json.dump({"url": url, "token": token}, file)
         os.replace(new, path)  # noqa: PTH105 - fault runs count Path.replace as a write of the status
 
-    def _update(self, child: _Child, *, phase: PodPhase, url: str | None, exit: Exit | None = None) -> None:  # noqa: A002
-        child.view = replace(child.view, phase=phase, url=url, since=self._clock(), exit=exit)
-
     def _remove(self, child: _Child) -> None:
         if self._children.get(child.key) is child:
             del self._children[child.key]
 
-    def _explain(self, key: ProcessKey, code: int) -> Exit:
+    def _explain(self, key: ProcessKey, code: int) -> Cause:
         """Return why a process ended: by its termination log, or else by its exit code."""
         with suppress(OSError):
-            if own := Exit.reported(self._termination_log(key).read_bytes()):
+            if own := Cause.reported(self._termination_log(key).read_bytes()):
                 return own
-        return Exit.with_code(code if code >= 0 else 128 - code)
+        return Cause.with_code(code if code >= 0 else 128 - code)
 
 
 def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
@@ -412,20 +404,14 @@ def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
     return sorted(found)
 
 
-def aggregator_folder(index: int) -> str:
-    """Return the folder of an aggregator in the folder of a run."""
-    return f"{PodRole.AGGREGATOR}-{index}" if index else str(PodRole.AGGREGATOR)
-
-
 def leader_folder(job: FederatedJob) -> str:
     """Return the folder of the current or last leading aggregator in the folder of a run."""
-    return aggregator_folder(leading_index(job))
+    return _title(PodRole.AGGREGATOR, leading_index(job))
 
 
 def _title(role: PodRole, index: int) -> str:
-    if role is PodRole.AGGREGATOR:
-        return aggregator_folder(index)
-    return f"client-{index}" if role is PodRole.CLIENT else str(role)
+    """Return the name of a program and its log, and of an aggregator's folder in the folder of a run."""
+    return f"{role}-{index}" if index or role is PodRole.CLIENT else str(role)
 
 
 async def _stop(process: Process) -> None:

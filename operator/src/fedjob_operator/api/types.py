@@ -31,26 +31,11 @@ QUANTITY_PATTERN: Final = r"^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE
 """A positive Kubernetes quantity of bytes: a decimal number with a binary (Ki, Mi, Gi, …) or decimal suffix."""
 
 
-def parse_percent(text: str) -> int:
-    """Return the number of a percentage: 20 for "20%".
-
-    Raises:
-        ValueError: The text is not a whole percentage from 1% to 100%.
-    """
-    if re.fullmatch(PERCENT_PATTERN, text) is None:
-        raise ValueError(f'should be a count, or a percentage from "1%" to "100%", but is "{text}"')
-    return int(text[:-1])
-
-
 def count_of(value: int | str, whole: int) -> int:
-    """Return a count, or a percentage of `whole` as a count: rounded up, and at least 1.
-
-    Raises:
-        ValueError: The text is not a percentage.
-    """
+    """Return a count, or a percentage of `whole` as a count: rounded up, and at least 1."""
     if isinstance(value, int):
         return value
-    return max(1, -(-parse_percent(value) * whole // 100))
+    return max(1, -(-int(value.removesuffix("%")) * whole // 100))
 
 
 class Checkpoint(StrEnum):
@@ -160,17 +145,21 @@ CONTROLLER_PATTERN = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?/[-A-Za-z0-9._/]+$"
 _RFC_3339 = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}T")
 
 
-def as_object(value: object) -> dict[str, Any]:
+Document = dict[str, Any]
+"""A Kubernetes object, or a part of one, as JSON."""
+
+
+def as_object(value: object) -> Document:
     """Return a JSON object; anything else counts as an empty one."""
     return value if isinstance(value, dict) else {}
 
 
-def entries(value: object) -> list[dict[str, Any]]:
+def entries(value: object) -> list[Document]:
     """Return the JSON objects in a list; anything else is skipped."""
     return [item for item in value if isinstance(item, dict)] if isinstance(value, list) else []
 
 
-def dump(model: BaseModel) -> dict[str, Any]:
+def dump(model: BaseModel) -> Document:
     """Return a model as a JSON document like the API server's: in camelCase, without absent fields."""
     return model.model_dump(mode="json", by_alias=True, exclude_none=True)
 
@@ -181,7 +170,8 @@ def _count_or_percent(least: int) -> BeforeValidator:
     def check(value: object) -> object:
         value = integral(value)
         if isinstance(value, str):
-            parse_percent(value)
+            if re.fullmatch(PERCENT_PATTERN, value) is None:
+                raise ValueError(f'should be a count, or a percentage from "1%" to "100%", but is "{value}"')
         elif isinstance(value, bool) or not isinstance(value, int):
             # pydantic reports a ValueError with its field, but not a TypeError
             raise ValueError('should be an integer or a percentage such as "20%"')  # noqa: TRY004
@@ -253,7 +243,7 @@ CountOrPercentOrZero = Annotated[int | str, _count_or_percent(0), _count_or_perc
 """A count, or "1%" to "100%"."""
 
 
-def _strategy_parameters() -> dict[str, Any]:
+def _strategy_parameters() -> Document:
     """Return the schema of each parameter; it has the same range in all strategies that have it."""
     schemas = [kind.model_json_schema()["properties"] for kind in STRATEGIES.values()]
     return {

@@ -16,12 +16,13 @@ from hashlib import sha256
 from typing import Final, Self
 
 from fedjob_operator.api.resolve import clients_per_round, group_size, has_on_demand_pods, over_select
+from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.status import FederatedJobStatus, Images, LayoutEntry
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import Action, Call, ConfigureClient, CreatePod, FetchInfo
-from fedjob_operator.core.observed import CallFailure, Exit, Observed, PodPhase, PodRole, PodView, incarnation_of
+from fedjob_operator.core.observed import CallFailure, Cause, Observed, PodPhase, PodRole, PodView, incarnation_of
 from fedjob_protocol.aggregator_api import AggregatorState, FailedClient, Member, ReplicaRole, RoundView
 from fedjob_protocol.config import Device
 from fedjob_protocol.errors import ErrorCode
@@ -438,7 +439,7 @@ def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
 
 def _member_pod(member: Member, aggregator: PodView | None) -> PodView:
     message = f"it left, or was silent for {LOST_SECONDS:g} s"
-    gone = Exit(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
+    gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
     url = None if aggregator is None or aggregator.url is None else aggregator.url + member_path(member.client)
     return PodView(
         role=PodRole.CLIENT,
@@ -465,13 +466,13 @@ def _member_problem(pod: PodView | None, seen: Observed, now: datetime) -> NotRe
     return unanswered(ConfigureClient(pod=pod), seen, now) or NotReady(reason=None, message=JUST_REGISTERED)
 
 
-def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedelta) -> Exit | None:
+def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedelta) -> Cause | None:
     """Return why a member has been refusing the job for a while; its message begins with a reason."""
     failure = seen.failures.get(ConfigureClient(pod=member).key)
     if failure is None or failure.code != ErrorCode.BAD_REQUEST or now - failure.since < patience:
         return None
     code = failure.message.partition(": ")[0]
-    return Exit(reason=Reason(code), message=failure.message) if code in PERMANENT else None
+    return Cause(reason=Reason(code), message=failure.message) if code in PERMANENT else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -518,8 +519,6 @@ class Platform:
     """Default images of clients and aggregator; ``None`` if programs do not run in containers."""
     looks_after_finished: bool = False
     """Serve the models of finished jobs, and delete jobs after their time to live."""
-    release_after_seconds: int = 600
-    """Time that a finished job keeps its aggregator."""
     key_id: str | None = None
     """Fingerprint of the key that pods' credentials are derived from; ``None`` if it never changes."""
     progress_seconds: float = 5.0
@@ -532,10 +531,8 @@ class Platform:
     """Fail a job that needs all clients at the first exception of a trainer or data before round 1 is committed."""
     kept_pods: int = 0
     """Failed pods of a job that are kept for their logs."""
-    active_deadline_seconds: int | None = None
-    """Default of ``activeDeadlineSeconds``."""
-    ttl_seconds_after_finished: int | None = None
-    """Default of ``ttlSecondsAfterFinished``."""
+    jobs: JobSettings = field(default_factory=JobSettings)
+    """Defaults and limits of all jobs."""
 
     @property
     def patience(self) -> timedelta:

@@ -48,7 +48,7 @@ from fedjob_operator.core.context import (
 from fedjob_operator.core.evaluation import completion, diverges
 from fedjob_operator.core.finished import look_after, notify_members, with_resume_hint
 from fedjob_operator.core.leadership import appointments, lead, leadership_condition, with_standbys
-from fedjob_operator.core.observed import Exit, Observed, PodPhase, PodRole, after
+from fedjob_operator.core.observed import Cause, Observed, PodPhase, PodRole, after
 from fedjob_operator.core.pods import (
     clients_on_cpu,
     listening,
@@ -134,7 +134,7 @@ def _unfinished(context: Context) -> Step:
     if job.spec.suspend:
         return suspend(context)
     if problem := spec_drift(context):
-        return Step(status=refused(context, Reason.INVALID_SPEC, problem))
+        return Step(status=judged(context, Reason.INVALID_SPEC, problem))
     if is_suspended(status):
         return check_pods(context) or resume(context, accepted(context))
     job = job.model_copy(update={"status": accepted(context)})
@@ -249,7 +249,7 @@ def may_start(context: Context) -> tuple[bool, datetime | None]:
 
 
 def _active_limit(context: Context) -> int | None:
-    return context.spec.active_deadline_seconds or context.platform.active_deadline_seconds
+    return context.spec.active_deadline_seconds or context.platform.jobs.active_deadline_seconds
 
 
 def _active_until(context: Context, status: FederatedJobStatus) -> datetime | None:
@@ -285,7 +285,7 @@ def _unrecoverable(context: Context) -> tuple[Reason, str] | None:
     return None
 
 
-def _refusing(context: Context) -> dict[int, Exit]:
+def _refusing(context: Context) -> dict[int, Cause]:
     """Return the members that keep refusing the job, with their reason."""
     pods, patience = context.pods, max(context.platform.patience, UNREACHABLE_AFTER)
     return {
@@ -423,7 +423,7 @@ def accept(context: Context) -> Step:
         message = shortened(problems, _MAX_PROBLEMS, "; ")
         if not context.platform.has_containers:  # a local run cannot be edited
             return failed(context, context.status, Reason.INVALID_SPEC, message)
-        return Step(status=refused(context, Reason.INVALID_SPEC, message))
+        return Step(status=judged(context, Reason.INVALID_SPEC, message))
     if not context.spec.suspend and (waiting := check_pods(context)):
         return waiting
     context = replace(context, job=as_accepted(context.job, context.platform))
@@ -451,27 +451,24 @@ def check_pods(context: Context) -> Step | None:
     action, status = CheckPods(generation=generation), context.status
     if check is None or check.generation != generation:
         if failure := context.seen.failures.get(action.key):
-            status = refused(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
+            status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
     elif check.problem is None:
         return None
     else:
-        status = refused(context, Reason.INVALID_POD_TEMPLATE, check.problem)
+        status = judged(context, Reason.INVALID_POD_TEMPLATE, check.problem)
     return Step(status=status, actions=(action,))
 
 
 def accepted(context: Context) -> FederatedJobStatus:
     """Return the status with its Accepted condition true."""
     message = f"{num_clients(context.spec)} clients, {context.spec.rounds} rounds"
-    return _judged(context, Reason.ACCEPTED, message, holds=True)
+    return judged(context, Reason.ACCEPTED, message)
 
 
-def refused(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
-    """Return the status with its Accepted condition false."""
-    return _judged(context, reason, message, holds=False)
-
-
-def _judged(context: Context, reason: Reason, message: str, *, holds: bool) -> FederatedJobStatus:
+def judged(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
+    """Return the status with its Accepted condition: true for the reason Accepted, and false for all others."""
     kind, generation = ConditionType.ACCEPTED, context.job.metadata.generation
+    holds = reason is Reason.ACCEPTED
     return set_condition(context.status, kind, reason, message, holds=holds, now=context.now, generation=generation)
 
 

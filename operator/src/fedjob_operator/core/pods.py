@@ -19,11 +19,11 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from fedjob_operator.api.resolve import clients_per_round, has_on_demand_pods, min_clients, over_select
 from fedjob_operator.api.status import Condition, CurrentRound, FederatedJobStatus, Gpus, ReplacedClient
-from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, as_object
+from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, as_object, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import (
     Action,
@@ -269,11 +269,7 @@ def replace_uncallable(job: FederatedJob, seen: Observed) -> tuple[Action, ...]:
 
 
 def _deletions(pods: Iterable[PodView]) -> tuple[Action, ...]:
-    return tuple(
-        DeletePod(role=pod.role, index=pod.index, ordinal=pod.ordinal, incarnation=pod.incarnation)
-        for pod in pods
-        if pod.phase is not PodPhase.STOPPING
-    )
+    return tuple(DeletePod(pod=pod) for pod in pods if pod.phase is not PodPhase.STOPPING)
 
 
 def serve_model(context: Context, leader: SlotState) -> tuple[tuple[Action, ...], datetime | None]:
@@ -347,20 +343,18 @@ def _ahead(
         return frozenset()
     running = frozenset(slot for slot, state in inventory.items() if state.is_running)
     may_create = all(slot in inventory and inventory[slot].is_ready for slot in clients)
-    following = [(PodRole.CLIENT, index) for index in _next_participants(job, current, candidates)]
+    number, size = current.number + 1, clients_per_round(job.spec) + over_select(job.spec)
+    selected = select(seed=job.spec.seed, round_number=number, redraw=0, candidates=candidates, count=size)
+    following = [(PodRole.CLIENT, index) for index in selected] if number <= job.spec.rounds else []
     ahead = [slot for slot in following if slot not in slots and (may_create or slot in running)]
     ahead.sort(key=lambda slot: slot not in running)
-    room = _round_size(job) - len(clients)
+    room = size - len(clients)
     cost = 1 if job.spec.evaluation.gpus else 0
     if EVALUATOR in slots:
         room -= cost
     elif _needs_evaluation(job, current, view) and (may_create or EVALUATOR in running) and room >= cost:
         return frozenset([EVALUATOR, *ahead[: room - cost]])
     return frozenset(ahead[: max(room, 0)])
-
-
-def _round_size(job: FederatedJob) -> int:
-    return clients_per_round(job.spec) + over_select(job.spec)
 
 
 def _is_about(view: RoundView, current: CurrentRound) -> bool:
@@ -390,14 +384,6 @@ def _needs_evaluation(job: FederatedJob, current: CurrentRound, view: RoundView 
     if view is not None and view.record is not None:
         return view.record.expects_evaluation and view.state is not RoundState.EVALUATED
     return is_due(job.spec, current.number)
-
-
-def _next_participants(job: FederatedJob, current: CurrentRound, candidates: Collection[int]) -> tuple[int, ...]:
-    """Return the participants of the next round."""
-    number = current.number + 1
-    if number > job.spec.rounds:
-        return ()
-    return select(seed=job.spec.seed, round_number=number, redraw=0, candidates=candidates, count=_round_size(job))
 
 
 # Replaced clients
@@ -483,25 +469,21 @@ def names_gpu(message: str) -> bool:
 
 def gpus_of(pod: object) -> int:
     """Return the number of GPUs in the limits of a pod or PodTemplateSpec; malformed parts count as none."""
-    return sum(
-        _count(value) for limits in _resources(pod, "limits") for name, value in limits.items() if is_gpu(str(name))
-    )
+    return sum(_count(value) for _, value in _gpus(pod, "limits"))
 
 
 def gpu_limits(pod: object) -> Mapping[str, str]:
     """Return the GPUs among the limits and requests of a pod's containers, by resource name."""
-    found = [*_resources(pod, "limits"), *_resources(pod, "requests")]
-    return {str(name): str(value) for values in found for name, value in values.items() if is_gpu(str(name))}
+    return dict(_gpus(pod, "limits") + _gpus(pod, "requests"))
 
 
-def _resources(pod: object, kind: str) -> Iterable[Mapping[str, Any]]:
-    containers = as_object(as_object(pod).get("spec")).get("containers")
-    for container in containers if isinstance(containers, list) else []:
-        yield as_object(as_object(as_object(container).get("resources")).get(kind))
+def _gpus(pod: object, kind: str) -> list[tuple[str, str]]:
+    containers = entries(as_object(as_object(pod).get("spec")).get("containers"))
+    resources = (as_object(as_object(container.get("resources")).get(kind)) for container in containers)
+    return [(name, str(value)) for values in resources for name, value in values.items() if is_gpu(name)]
 
 
-def _count(value: object) -> int:
-    text = str(value)
+def _count(text: str) -> int:
     return int(text) if text.isascii() and text.isdigit() and len(text) < 10 else 0
 
 

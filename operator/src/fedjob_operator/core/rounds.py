@@ -365,8 +365,7 @@ def _assign(context: Context, step: Step, current: CurrentRound, index: int, vie
     failure = context.seen.failures.get(task.key)
     # A member may just have been restarted.
     if failure and failure.code in _FINAL_REFUSALS and pod.relay is None:
-        reason = Reason.PROTOCOL_MISMATCH
-        return step.acting(_report(context, current, index, reason, failure.message))
+        return step.acting(_report(context, current, index, Reason.PROTOCOL_MISMATCH, failure.message))
     return step.acting(task)
 
 
@@ -482,12 +481,6 @@ def base_of_round(job: FederatedJob, number: int) -> ModelReference | None:
     return ModelReference(round=model.round, digest=model.digest) if model else None
 
 
-def learning_rate_factor(status: FederatedJobStatus, number: int) -> float:
-    """Return the factor of a round's learning rate: less than 1 after a divergence."""
-    found = status.divergence.recovery if status.divergence else None
-    return found.learning_rate_factor if found and number >= found.round else 1.0
-
-
 FEDPROX: Final = "FedProx"
 """FedAvg on the server; clients need its parameter `mu` (Li et al., MLSys 2020, equation 2)."""
 MAX_LABEL_COUNTS: Final = 20_000
@@ -510,7 +503,7 @@ def open_round(context: Context, current: CurrentRound) -> OpenRound:
         initial_model=initial_model(context, current.attempt) if starts_at_member else None,
         participants=_participants(context, current.selected),
         clients_per_round=wanted,
-        min_reports=1 if is_init else min(min_reports(spec), wanted),
+        min_reports=min(min_reports(spec), wanted),
         deadline_seconds=spec.round_policy.deadline_seconds,
         weighting=_weighting(spec),
         max_weight=current.max_weight,
@@ -560,11 +553,13 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
 
     Raises:
         pydantic.ValidationError: A parameter of the optimizer, of the schedule or of FedProx is invalid.
-        ValueError: There is no such schedule.
     """
     training, strategy = job.spec.training, job.spec.strategy
     mu: Any = strategy.parameters.get("mu", 0.0) if strategy.name == FEDPROX else 0.0
-    rate = learning_rate(job.spec, round_number) * learning_rate_factor(job.status, round_number)
+    rate = learning_rate(job.spec, round_number)
+    recovery = job.status.divergence.recovery if job.status.divergence else None
+    if recovery and round_number >= recovery.round:
+        rate *= recovery.learning_rate_factor
     return TrainingConfig(
         **{name: getattr(training, name) for name in TrainingSettings.model_fields if name != "learning_rate"},
         learning_rate=rate,

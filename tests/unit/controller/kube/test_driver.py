@@ -5,15 +5,13 @@ from contextlib import asynccontextmanager
 
 from fedjob_operator import driver as drivers
 from fedjob_operator.adapters.kube.documents import JOBS, PODS, SERVICES
-from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.status import Images
 from fedjob_operator.api.types import Phase
-from fedjob_operator.build.settings import JobSettings
 from fedjob_operator.core.context import Platform
 from fedjob_operator.driver import Dependencies, JobDriver
 from fedjob_operator.ports import CallError
 from tests.support.virtual_time import now, settle
-from tests.unit.controller.kube.fake_api import FakeApi, unavailable
+from tests.unit.controller.kube.fake_api import FakeApi, counting, unavailable
 from tests.unit.controller.kube.test_store import KEY, document
 from tests.unit.controller.virtual import in_virtual_time, within
 
@@ -29,26 +27,21 @@ class World:
     def __init__(self):
         self.api = FakeApi()
         self.told = []
-        self.metrics = OperatorMetrics(pods=list, phases=list, jobs=list, is_leading=lambda: True)
+        self.figure = counting()
         shared = Dependencies(
             api=self.api,
-            settings=JobSettings(),
             programs=lambda *_: Silence(),
             job_key=lambda uid: f"key of {uid}",
             platform=Platform(images=Images(client="c:1", aggregator="a:1"), looks_after_finished=True),
             clock=now,
             on_change=lambda job, before: self.told.append((before.phase, job.status.phase)),
             want_model=lambda _: (),
-            metrics=self.metrics,
         )
         self.driver = JobDriver(KEY, shared)
         self.task = None
 
     def pods(self):
         return sorted(name for plural, _, name in self.api.objects if plural == "pods")
-
-    def figure(self, name, **labels):
-        return self.metrics.registry.get_sample_value(name, labels)
 
 
 @asynccontextmanager

@@ -12,7 +12,6 @@ Pods are created under deterministic names, never changed, and deleted by unique
 """
 
 import asyncio
-import contextlib
 import logging
 import re
 from collections.abc import Callable, Iterable
@@ -34,7 +33,6 @@ from fedjob_operator.adapters.kube.documents import (
     SERVICES,
     ApiError,
     ApiRefusedError,
-    Document,
     HeldUp,
     JobKey,
     Kind,
@@ -50,8 +48,9 @@ from fedjob_operator.adapters.kube.documents import (
     uid_of,
     view,
 )
-from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import as_object, entries
+from fedjob_operator.api.settings import JobSettings
+from fedjob_operator.api.status import FederatedJobStatus, Serving
+from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
 from fedjob_operator.build.access import (
     READER_SECRET,
@@ -74,11 +73,10 @@ from fedjob_operator.build.pods import (
     server_deployment,
     server_service,
 )
-from fedjob_operator.build.settings import JobSettings
-from fedjob_operator.core.actions import CreatePod, DeletePod, ServeModel
+from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.context import has_external, needs_evaluator, pod_name
-from fedjob_operator.core.observed import MAX_MESSAGE, PodCheck, PodRole, PodView, ServersSeen, Waiting
+from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodCheck, PodRole, PodView
 from fedjob_operator.ports import CallError
 from fedjob_protocol.reasons import Reason
 
@@ -96,7 +94,7 @@ class _Entry:
     heard: int
     """Time of the last news, on the cache's own clock, which ticks with every document."""
     held_up: HeldUp | None
-    why: Waiting | None
+    why: Cause | None
     """Cause of a hold-up from other sources."""
 
     @property
@@ -132,7 +130,7 @@ class PodCache:
         """Return the pods that wait for volumes, and whose status does not say why."""
         return [entry.held_up for entry in self._entries.values() if entry.held_up]
 
-    def explain(self, pod_uid: str, why: Waiting | None) -> None:
+    def explain(self, pod_uid: str, why: Cause | None) -> None:
         """Record why a pod is held up, for as long as it is."""
         entry = self._entries.get(pod_uid)
         if entry is not None and entry.held_up and entry.why != why:
@@ -145,46 +143,10 @@ class PodCache:
 
     def put(self, document: Document) -> None:
         """Record a pod from the watch."""
-        if self._put(document):
-            self.changed()
-
-    def answered(self, document: Document, *, mark: int) -> None:
-        """Record a pod from the answer to a request, unless the watch reported it since the request's ``mark``."""
-        if not self._is_newer(uid_of(document), mark):
-            self.put(document)
-
-    def remove(self, pod_uid: str) -> None:
-        """Record that a pod does not exist any more."""
-        if pod_uid not in self._gone:
-            self._bury(pod_uid)
-            self.changed()
-
-    def replace(self, documents: Iterable[Document], *, mark: int) -> None:
-        """Record the complete list of pods, requested at ``mark``."""
-        is_new = not self.listed.is_set()
-        self.listed.set()
-        listed = {uid_of(document): document for document in documents}
-        lost = [uid for uid, entry in self._entries.items() if uid not in listed and entry.heard <= mark]
-        for uid in lost:
-            self._bury(uid)
-        fresh = [self._put(document) for uid, document in listed.items() if not self._is_newer(uid, mark)]
-        if is_new or lost or any(fresh):
-            self.changed()
-
-    def close(self) -> None:
-        """Remove the pods from the shared set."""
-        self.without_room.difference_update(self._entries)
-
-    def _is_newer(self, uid: str, mark: int) -> bool:
-        entry = self._entries.get(uid)
-        return entry is not None and entry.heard > mark
-
-    def _put(self, document: Document) -> bool:
-        """Store a document; return whether it changes anything."""
         self._ticks += 1
         uid, seen = uid_of(document), view(document)
         if seen is None or job_of(document) != self.key or uid in self._gone:
-            return False
+            return
         before = self._entries.get(uid)
         if seen.waiting is not None and _ROOM.search(seen.waiting.message):
             self.without_room.add(uid)
@@ -193,15 +155,40 @@ class PodCache:
         waits = held_up(document)
         why = before.why if before and waits else None
         now = self._entries[uid] = _Entry(seen, self._ticks, waits, why)
-        return before is None or before.view != now.view or before.held_up != waits
+        if before is None or before.view != now.view:
+            self.changed()
 
-    def _bury(self, uid: str) -> None:
+    def answered(self, document: Document, *, mark: int) -> None:
+        """Record a pod from the answer to a request, unless the watch reported it since the request's ``mark``."""
+        entry = self._entries.get(uid_of(document))
+        if entry is None or entry.heard <= mark:
+            self.put(document)
+
+    def remove(self, pod_uid: str) -> None:
+        """Record that a pod does not exist any more."""
+        if pod_uid in self._gone:
+            return
         self._ticks += 1
-        self._entries.pop(uid, None)
-        self.without_room.discard(uid)
-        self._gone[uid] = None
+        self._entries.pop(pod_uid, None)
+        self.without_room.discard(pod_uid)
+        self._gone[pod_uid] = None
         if len(self._gone) > MAX_GONE:
             del self._gone[next(iter(self._gone))]
+        self.changed()
+
+    def replace(self, documents: Iterable[Document], *, mark: int) -> None:
+        """Record the complete list of pods, requested at ``mark``."""
+        self.listed.set()
+        listed = {uid_of(document): document for document in documents}
+        lost = [uid for uid, entry in self._entries.items() if uid not in listed and entry.heard <= mark]
+        for uid in lost:
+            self.remove(uid)
+        for document in listed.values():
+            self.answered(document, mark=mark)
+
+    def close(self) -> None:
+        """Remove the pods from the shared set."""
+        self.without_room.difference_update(self._entries)
 
 
 PATIENCE: Final = timedelta(seconds=10)
@@ -225,22 +212,22 @@ _SUMMARY: Final = "Unable to attach or mount volumes"
 """Start of Events that name the missing volumes but not the cause."""
 
 
-def unprovisioned(claim: Document, events: Iterable[Document]) -> Waiting:
+def unprovisioned(claim: Document, events: Iterable[Document]) -> Cause:
     """Return why a claim has no volume, by the newest warning about it. Pure."""
     newest = max(events, key=_relevance, default={})
     why = text(newest.get("message")) or "it is being provisioned"
     message = one_line(f"the volume claim {name_of(claim)} has no volume yet: {why}")
-    return Waiting(reason=Reason.VOLUME_UNAVAILABLE, message=message)
+    return Cause(reason=Reason.VOLUME_UNAVAILABLE, message=message)
 
 
-def waiting_from_events(events: Iterable[Document]) -> Waiting | None:
+def waiting_from_events(events: Iterable[Document]) -> Cause | None:
     """Return why a pod does not start, by the newest warning about it; ``None`` if there is none. Pure."""
     relevant = [event for event in events if text(event.get("reason")) in _REASONS]
     newest = max(relevant, key=_relevance, default=None)
     if newest is None:
         return None
     reason, message = text(newest.get("reason")), text(newest.get("message"))
-    return Waiting(reason=_REASONS[reason], message=one_line(f"{reason}: {message}" if message else reason))
+    return Cause(reason=_REASONS[reason], message=one_line(f"{reason}: {message}" if message else reason))
 
 
 def _relevance(event: Document) -> tuple[bool, datetime]:
@@ -266,32 +253,29 @@ class HoldUps:
     clock: Callable[[], datetime]
 
     def __post_init__(self) -> None:
-        self._notified = asyncio.Event()
         self._looks: dict[str, int] = {}
         """Number of looks at each pod that is held up."""
-
-    def notify(self) -> None:
-        """Check again whether a pod is held up."""
-        self._notified.set()
+        self._was_refused = False
 
     async def run(self) -> None:
         """Look whenever a pod is held up; until cancelled."""
         while True:
-            self._notified.clear()
-            held = self.cache.held_up()
-            due = min((pod.since for pod in held), default=None)
-            left = None if due is None else (due + PATIENCE - self.clock()).total_seconds()
-            if left is None or left > 0:
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(left):
-                        await self._notified.wait()
+            now, held = self.clock(), self.cache.held_up()
+            overdue = [pod for pod in held if pod.since + PATIENCE <= now]
+            if not overdue:
+                # A pod that gets held up during this pause is not overdue before its end.
+                first = min([now, *(pod.since for pod in held)])
+                await asyncio.sleep((first + PATIENCE - now).total_seconds())
                 continue
             try:
-                await self._look([pod for pod in held if pod.since + PATIENCE <= self.clock()])
+                await self._look(overdue)
                 pause = min(PAUSE_SECONDS * max(1, *self._looks.values()), MAX_PAUSE_SECONDS)
             except ApiError as error:
-                log.warning("cannot list the Events of pods that do not start: %s", error)
-                pause = MAX_PAUSE_SECONDS if isinstance(error, ApiRefusedError) else PAUSE_SECONDS
+                is_refused = isinstance(error, ApiRefusedError)
+                if not (is_refused and self._was_refused):
+                    log.warning("cannot list the Events of pods that do not start: %s", error)
+                self._was_refused |= is_refused
+                pause = MAX_PAUSE_SECONDS if is_refused else PAUSE_SECONDS
             await asyncio.sleep(pause)
 
     async def _look(self, held: list[HeldUp]) -> None:
@@ -301,7 +285,7 @@ class HoldUps:
             self._looks[pod.uid] += 1
             self.cache.explain(pod.uid, await self._explain(pod))
 
-    async def _explain(self, pod: HeldUp) -> Waiting | None:
+    async def _explain(self, pod: HeldUp) -> Cause | None:
         for name in pod.claims:
             claim = await self.api.get(CLAIMS, self.cache.key.namespace, name)
             if claim is not None and as_object(claim.get("status")).get("phase") == "Pending":
@@ -326,7 +310,6 @@ class KubePods:
     settings: JobSettings
     job_key: str
     """Key from which the job's credentials are derived."""
-    clock: Callable[[], datetime]
     failed: Callable[[], None] = lambda: None
     """Called after a request without a usable answer: the cache may be out of date."""
 
@@ -398,11 +381,8 @@ class KubePods:
             message = f"cannot remove the job from the owners of the volume claim {name}: {error}"
             raise CallError(message, code=Reason.VOLUME_UNAVAILABLE) from error
 
-    async def serve(self, job: FederatedJob, action: ServeModel) -> ServersSeen:
+    async def serve(self, job: FederatedJob, serving: Serving) -> None:
         """Create or scale the Deployment that serves the job's model."""
-        serving = job.status.serving
-        if serving is None or serving.replicas != action.replicas:
-            raise CallError("the number of servers in the status has changed")
         try:
             wanted = server_deployment(job, serving, self.settings)
         except ValueError as error:
@@ -422,12 +402,11 @@ class KubePods:
                 await self.api.replace(DEPLOYMENTS, self.key.namespace, {**found, "spec": changed})
         except ApiError as error:
             raise _call_error(f"cannot create the servers of job {job.metadata.name}", error) from error
-        return ServersSeen(replicas=serving.replicas, at=self.clock())
 
     async def delete(self, action: DeletePod) -> None:
         """Delete exactly this pod, unless it is gone already."""
-        uid = pod_uid(action.incarnation)
-        name = pod_name(self.key.name, action.role, action.index, action.ordinal)
+        uid = pod_uid(action.pod.incarnation)
+        name = pod_name(self.key.name, action.pod.role, action.pod.index, action.pod.ordinal)
         mark = self.cache.mark()
         try:
             left = await self.api.delete(PODS, self.key.namespace, name, uid=uid, grace_seconds=GRACE_SECONDS)
