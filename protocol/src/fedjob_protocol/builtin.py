@@ -95,6 +95,11 @@ class MlpParameters(Message):
     )
     """Widths of the hidden layers."""
 
+    @property
+    def layer_width(self) -> int:
+        """Width of the widest layer, which a site limits."""
+        return max(self.hidden_sizes)
+
 
 def _either(expected: str) -> WrapValidator:
     """Replace the errors of each member of a union by one message."""
@@ -145,15 +150,27 @@ class NpzParameters(Message):
 
 
 Samples: TypeAlias = Annotated[int, Field(ge=1, le=100_000_000)]
-Weight: TypeAlias = Annotated[float, Field(ge=-1e6, le=1e6)]
 
 
-class LinearDataParameters(Message):
-    """``data.parameters`` of ``synthetic-linear``."""
+class SyntheticParameters(Message):
+    """``data.parameters`` of all synthetic data sets."""
 
     num_samples: Samples = 1000
     num_test_samples: Samples = 1000
     features: int = Field(default=1, ge=1, le=100_000)
+
+    @property
+    def generated_bytes(self) -> int:
+        """Size of all examples, which a site limits."""
+        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8
+
+
+Weight: TypeAlias = Annotated[float, Field(ge=-1e6, le=1e6)]
+
+
+class LinearDataParameters(SyntheticParameters):
+    """``data.parameters`` of ``synthetic-linear``."""
+
     noise: float = Field(default=0.5, ge=0, le=1e6)
     """Standard deviation of the noise that is added to each value."""
     w: Weight = 3.5
@@ -162,12 +179,9 @@ class LinearDataParameters(Message):
     """True intercept."""
 
 
-class LogisticDataParameters(Message):
+class LogisticDataParameters(SyntheticParameters):
     """``data.parameters`` of ``synthetic-logistic``."""
 
-    num_samples: Samples = 1000
-    num_test_samples: Samples = 1000
-    features: int = Field(default=1, ge=1, le=100_000)
     w: Weight = 1.5
     """True weight of every feature."""
     b: Weight = -0.75

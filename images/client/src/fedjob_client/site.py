@@ -1,7 +1,7 @@
 """The policy of a site, which limits what jobs of a server may do with its data, and the record of their requests.
 
 The server chooses models, data sets and trainers by name; the files and classes behind these names come from the site.
-Must not import NumPy, as `fedjob_client.settings`.
+Like `fedjob_client.settings`, this module must not import NumPy.
 """
 
 import json
@@ -19,14 +19,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationEr
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_client.parameters import describe, read_parameters
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.builtin import (
-    DATA_SETS,
-    DATA_SETS_WITH_PATH,
-    MODELS,
-    LinearDataParameters,
-    LogisticDataParameters,
-    MlpParameters,
-)
+from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig, Role
 from fedjob_protocol.wire import Message, Name
 
@@ -147,7 +140,7 @@ def _resolved(name: str, entry: SiteData, file: Path) -> SiteData:
 
 
 def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
-    """Decide about a job, and replace the name of its data set by the file.
+    """Check a job against the policy, and replace the name of its data set by the file.
 
     Raises:
         RefusedError: The job is not allowed. The message names the rule, and contains only what the job sent.
@@ -158,7 +151,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     if trainer not in site.trainers and (wanted.trainer is not None or site.is_complete):
         hint = "list it in the site's policy" if site.is_complete else "start the client with --trainer"
         raise RefusedError(f"trainers: {trainer!r} is not allowed here; {hint}")
-    if wanted.trainer is None and wanted.model.name == "mlp":
+    if wanted.trainer is None and wanted.model.name in MODELS:
         _check_width(wanted.model)
     if wanted.epochs is not None:
         check_epochs(site, wanted.epochs)
@@ -167,7 +160,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
 
 
 def check_epochs(site: Site, epochs: int) -> None:
-    """Decide about a training.
+    """Check a training against the policy.
 
     Raises:
         RefusedError: It has too many epochs.
@@ -178,7 +171,7 @@ def check_epochs(site: Site, epochs: int) -> None:
 
 
 def decisions(site: Site, manifest: Path) -> Iterator[tuple[str, ClientConfig | ClientError]]:
-    """Decide about the job in a manifest: for each group, yield its name, and what a client would do or why not.
+    """Check the job in a manifest: yield each group's name with its client's configuration, or with the refusal.
 
     Raises:
         SettingsError: The manifest cannot be read.
@@ -232,9 +225,9 @@ def _format(name: str, entry: SiteData) -> str:
 
 
 def _check_width(model: ModelConfig) -> None:
-    settings = read_parameters(MlpParameters, model.parameters, where="model.parameters", error=SettingsError)
-    if max(settings.hidden_sizes) > MAX_LAYER_WIDTH:
-        raise RefusedError(f"limits.maxModelBytes: hiddenSizes of a member are at most {MAX_LAYER_WIDTH}")
+    settings = read_parameters(MODELS[model.name], model.parameters, where="model.parameters", error=SettingsError)
+    if getattr(settings, "layer_width", 0) > MAX_LAYER_WIDTH:
+        raise RefusedError(f"limits.maxModelBytes: the layers of a member are at most {MAX_LAYER_WIDTH} wide")
 
 
 def _limited(data: DataConfig) -> DataConfig:
@@ -242,11 +235,10 @@ def _limited(data: DataConfig) -> DataConfig:
     if data.path is not None or data.name not in DATA_SETS:
         return data
     settings = read_parameters(DATA_SETS[data.name], data.parameters, where="data.parameters", error=SettingsError)
-    if isinstance(settings, LinearDataParameters | LogisticDataParameters):
-        size = (settings.num_samples + settings.num_test_samples) * (settings.features + 1) * 8
-        if size > MAX_MADE_BYTES:
-            message = f"the examples have {size} bytes, a member creates at most {MAX_MADE_BYTES}"
-            raise RefusedError(f"data: {message}; use fewer samples or features")
+    size = getattr(settings, "generated_bytes", 0)
+    if size > MAX_MADE_BYTES:
+        message = f"the examples have {size} bytes, a member creates at most {MAX_MADE_BYTES}"
+        raise RefusedError(f"data: {message}; use fewer samples or features")
     return data
 
 
@@ -282,7 +274,7 @@ class Record:
     def add(self, entry: Entry) -> bool:
         """Write an entry, unless it repeats the last refusal; return whether it is new.
 
-        A full disk costs the line, not the task.
+        If the disk is full, the line is lost and the task continues.
         """
         refusal = (entry.server, entry.job, entry.task, entry.round, entry.refused) if entry.refused else None
         if refusal and refusal == self._refusal:

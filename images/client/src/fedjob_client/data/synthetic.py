@@ -34,12 +34,22 @@ Samples: TypeAlias = Annotated[int, Field(ge=1, le=100_000_000)]
 Weight: TypeAlias = Annotated[float, Field(ge=-1e6, le=1e6)]
 
 
-class LinearDataParameters(Message):
-    """``data.parameters`` of ``synthetic-linear``."""
+class SyntheticParameters(Message):
+    """``data.parameters`` of all synthetic data sets."""
 
     num_samples: Samples = 1000
     num_test_samples: Samples = 1000
     features: int = Field(default=1, ge=1, le=100_000)
+
+    @property
+    def generated_bytes(self) -> int:
+        """Size of all examples, which a site limits."""
+        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8
+
+
+class LinearDataParameters(SyntheticParameters):
+    """``data.parameters`` of ``synthetic-linear``."""
+
     noise: float = Field(default=0.5, ge=0, le=1e6)
     """Standard deviation of the noise that is added to each value."""
     w: Weight = 3.5
@@ -48,12 +58,9 @@ class LinearDataParameters(Message):
     """True intercept."""
 
 
-class LogisticDataParameters(Message):
+class LogisticDataParameters(SyntheticParameters):
     """``data.parameters`` of ``synthetic-logistic``."""
 
-    num_samples: Samples = 1000
-    num_test_samples: Samples = 1000
-    features: int = Field(default=1, ge=1, le=100_000)
     w: Weight = 1.5
     """True weight of every feature."""
     b: Weight = -0.75
@@ -90,7 +97,7 @@ def _source(
     config: DataConfig,
     seed: int,
     index: int,
-    settings: LinearDataParameters | LogisticDataParameters,
+    settings: SyntheticParameters,
     make: Callable[[int, np.random.Generator], Split],
     num_classes: int | None,
 ) -> Source:

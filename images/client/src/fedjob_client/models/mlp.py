@@ -30,6 +30,11 @@ class MlpParameters(Message):
     )
     """Widths of the hidden layers."""
 
+    @property
+    def layer_width(self) -> int:
+        """Width of the widest layer, which a site limits."""
+        return max(self.hidden_sizes)
+
 
 class Network(SoftmaxModel):
     """A classifier with the weights ``w1``, ``w2``, … and the biases ``b1``, ``b2``, …."""
