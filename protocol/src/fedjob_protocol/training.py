@@ -37,7 +37,7 @@ class TrainingSettings(Message):
 class TrainingConfig(TrainingSettings):
     """Hyperparameters of one local training; part of the identity of the work. The schedule is applied."""
 
-    proximal_mu: float = Field(default=0.0, ge=0, le=1e6, exclude_if=lambda mu: mu == 0)
+    proximal_mu: float = Field(default=0.0, ge=0, le=1e6)
     """Mu of the strategy FedProx, or 0: a trainer adds ``mu · (w - w_start)`` to the gradient."""
     seed: int = Field(default=0, ge=0, le=2**63 - 1)
     """Seed of all random numbers in this training. Depends on the job's seed, the round and the client, never on the

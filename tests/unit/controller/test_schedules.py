@@ -75,4 +75,3 @@ def test_a_task_carries_the_mu_of_fedprox_and_of_no_other_strategy():
     )
     assert (prox.proximal_mu, other.proximal_mu) == (0.25, 0.0)
     assert "proximalMu" in prox.model_dump_json(by_alias=True)
-    assert "proximalMu" not in other.model_dump_json(by_alias=True)  # a client of an older release does not know it

@@ -16,7 +16,7 @@ from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.models.cnn import Cnn
 from fedjob_client.models.linear import Gram, LinearRegression, gram_pays
 from fedjob_client.models.logistic import FusedGradient, LogisticRegression, kernel_pays
-from fedjob_client.models.model import Gradient, Model, Shapes, Sums, descend
+from fedjob_client.models.model import Gradient, GradientDescent, Model, Shapes, Sums, descend
 from fedjob_client.models.softmax import known_classes
 from fedjob_client.parameters import read_parameters
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
@@ -135,8 +135,9 @@ class BuiltinTrainer:
             if self._gpu is not None:
                 trained, metrics = self._gpu(params, config, validate)
             else:
+                descent = GradientDescent(params, self._model, config)
                 gradient = self._gradient(config)
-                trained, metrics = descend(self._model, gradient, params, len(self._train), config, validate)
+                trained, metrics = descend(self._model, gradient, descent, len(self._train), config, validate)
         return Update(params=trained, num_examples=len(self._train), metrics=metrics)
 
     def _validate(self, params: Params) -> Metrics:

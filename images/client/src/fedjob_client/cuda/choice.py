@@ -13,7 +13,7 @@ from fedjob_client.models.cnn import Cnn
 from fedjob_client.models.linear import LinearRegression
 from fedjob_client.models.logistic import LogisticRegression
 from fedjob_client.models.mlp import Mlp
-from fedjob_client.models.model import Model, Validate, descend
+from fedjob_client.models.model import GradientDescent, Model, Validate, descend
 from fedjob_client.models.softmax import SoftmaxRegression
 from fedjob_client.trainer import Metrics, Params, TrainConfig
 from fedjob_protocol.config import Device
@@ -125,7 +125,9 @@ def _regression(model: Model, train: Split, classes: int | None) -> TrainOnGpu:
     link, shape = LINKS[type(model)], shape_of(train.x.shape[1], scores)
     gradient = GpuGradient(link, train, shape)
     _try(partial(try_out, link, model, shape))
-    return lambda params, config, validate: descend(model, gradient, params, len(train), config, validate)
+    return lambda params, config, validate: descend(
+        model, gradient, GradientDescent(params, model, config), len(train), config, validate
+    )
 
 
 def _try(function: Callable[[], None]) -> None:

@@ -6,17 +6,16 @@ the layout of `fedjob_client.models`, which other clients of the job use. Convol
 PyTorch is not a dependency of this package. Only `fedjob_client.cuda.choice` imports this module, if it is installed.
 """
 
-from collections.abc import Iterator
 from typing import Any, Final
 
 import numpy as np
 import torch
 from torch.nn import functional
 
-from fedjob_client.data.dataset import Split, random_generator
+from fedjob_client.data.dataset import Split
 from fedjob_client.errors import GpuOutOfMemoryError, GpuUnavailableError
 from fedjob_client.gpu import named
-from fedjob_client.models.model import Model, Sums, Validate, optimizer_settings, training_metrics
+from fedjob_client.models.model import Model, Sums, Validate, descend, optimizer_settings
 from fedjob_client.torch import each_step, reproducible
 from fedjob_client.trainer import Array, Metrics, Params, TrainConfig
 from fedjob_protocol.training import AdamParameters
@@ -24,6 +23,15 @@ from fedjob_protocol.training import AdamParameters
 TRIED_EXAMPLES: Final = 4
 CLOSE: Final = 0.02
 """Tolerance relative to the largest value of an array, since TF32 has ten bits of precision."""
+
+
+class TorchDescent:
+    """A `Descent` on PyTorch's tensors."""
+
+    def __init__(self, tensors: dict[str, Any], config: TrainConfig) -> None:
+        self.params = tensors
+        self.gradient: dict[str, Any] = {}
+        self.step = _optimizer(list(tensors.values()), config).step
 
 
 class GpuNetwork:
@@ -37,14 +45,14 @@ class GpuNetwork:
 
     def __init__(self, model: Model, train: Split, *, device: str) -> None:
         self._model, self._device = model, torch.device(device)
-        self._most = max(1, len(train))
+        self._most = len(train)
         """Examples whose gradient is computed at once; halved when memory runs out."""
         x, y = torch.from_numpy(train.x), torch.from_numpy(train.y)
         try:
             with named("copying the examples to the GPU"):
                 x, y = x.to(self._device), y.to(self._device)
         except GpuOutOfMemoryError:
-            self._free()  # then each batch is copied when it is used
+            torch.cuda.empty_cache()  # then each batch is copied when it is used
         self._x, self._y = x, y
 
     def train(self, params: Params, config: TrainConfig, validate: Validate | None = None) -> tuple[Params, Metrics]:
@@ -52,85 +60,64 @@ class GpuNetwork:
         with named("copying the model to the GPU"):
             tensors = {name: self._parameter(array) for name, array in params.items()}
         with named("training on the GPU"), reproducible(), each_step(config, tensors.values()):
-            optimizer = _optimizer(list(tensors.values()), config)
-            generator = random_generator(config.seed)
-            metrics: Metrics = {}
-            for epoch in range(1, config.epochs + 1):
-                loss, correct = self._zeros()
-                for rows in self._batches(generator, config.batch_size):
-                    sums = self._gradient(tensors, rows)
-                    optimizer.step()
-                    loss += sums[0]
-                    correct += sums[1]
-                metrics = training_metrics(self._model, Sums(loss.item(), int(correct.item())), len(self._y))
-                config.on_epoch(epoch, metrics | (validate(_arrays(tensors)) if validate else {}))
+            descent = TorchDescent(tensors, config)
+            on_cpu = None if validate is None else lambda tensors: validate(_arrays(tensors))
+            _, metrics = descend(self._model, self._gradient, descent, len(self._y), config, on_cpu, self._rows)
             return _arrays(tensors), metrics
 
     def try_out(self) -> None:
         """Compare the gradient of a few examples with the CPU's."""
         count = min(TRIED_EXAMPLES, len(self._y))
-        if count == 0:
-            return
         x, y = self._x[:count].cpu().numpy(), self._y[:count].cpu().numpy()
         params = self._model.init(np.random.default_rng(0), x.shape[1:], int(self._y.max()) + 1)
         expected = {name: np.empty_like(array) for name, array in params.items()}
         loss = self._model.gradient(params, x, y, expected).loss
         with reproducible():
             tensors = {name: self._parameter(array) for name, array in params.items()}
-            found = self._gradient(tensors, torch.arange(count, device=self._y.device))[0].item()
+            found = float(self._gradient(tensors, {}, self._rows(np.arange(count))).loss)
         agree = all(_close(tensors[name].grad.cpu().numpy(), array) for name, array in expected.items())
         if not agree or abs(found - loss) > CLOSE * max(1.0, loss):
             raise GpuUnavailableError("PyTorch's results differ between this GPU and the CPU; please report this")
 
-    def _batches(self, generator: np.random.Generator, batch_size: int) -> Iterator[Any]:
-        """Yield the row numbers of each batch, as in `fedjob_client.models.model`."""
-        count = len(self._y)
-        if batch_size >= count:
-            yield torch.arange(count, device=self._y.device)
-            return
-        order = torch.from_numpy(generator.permutation(count)).to(self._y.device)
-        yield from order.split(batch_size)
+    def _rows(self, rows: Array) -> Any:
+        return torch.from_numpy(rows).to(self._y.device)
 
-    def _gradient(self, tensors: dict[str, Any], rows: Any) -> tuple[Any, Any]:
-        """Set the ``grad`` of each parameter to that of the mean loss over some examples.
+    def _gradient(self, tensors: dict[str, Any], out: dict[str, Any], rows: Any) -> Sums:
+        """Set the ``grad`` of each parameter to that of the mean loss over some examples, and put it into ``out``.
 
         Returns:
             Sum of the losses and number of correct answers, both on the device.
         """
+        if rows is None:
+            rows = torch.arange(len(self._y), device=self._y.device)
         while True:
             try:
                 with named("training on the GPU"):
-                    return self._sums(tensors, rows, rows.split(self._most))
+                    return self._sums(tensors, out, rows)
             except GpuOutOfMemoryError:
                 tried = min(self._most, len(rows))
                 if tried == 1:
                     raise
             self._most = tried // 2
-            self._free()  # not in the handler, whose exception refers to the tensors
+            torch.cuda.empty_cache()  # not in the handler, whose exception refers to the tensors
 
-    def _sums(self, tensors: dict[str, Any], rows: Any, parts: tuple[Any, ...]) -> tuple[Any, Any]:
+    def _sums(self, tensors: dict[str, Any], out: dict[str, Any], rows: Any) -> Sums:
+        out.clear()
         for tensor in tensors.values():
             tensor.grad = None
-        loss, correct = self._zeros()
-        for part in parts:
+        loss, correct = 0.0, 0
+        for part in rows.split(self._most):
             x, y = (whole[part].to(self._device, non_blocking=True) for whole in (self._x, self._y))
             scores = _forward(tensors, x)
             summed = functional.cross_entropy(scores, y, reduction="sum")
             (summed / len(rows)).backward()
-            loss += summed.detach()
+            loss += summed.detach().double()
             correct += (scores.detach().argmax(1) == y).sum()
-        return loss, correct
+        out.update({name: tensor.grad for name, tensor in tensors.items()})
+        return Sums(loss, correct)
 
     def _parameter(self, array: Array) -> Any:
         return torch.tensor(array, device=self._device, requires_grad=True)
-
-    def _zeros(self) -> tuple[Any, Any]:
-        loss = torch.zeros((), dtype=torch.float64, device=self._device)
-        return loss, torch.zeros((), dtype=torch.int64, device=self._device)
-
-    def _free(self) -> None:
-        if self._device.type == "cuda":
-            torch.cuda.empty_cache()
 
 
 def _arrays(tensors: dict[str, Any]) -> Params:

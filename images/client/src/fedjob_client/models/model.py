@@ -13,7 +13,7 @@ The same seed, data and parameters give the same bits on one type of CPU with th
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, ClassVar, TypeAlias
+from typing import Any, ClassVar, Protocol, TypeAlias
 
 import numpy as np
 
@@ -109,30 +109,20 @@ def flat(params: Params, dtype: np.dtype[Any]) -> tuple[Array, Params]:
     return vector, views
 
 
-def training_metrics(model: Model, sums: Sums, examples: int) -> Metrics:
-    """Return the mean metrics of an epoch."""
-    metrics = {"loss": sums.loss / examples}
-    if model.is_classifier:
-        metrics["accuracy"] = sums.correct / examples
-    return metrics
-
-
 class Sgd:
     """Gradient descent with momentum: ``v ← momentum · v + g``, the step is v.
 
     Sutskever et al., ICML 2013, equations 1 and 2, with the learning rate outside the velocity.
     """
 
-    def __init__(self, settings: SgdParameters) -> None:
+    def __init__(self, settings: SgdParameters, vector: Array) -> None:
         self._momentum = settings.momentum
-        self._velocity: Array | None = None
+        self._velocity = np.zeros(vector.shape, vector.dtype)
 
     def step(self, gradient: Array) -> Array:
         """Return the step for a gradient, without the learning rate. The caller must not change it."""
         if not self._momentum:
             return gradient
-        if self._velocity is None:
-            self._velocity = np.zeros_like(gradient)
         self._velocity *= self._momentum
         self._velocity += gradient
         return self._velocity
@@ -145,16 +135,14 @@ class Adam:
     ``(m / (1 - beta1ᵗ)) / (sqrt(v / (1 - beta2ᵗ)) + epsilon)``, where t counts from 1 in each training.
     """
 
-    def __init__(self, settings: AdamParameters) -> None:
+    def __init__(self, settings: AdamParameters, vector: Array) -> None:
         self._settings = settings
         self._steps = 0
-        self._mean: Array | None = None
+        self._mean, self._square = np.zeros_like(vector), np.zeros_like(vector)
+        self._scratch = np.empty_like(vector)
 
     def step(self, gradient: Array) -> Array:
         """Return the step for a gradient, without the learning rate. The caller must not change it."""
-        if self._mean is None:
-            self._mean, self._square = np.zeros_like(gradient), np.zeros_like(gradient)
-            self._scratch = np.empty_like(gradient)
         beta1, beta2 = self._settings.beta1, self._settings.beta2
         self._steps += 1
         mean, square, scratch = self._mean, self._square, self._scratch
@@ -173,6 +161,18 @@ class Adam:
         return scratch
 
 
+class Descent(Protocol):
+    """The state of one training, in NumPy's arrays or in PyTorch's tensors."""
+
+    params: Params
+    """The current parameters."""
+    gradient: Params
+    """Receives the gradient of the next step."""
+
+    def step(self) -> None:
+        """Update the parameters by `gradient`."""
+
+
 class GradientDescent:
     """Changes parameters step by step during one training.
 
@@ -184,11 +184,11 @@ class GradientDescent:
 
     def __init__(self, params: Params, model: Model, config: TrainConfig) -> None:
         settings = optimizer_settings(config)
-        self._rule: Adam | Sgd = Adam(settings) if isinstance(settings, AdamParameters) else Sgd(settings)
         self._vector, self.params = flat(params, model.dtype)
-        """The current parameters."""
         self._gradient, self.gradient = flat(params, model.dtype)
-        """Receives the gradient of the next step."""
+        self._rule = (
+            Adam(settings, self._vector) if isinstance(settings, AdamParameters) else Sgd(settings, self._vector)
+        )
         self._scratch = np.empty_like(self._vector)
         self._learning_rate, self._mu = config.learning_rate, config.proximal_mu
         self._weight_decay = settings.weight_decay
@@ -227,45 +227,50 @@ Validate: TypeAlias = Callable[[Params], Metrics]
 def descend(
     model: Model,
     gradient: Gradient,
-    params: Params,
+    descent: Descent,
     examples: int,
     config: TrainConfig,
-    validate: Validate | None = None,
+    validate: Validate | None,
+    to_device: Callable[[Array], Array] = np.asarray,
 ) -> tuple[Params, Metrics]:
     """Train with mini-batches, or with full batches if the batch size is at least the number of examples.
 
     Args:
         model: The model.
         gradient: Computes its gradient over the examples.
-        params: Initial parameters.
+        descent: The parameters and their optimizer.
         examples: Number of examples.
-        config: Epochs, learning rate, optimizer, and the seed that shuffles the examples in each epoch.
+        config: Epochs, batch size, and the seed that shuffles the examples in each epoch.
         validate: Called after each epoch.
+        to_device: Moves the order of an epoch to the device that holds the examples.
 
     Returns:
         The trained parameters, and the last epoch's metrics. Those of each batch are measured before its step.
     """
-    descent = GradientDescent(params, model, config)
     generator = random_generator(config.seed)
     metrics: Metrics = {}
     for epoch in range(1, config.epochs + 1):
         loss, correct = 0.0, 0
-        for rows in _batches(generator, examples, config.batch_size):
+        for rows in _batches(generator, examples, config.batch_size, to_device):
             sums = gradient(descent.params, descent.gradient, rows)
             descent.step()
             loss += sums.loss
             correct += sums.correct
             config.check_cancelled()
-        metrics = training_metrics(model, Sums(loss, correct), examples)
+        metrics = {"loss": float(loss) / examples}
+        if model.is_classifier:
+            metrics["accuracy"] = int(correct) / examples
         config.on_epoch(epoch, metrics | (validate(descent.params) if validate else {}))
     return descent.params, metrics
 
 
-def _batches(generator: np.random.Generator, examples: int, batch_size: int) -> Iterator[Array | None]:
+def _batches(
+    generator: np.random.Generator, examples: int, batch_size: int, to_device: Callable[[Array], Array]
+) -> Iterator[Array | None]:
     """Yield the rows of each batch of an epoch."""
     if batch_size >= examples:
         yield None
         return
-    order = generator.permutation(examples)
+    order = to_device(generator.permutation(examples))
     for begin in range(0, examples, batch_size):
         yield order[begin : begin + batch_size]
