@@ -9,8 +9,8 @@ from typing import Any
 from fastapi import FastAPI
 
 from fedjob_client.app import create_app
-from fedjob_client.service import Loaded
 from fedjob_client.settings import Settings
+from fedjob_client.worker import Loaded
 
 
 @dataclass

@@ -10,13 +10,13 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.models.linear import LinearRegression
 from fedjob_client.models.softmax import SoftmaxRegression
-from fedjob_client.service import Loaded, load_job
+from fedjob_client.service import load_job
 from fedjob_client.settings import THREAD_VARIABLES, Settings, prepare_environment, read_config, set_identity
 from fedjob_client.task_machine import Task
 from fedjob_client.trainer import EvalConfig
 from fedjob_client.training import TrainingProgress
 from fedjob_client.transfer import LoadedModel, evenly_spaced, read_model_file, training_header
-from fedjob_client.worker import TrainerHolder, Worker
+from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import TrainTask
 from fedjob_protocol.config import Role
@@ -36,7 +36,7 @@ def a_job(
     return Loaded(
         config=a_config(role=role, data={"name": data, "parameters": parameters}),
         context=a_context(role=role, data=data),
-        trainers=TrainerHolder(lambda: trainer),
+        make=lambda: trainer,
         model=LoadedModel(digest="sha256:aa", round=4, params=params),
     )
 
@@ -143,7 +143,7 @@ async def test_a_client_says_what_it_holds_also_while_its_trainer_is_made_anew()
     job = a_job()
     async with serving(Settings(), job) as call:
         before = (await call("GET", "/v1/info")).json
-        job.trainers.current = None
+        job.current_trainer = None
         assert (await call("GET", "/v1/info")).json == before
         assert before["examples"] > 0
 

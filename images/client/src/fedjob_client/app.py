@@ -16,9 +16,10 @@ from fedjob_client.lab import Lab
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.registration import Membership
 from fedjob_client.routes import job_router, simple_router
-from fedjob_client.service import Loaded, Service
+from fedjob_client.service import Service
 from fedjob_client.settings import Settings
 from fedjob_client.transfer import open_session
+from fedjob_client.worker import Loaded
 from fedjob_protocol import routes
 from fedjob_protocol.config import Role
 from fedjob_protocol.errors import ErrorCode, Refusal

@@ -9,7 +9,7 @@ from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.site import Note, Site
 from fedjob_client.training import Failure, evaluate
 from fedjob_client.transfer import Transfer, TransferError
-from fedjob_client.worker import TrainerHolder, Worker
+from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluateTask, EvaluationState, EvaluationView
 from fedjob_protocol.reasons import Reason
 
@@ -23,16 +23,9 @@ class Evaluations:
     """Evaluates committed models, and keeps the last result."""
 
     def __init__(
-        self,
-        *,
-        trainers: TrainerHolder,
-        worker: Worker,
-        transfer: Transfer,
-        recorder: MetricsRecorder,
-        site: Site,
-        note: Note,
+        self, job: Loaded, worker: Worker, transfer: Transfer, recorder: MetricsRecorder, site: Site, note: Note
     ) -> None:
-        self._trainers, self._worker, self._transfer, self._recorder = trainers, worker, transfer, recorder
+        self._job, self._worker, self._transfer, self._recorder = job, worker, transfer, recorder
         self._site, self._note = site, note
         self._task: EvaluateTask | None = None
         self._is_fetching = False
@@ -77,20 +70,18 @@ class Evaluations:
     async def _result(self, task: EvaluateTask) -> EvaluationView:
         base = task.base
         try:
-            model = await self._transfer.load_with_retries(
-                task.origin, seconds=FETCH_SECONDS, key=f"{task.job_uid}/evaluator/{base.round}"
-            )
+            model = await self._transfer.load_with_retries(task.origin, seconds=FETCH_SECONDS)
         except TransferError as error:
             return _failed(task, Reason.TRANSFER_FAILED, error.message)
         self._is_fetching = False
         began = time.perf_counter()
         result = await self._worker.call_trainer(
-            lambda: evaluate(self._trainers.get(), model, task), f"evaluation of round {base.round}"
+            lambda: evaluate(self._job.working_trainer(), model, task), f"evaluation of round {base.round}"
         )
         if isinstance(result, Failure):
             return _failed(task, result.reason, result.message)
         metrics, left_out = result
-        count = getattr(self._trainers.current, "num_test_examples", None)
+        count = getattr(self._job.current_trainer, "num_test_examples", None)
         return EvaluationView(
             base=base,
             state=EvaluationState.DONE,

@@ -20,10 +20,11 @@ from fedjob_client.gpu import cuda_available
 from fedjob_client.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
 from fedjob_client.parameters import first_error
 from fedjob_client.pictures import WRITING, parse_size, read_pictures, uploaded_files
-from fedjob_client.service import Loaded, Service
+from fedjob_client.service import Service
 from fedjob_client.task_runner import TaskRunner
 from fedjob_client.trainer import Array
 from fedjob_client.training import announced_examples, fingerprint, trainer_backend
+from fedjob_client.worker import Loaded
 from fedjob_protocol import routes
 from fedjob_protocol.client_api import (
     ClientInfo,
@@ -102,7 +103,7 @@ async def info(request: Request) -> Response:
     """Describe this client: its job, identity and data."""
     service = service_of(request)
     loaded, index = service.loaded, service.settings.index or 0
-    if service.last_info is not None and loaded is not None and loaded.trainers.current is None:
+    if service.last_info is not None and loaded is not None and loaded.current_trainer is None:
         return answer(service.last_info)
     config = None if loaded is None else loaded.config
     service.last_info = ClientInfo(

@@ -3,7 +3,6 @@
 import asyncio
 import logging
 import uuid
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -12,7 +11,6 @@ from typing import Final
 import aiohttp
 
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import ClientError, ModelError, SettingsError
 from fedjob_client.evaluations import Evaluations
 from fedjob_client.metrics import MetricsRecorder
@@ -23,7 +21,7 @@ from fedjob_client.task_runner import TaskRunner
 from fedjob_client.trainer import ClientContext, Trainer, load_trainer, make_trainer
 from fedjob_client.training import announced_examples
 from fedjob_client.transfer import LoadedModel, Transfer, TransferError, open_session, read_model_file
-from fedjob_client.worker import TrainerHolder, Worker
+from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.client_api import ClientInfo, ModelOrigin
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.errors import ErrorCode, Refusal
@@ -38,33 +36,6 @@ MAX_REFUSAL: Final = 500
 """Longest reason for a refusal, in characters; it may quote the job."""
 MODEL_SECONDS: Final = 300.0
 """Time limit for fetching the model to serve. Then the process ends, and is restarted."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Loaded:
-    """A job with its trainer and model in memory."""
-
-    config: ClientConfig
-    context: ClientContext
-    trainers: TrainerHolder
-    model: LoadedModel | None
-    """The job's model file, if it has one."""
-
-    @property
-    def trainer(self) -> Trainer:
-        """The current trainer, for reading its attributes.
-
-        Raises:
-            Refusal: ``unavailable``: it failed, and the next one is not ready.
-        """
-        if (trainer := self.trainers.current) is None:
-            raise Refusal(ErrorCode.UNAVAILABLE, "the trainer failed, and a new one is not ready yet")
-        return trainer
-
-    def held_out(self) -> Split:
-        """Return the client's held-out examples; raise `DataError` if it has none."""
-        dataset = getattr(self.trainer, "dataset", None)
-        return (dataset if isinstance(dataset, Dataset) else self.context.load_data()).test
 
 
 def load_job(config: ClientConfig, settings: Settings) -> Loaded:
@@ -101,13 +72,12 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
             announced_examples(trainer)
         return trainer
 
-    trainers = TrainerHolder(make)
     model = None
     if config.model_file is not None:
         model = read_model_file(config.model_file, config.model_digest)
     elif config.role is Role.SERVER:
         model = asyncio.run(_model_to_serve(config, settings.aggregator_token))
-    return Loaded(config=config, context=context, trainers=trainers, model=model)
+    return Loaded(config, context, make, model)
 
 
 async def _model_to_serve(config: ClientConfig, token: str | None) -> LoadedModel:
@@ -117,9 +87,7 @@ async def _model_to_serve(config: ClientConfig, token: str | None) -> LoadedMode
     async with open_session(token) as session:
         transfer = Transfer(session, job_uid=config.job_uid)
         try:
-            return await transfer.load_with_retries(
-                source, seconds=MODEL_SECONDS, key=f"{config.job_uid}/{config.name}"
-            )
+            return await transfer.load_with_retries(source, seconds=MODEL_SECONDS)
         except TransferError as error:
             raise ModelError(f"the model to serve cannot be fetched: {error.message}") from error
 
@@ -163,23 +131,9 @@ class Service:
         self.loaded = loaded
         self.transfer.job_uid = loaded.config.job_uid
         self.transfer.model = loaded.model
-        self.tasks = TaskRunner(
-            client=loaded.config.index,
-            trainers=loaded.trainers,
-            worker=self.worker,
-            transfer=self.transfer,
-            recorder=self.recorder,
-            site=self.site,
-            note=partial(self._note, loaded.config.job_name),
-        )
-        self.evaluations = Evaluations(
-            trainers=loaded.trainers,
-            worker=self.worker,
-            transfer=self.transfer,
-            recorder=self.recorder,
-            site=self.site,
-            note=partial(self._note, loaded.config.job_name),
-        )
+        note = partial(self._note, loaded.config.job_name)
+        self.tasks = TaskRunner(loaded, self.worker, self.transfer, self.recorder, self.site, note)
+        self.evaluations = Evaluations(loaded, self.worker, self.transfer, self.recorder, self.site, note)
 
     def _note(
         self, job: str, task: TaskKind, round_number: int | None, refused: str | None = None, sent_bytes: int = 0
@@ -240,7 +194,7 @@ class Service:
         limit = self.loaded.config.max_model_bytes
         source = model.model_copy(update={"max_model_bytes": limit})
         try:
-            await self.transfer.load_with_retries(source, seconds=FINAL_SECONDS, key=self.boot_id)
+            await self.transfer.load_with_retries(source, seconds=FINAL_SECONDS)
         except TransferError as error:
             _log.warning("the final model cannot be fetched; /predict uses an earlier one: %s", error.message)
 

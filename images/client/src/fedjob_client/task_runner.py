@@ -1,4 +1,4 @@
-"""Take the steps of the client's task."""
+"""Run the steps of the client's task."""
 
 import asyncio
 import logging
@@ -13,7 +13,7 @@ from fedjob_client.site import Note, Site, TaskKind, check_epochs
 from fedjob_client.trainer import Trainer
 from fedjob_client.training import Failure, TrainingProgress, initial, train, trainer_backend
 from fedjob_client.transfer import EncodedUpdate, LoadedModel, Transfer, TransferError
-from fedjob_client.worker import TrainerHolder, Worker
+from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.client_api import InitTask, TaskState, TaskView, TrainTask
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.process import program_fields
@@ -23,23 +23,14 @@ _log = logging.getLogger(__name__)
 
 
 class TaskRunner:
-    """Runs the client's task. Round 0 starts from the model that ``transfer`` has, else from the trainer's ``init``."""
+    """Runs the client's task. Round 0 starts from the job's model file, else from the trainer's ``init``."""
 
     def __init__(
-        self,
-        *,
-        client: int,
-        trainers: TrainerHolder,
-        worker: Worker,
-        transfer: Transfer,
-        recorder: MetricsRecorder,
-        site: Site,
-        note: Note,
+        self, job: Loaded, worker: Worker, transfer: Transfer, recorder: MetricsRecorder, site: Site, note: Note
     ) -> None:
-        self._client = client
         self._task: task_machine.Task | None = None
-        self._trainers, self._worker = trainers, worker
-        self._transfer, self._initial_model = transfer, transfer.model
+        self._job, self._worker = job, worker
+        self._transfer = transfer
         self._recorder = recorder
         self._site, self._note = site, note
         self._base: LoadedModel | None = None
@@ -72,7 +63,7 @@ class TaskRunner:
         """
         task = self._task
         if task is None or task.round != round_number:
-            raise Refusal(ErrorCode.NOT_FOUND, f"client {self._client} has no task for round {round_number}")
+            raise Refusal(ErrorCode.NOT_FOUND, f"client {self._job.config.index} has no task for round {round_number}")
         return TaskView(
             round=round_number,
             state=task.state,
@@ -95,7 +86,7 @@ class TaskRunner:
             await asyncio.gather(self._running, return_exceptions=True)
 
     def _follow(self, following: task_machine.Next) -> None:
-        """Take over the next state of the task, and begin its step if there is a new one."""
+        """Store the next state of the task, and start its step if there is a new one."""
         before = self._task
         self._task, pause = following
         task = self._task
@@ -162,10 +153,12 @@ class TaskRunner:
             assert self._base is not None  # fetched
             work = partial(self._train_once, base=self._base, round_number=round_number, task=task)
         else:
-            given = self._base if task.origin is not None else self._initial_model
+            given = self._base if task.origin is not None else self._job.model
             work = partial(initial, given=given, task=task)
         began = time.perf_counter()
-        result = await self._worker.call_trainer(partial(self._trainers.use, work), f"round {round_number}: training")
+        result = await self._worker.call_trainer(
+            partial(self._job.use_trainer, work), f"round {round_number}: training"
+        )
         self._recorder.trainings.labels(backend=self._backend).inc()
         self._recorder.training_seconds.observe(time.perf_counter() - began)
         if isinstance(result, Failure):

@@ -5,6 +5,7 @@ Responses are limited in size, and models are verified by their digest.
 
 import asyncio
 import re
+import secrets
 import ssl
 import sys
 from collections import deque
@@ -162,13 +163,12 @@ class Transfer:
             self.model = model
         return model
 
-    async def load_with_retries(self, source: ModelOrigin, *, seconds: float, key: str) -> LoadedModel:
+    async def load_with_retries(self, source: ModelOrigin, *, seconds: float) -> LoadedModel:
         """Return a model; retry until the time limit.
 
         Args:
             source: The model.
             seconds: Time limit for all tries.
-            key: Differs between clients, to spread their retries.
 
         Raises:
             TransferError: The time limit has passed, or a retry would fail as well.
@@ -181,7 +181,7 @@ class Transfer:
                 return await self.load(source, seconds=deadline - loop.time())
             except TransferError as error:
                 failures += 1
-                delay = pause_seconds(failures, key)
+                delay = pause_seconds(failures, secrets.token_hex())
                 if not error.retryable or loop.time() + delay >= deadline:
                     raise
                 await asyncio.sleep(delay)
@@ -430,7 +430,7 @@ async def _refusal(response: aiohttp.ClientResponse) -> TransferError:
         return TransferError(f"{response.method} {response.url} answers with status {status}", retryable=by_status)
     try:
         retryable = ErrorCode(problem.code).retryable
-    except ValueError:  # a code of a newer release
+    except ValueError:  # an unknown code
         retryable = by_status
     return TransferError(problem.detail, retryable=retryable, code=problem.code)
 

@@ -1,4 +1,4 @@
-"""Call the trainer in a thread of its own."""
+"""Hold a job's trainer, and call it in a separate thread."""
 
 import asyncio
 import gc
@@ -7,36 +7,61 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, TypeVar
 
+from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import Cancelled
-from fedjob_client.trainer import Trainer
+from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_client.training import Failure, guarded
+from fedjob_client.transfer import LoadedModel
+from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
 
 Result = TypeVar("Result")
 
 
-class TrainerHolder:
-    """Holds the client's trainer, and creates a new one after it failed."""
+class Loaded:
+    """A job with its trainer and model in memory. A trainer that failed is replaced by a new one."""
 
-    def __init__(self, make: Callable[[], Trainer]) -> None:
+    def __init__(
+        self, config: ClientConfig, context: ClientContext, make: Callable[[], Trainer], model: LoadedModel | None
+    ) -> None:
+        self.config = config
+        self.context = context
+        self.model = model
+        """The job's model file, if it has one."""
         self._make = make
         self._has_failed = False
-        self.current: Trainer | None = make()
+        self.current_trainer: Trainer | None = make()
         """The trainer, which may have failed; ``None`` while a new one is created."""
 
-    def get(self) -> Trainer:
+    @property
+    def trainer(self) -> Trainer:
+        """The current trainer, for reading its attributes.
+
+        Raises:
+            Refusal: ``unavailable``: it failed, and the next one is not ready.
+        """
+        if (trainer := self.current_trainer) is None:
+            raise Refusal(ErrorCode.UNAVAILABLE, "the trainer failed, and a new one is not ready yet")
+        return trainer
+
+    def held_out(self) -> Split:
+        """Return the client's held-out examples; raise `DataError` if it has none."""
+        dataset = getattr(self.trainer, "dataset", None)
+        return (dataset if isinstance(dataset, Dataset) else self.context.load_data()).test
+
+    def working_trainer(self) -> Trainer:
         """Return a working trainer. Call it in the worker's thread: this may create one, which takes time."""
         if self._has_failed:
-            self.current = None
+            self.current_trainer = None
             gc.collect()  # memory, also a GPU's, may not be enough for two trainers
             self._has_failed = False
-        if self.current is None:
-            self.current = self._make()
-        return self.current
+        if self.current_trainer is None:
+            self.current_trainer = self._make()
+        return self.current_trainer
 
-    def use(self, function: Callable[[Trainer], Result]) -> Result:
+    def use_trainer(self, function: Callable[[Trainer], Result]) -> Result:
         """Call a function with the trainer. If it raises, the next call gets a new trainer."""
-        trainer = self.get()
+        trainer = self.working_trainer()
         try:
             return function(trainer)
         except Cancelled:
