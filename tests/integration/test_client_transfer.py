@@ -8,7 +8,7 @@ import psutil
 import pytest
 from aiohttp import web
 
-from fedjob_client.transfer import MAX_ANSWER_BYTES, EncodedUpdate, Transfer, TransferError, body_of, open_session
+from fedjob_client.transfer import MAX_ANSWER_BYTES, EncodedUpdate, Transfer, TransferError, encode_update, open_session
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import Destination
@@ -25,7 +25,7 @@ def a_target(upload_url: str, *, boot_id: str = "boot-a") -> Destination:
 
 
 def an_update(elements: int = 4) -> EncodedUpdate:
-    return EncodedUpdate(body=body_of({"w": np.ones(elements, dtype=np.float32)}), examples=7, report=TrainingReport())
+    return encode_update({"w": np.ones(elements, dtype=np.float32)}, examples=7, report=TrainingReport())
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from fedjob_aggregator.rounds.machine import TaskReference
-from fedjob_client.task_machine import Done, Event, Next, Task, TrainingFailed, TransferFailed, accept, advance
+from fedjob_client.task_machine import Done, Event, Next, Task, TrainerFailed, TransferFailed, accept, advance
 from fedjob_protocol.aggregator_api import FailureReport, ModelReference
 from fedjob_protocol.client_api import (
     NON_FINITE_METRICS,
@@ -130,7 +130,7 @@ class SimulatedClient:
 
     def _train(self, task: Task) -> None:
         if self._index in self._habits.failing or self._raises():
-            self._end(TrainingFailed(reason=Reason.TRAINER_ERROR, message="ValueError: no"))
+            self._end(TrainerFailed(reason=Reason.TRAINER_ERROR, message="ValueError: no"))
         else:
             self._trained(task.round)
             self._end(Done())

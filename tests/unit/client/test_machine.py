@@ -6,7 +6,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from fedjob_client.task_machine import (
     Done,
     Task,
-    TrainingFailed,
+    TrainerFailed,
     TransferFailed,
     accept,
     advance,
@@ -59,7 +59,7 @@ class Run:
         return self.end(Done())
 
     def trained(self):
-        return self.end(Done(metrics={"loss": 0.5}))
+        return self.end(Done())
 
     def lost(self, now=0.0):
         return self.end(TransferFailed(now=now, retryable=True, message="connection reset"))
@@ -68,7 +68,7 @@ class Run:
         return self.end(TransferFailed(now=now, retryable=code.retryable, message="it says why", code=code))
 
     def failed(self):
-        return self.end(TrainingFailed(reason=Reason.TRAINER_ERROR, message="ValueError: no"))
+        return self.end(TrainerFailed(reason=Reason.TRAINER_ERROR, message="ValueError: no"))
 
 
 def reporting():
@@ -278,7 +278,7 @@ class Histories(RuleBasedStateMachine):
             event = Done()
         elif self.task.state is TaskState.TRAINING:
             self.trainings -= 1  # it may be started again in another attempt
-            event = TrainingFailed(reason=Reason.TRAINER_ERROR, message="no")
+            event = TrainerFailed(reason=Reason.TRAINER_ERROR, message="no")
         else:
             retryable = code is None or code.retryable
             event = TransferFailed(now=self.now, retryable=retryable, message="no", code=code)

@@ -9,7 +9,8 @@ from safetensors.numpy import load as load_safetensors
 from fedjob_client.errors import DataError, NonFiniteError, TrainerError, one_line
 from fedjob_client.trainer import Update, load_trainer, make_trainer
 from fedjob_client.training import check_examples, checked_params, delta_of, finite_metrics
-from fedjob_client.transfer import body_of
+from fedjob_client.transfer import encode_update
+from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.tensors import xxh3_of
 from tests.unit.client.builders import a_context
 
@@ -181,7 +182,7 @@ def test_scalars_and_transposed_arrays_are_models_too():
 def test_the_body_is_what_safetensors_reads(shapes, seed):
     generator = np.random.default_rng(seed)
     arrays = {f"t{place}": generator.normal(size=shape).astype(np.float32) for place, shape in enumerate(shapes)}
-    body = body_of(checked_params(arrays))
+    body = encode_update(checked_params(arrays), 1, TrainingReport())
     data = b"".join(body.blocks)
     assert body.size == len(data)
     assert body.digest == xxh3_of(data)

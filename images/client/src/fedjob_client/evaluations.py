@@ -7,7 +7,8 @@ from typing import Final
 
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.site import Note, Site
-from fedjob_client.training import Failure, evaluate
+from fedjob_client.task_machine import TrainerFailed
+from fedjob_client.training import evaluate
 from fedjob_client.transfer import Transfer, TransferError
 from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluateTask, EvaluationState, EvaluationView
@@ -78,7 +79,7 @@ class Evaluations:
         result = await self._worker.call_trainer(
             lambda: evaluate(self._job.working_trainer(), model, task), f"evaluation of round {base.round}"
         )
-        if isinstance(result, Failure):
+        if isinstance(result, TrainerFailed):
             return _failed(task, result.reason, result.message)
         metrics, left_out = result
         count = getattr(self._job.current_trainer, "num_test_examples", None)

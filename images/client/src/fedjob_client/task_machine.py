@@ -12,8 +12,7 @@ Invariants (``tests/unit/client/test_machine.py`` checks them on random historie
 """
 
 import hashlib
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, assert_never
 
 from fedjob_protocol.client_api import InitTask, TaskState, TrainTask
@@ -41,7 +40,6 @@ class Task:
     has_update: bool = False
     trainings: int = 0
     transfers_repeated: int = 0
-    metrics: Mapping[str, float] = field(default_factory=dict)
     reason: Reason | None = None
     message: str | None = None
 
@@ -58,17 +56,17 @@ class Task:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Done:
-    """The step succeeded. A training has metrics."""
-
-    metrics: Mapping[str, float] = field(default_factory=dict)
+    """The step succeeded."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TrainingFailed:
-    """The training produced no usable update."""
+class TrainerFailed:
+    """A failed call of the trainer, as the job's status shows it."""
 
     reason: Reason
     message: str
+    traceback: str = ""
+    """End of the traceback, if user code raised the exception."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +80,7 @@ class TransferFailed:
     """Error code of the refusal, if any."""
 
 
-Event: TypeAlias = Done | TrainingFailed | TransferFailed
+Event: TypeAlias = Done | TrainerFailed | TransferFailed
 """The end of a step."""
 Next: TypeAlias = tuple[Task, float | None]
 """The task, and the pause in seconds before its next step, which replaces a running one; ``None``: no new step."""
@@ -106,8 +104,8 @@ def advance(task: Task, event: Event) -> Next:
     """Return the task after a step ended."""
     match event:
         case Done():
-            return _done(replace(task, failures=0), event.metrics)
-        case TrainingFailed():
+            return _done(replace(task, failures=0))
+        case TrainerFailed():
             return _failed(replace(task, trainings=1), event.reason, event.message), 0.0
         case TransferFailed():
             return _transfer_failed(task, event)
@@ -160,12 +158,12 @@ def _redirected(task: Task, new: Task) -> Next:
     return _fetch_or_train(task)
 
 
-def _done(task: Task, metrics: Mapping[str, float]) -> Next:
+def _done(task: Task) -> Next:
     match task.state:
         case TaskState.FETCHING:
             return _begun(task, TaskState.TRAINING)
         case TaskState.TRAINING:
-            trained = replace(task, has_update=True, trainings=1, metrics=dict(metrics))
+            trained = replace(task, has_update=True, trainings=1)
             return _begun(trained, TaskState.UPLOADING)
         case TaskState.UPLOADING:
             return replace(task, state=TaskState.REPORTED), None

@@ -11,7 +11,7 @@ from fedjob_client.errors import one_line
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.site import Note, Site, TaskKind, check_epochs
 from fedjob_client.trainer import Trainer
-from fedjob_client.training import Failure, TrainingProgress, initial, train, trainer_backend
+from fedjob_client.training import TrainingProgress, initial, train, trainer_backend
 from fedjob_client.transfer import EncodedUpdate, LoadedModel, Transfer, TransferError
 from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.client_api import InitTask, TaskState, TaskView, TrainTask
@@ -64,6 +64,7 @@ class TaskRunner:
         task = self._task
         if task is None or task.round != round_number:
             raise Refusal(ErrorCode.NOT_FOUND, f"client {self._job.config.index} has no task for round {round_number}")
+        final_metrics = self._update.report.metrics if self._update else None
         return TaskView(
             round=round_number,
             state=task.state,
@@ -71,7 +72,7 @@ class TaskRunner:
             attempt=task.posted.destination.attempt,
             epoch=self._progress.epoch,
             epochs=task.posted.config.epochs if isinstance(task.posted, TrainTask) else 0,
-            metrics=self._site.shown(task.metrics or self._progress.metrics),
+            metrics=self._site.shown(final_metrics or self._progress.metrics),
             reason=task.reason,
             message=task.message,
             trainings=task.trainings,
@@ -127,7 +128,7 @@ class TaskRunner:
                 case TaskState.UPLOADING:
                     assert self._update is not None  # trained
                     await self._transfer.upload(target, self._update, seconds=seconds)
-                    self._note(kind, task.round, None, self._update.body.size)
+                    self._note(kind, task.round, None, self._update.size)
                 case _:
                     assert task.reason is not None  # failed
                     await self._transfer.report_failure(
@@ -144,7 +145,7 @@ class TaskRunner:
             _log.exception("round %d: %s failed", task.round, task.state)
             message = f"the client failed: {type(error).__name__ if self._worker.hides_details else one_line(error)}"
             if task.state is TaskState.TRAINING:
-                return task_machine.TrainingFailed(reason=Reason.CRASHED, message=message)
+                return task_machine.TrainerFailed(reason=Reason.CRASHED, message=message)
             return task_machine.TransferFailed(now=_now(), retryable=False, message=message)
 
     async def _train(self, round_number: int, task: TrainTask | InitTask) -> task_machine.Event:
@@ -161,12 +162,12 @@ class TaskRunner:
         )
         self._recorder.trainings.labels(backend=self._backend).inc()
         self._recorder.training_seconds.observe(time.perf_counter() - began)
-        if isinstance(result, Failure):
+        if isinstance(result, task_machine.TrainerFailed):
             self._traceback = result.traceback
-            return task_machine.TrainingFailed(reason=result.reason, message=result.message)
+            return result
         self._update = replace(result, report=self._site.shown_report(result.report))
         self._recorder.model.values = self._update.report.metrics
-        return task_machine.Done(metrics=self._update.report.metrics)
+        return task_machine.Done()
 
     def _train_once(self, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask) -> EncodedUpdate:
         self._backend = trainer_backend(trainer)

@@ -31,8 +31,9 @@ from fedjob_client.errors import (
 )
 from fedjob_client.personal import Personal
 from fedjob_client.settings import THREAD_VARIABLES
+from fedjob_client.task_machine import TrainerFailed
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
-from fedjob_client.transfer import EncodedUpdate, LoadedModel, body_of, evenly_spaced
+from fedjob_client.transfer import EncodedUpdate, LoadedModel, encode_update, evenly_spaced
 from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, TrainingReport
 from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
 from fedjob_protocol.errors import Refusal
@@ -139,16 +140,6 @@ def metrics_text(metrics: Mapping[str, float]) -> str:
     return ", ".join(f"{name} {value:.4g}" for name, value in sorted(metrics.items())) or "no metrics"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Failure:
-    """A failed call of the trainer, as the job's status shows it."""
-
-    reason: Reason
-    message: str
-    traceback: str = ""
-    """End of the traceback, if user code raised the exception."""
-
-
 def train(
     trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
@@ -183,16 +174,13 @@ def train(
         _log.warning("round %d: ignoring metrics that are not finite: %s", round_number, left_out)
     words = metrics_text(metrics)
     _log.info("round %d: trained on %d examples in %.2f s: %s", round_number, update.num_examples, seconds, words)
-    return EncodedUpdate(
-        body=body_of(delta),
-        examples=int(update.num_examples),
-        report=TrainingReport(
-            train_seconds=round(seconds, 6),
-            metrics=metrics,
-            epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
-            machine=hardware(trainer_backend(trainer)),
-        ),
+    report = TrainingReport(
+        train_seconds=round(seconds, 6),
+        metrics=metrics,
+        epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
+        machine=hardware(trainer_backend(trainer)),
     )
+    return encode_update(delta, int(update.num_examples), report)
 
 
 def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
@@ -216,11 +204,8 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
         checked = _fitting(trainer.shared(arrays) if isinstance(trainer, Personal) else arrays, checked)
     params = {name: np.array(array) for name, array in checked.items()}  # the trainer may reuse its arrays
     seconds = time.perf_counter() - began
-    return EncodedUpdate(
-        body=body_of(params),
-        examples=announced_examples(trainer) or 1,
-        report=TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer))),
-    )
+    report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
+    return encode_update(params, announced_examples(trainer) or 1, report)
 
 
 def _fitting(given: Params, own: Params) -> Params:
@@ -270,8 +255,8 @@ def announced_examples(trainer: Trainer) -> int | None:
     return int(count)
 
 
-def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = False) -> Result | Failure:
-    """Call a function. If it raises an exception, log it and return a `Failure`.
+def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = False) -> Result | TrainerFailed:
+    """Call a function. If it raises an exception, log it and return a `TrainerFailed`.
 
     Args:
         function: Calls the trainer.
@@ -287,7 +272,7 @@ def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = 
         exit_now(EXIT_FATAL)
     except Cancelled as error:
         _log.info("%s: %s", what, error)
-        return Failure(reason=Reason.TRAINER_ERROR, message=one_line(error))
+        return TrainerFailed(reason=Reason.TRAINER_ERROR, message=one_line(error))
     except Exception as error:  # noqa: BLE001 - a trainer may raise anything
         return _failure(error, what, hides_details=hides_details)
     except SystemExit as error:
@@ -295,13 +280,13 @@ def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = 
         return _failure(raised, what, hides_details=hides_details)
 
 
-def _failure(error: Exception, what: str, *, hides_details: bool) -> Failure:
+def _failure(error: Exception, what: str, *, hides_details: bool) -> TrainerFailed:
     reason = error.reason if isinstance(error, ClientError) else Reason.TRAINER_ERROR
     raised = raised_by_user(error)
     _log.error("%s: %s", what, one_line(error) if raised else error, exc_info=raised)
     if hides_details and not isinstance(error, RefusedError):
-        return Failure(reason=reason, message=type(raised or error).__name__)
-    return Failure(reason=reason, message=explained(error), traceback=end_of_traceback(raised) if raised else "")
+        return TrainerFailed(reason=reason, message=type(raised or error).__name__)
+    return TrainerFailed(reason=reason, message=explained(error), traceback=end_of_traceback(raised) if raised else "")
 
 
 # Checks of what a trainer returns. The messages are for its author, who reads them in the job's status.

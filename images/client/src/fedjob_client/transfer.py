@@ -68,29 +68,24 @@ class TransferError(FedJobError):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Body:
-    """A safetensors file as blocks of memory, without copies of the arrays."""
+class EncodedUpdate:
+    """An update with its metadata, ready to be sent."""
 
     blocks: tuple[memoryview, ...]
+    """A safetensors file as blocks of memory, without copies of the arrays."""
     size: int
     """Length in bytes."""
     digest: str
     """``xxh3-128:<hex>``."""
-
-
-def body_of(arrays: Params) -> Body:
-    """Encode arrays, which must not change as long as the body is used."""
-    blocks = tuple(encode_chunks(arrays))
-    return Body(blocks=blocks, size=sum(len(block) for block in blocks), digest=xxh3_of(blocks))
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class EncodedUpdate:
-    """An update with its metadata, ready to be sent."""
-
-    body: Body
     examples: int
     report: TrainingReport
+
+
+def encode_update(arrays: Params, examples: int, report: TrainingReport) -> EncodedUpdate:
+    """Encode arrays, which must not change as long as the update is used."""
+    blocks = tuple(encode_chunks(arrays))
+    size = sum(len(block) for block in blocks)
+    return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -204,7 +199,6 @@ class Transfer:
 
     async def upload(self, target: Destination, update: EncodedUpdate, *, seconds: float) -> None:
         """Send an update without copying it."""
-        body = update.body
         headers = {
             "Content-Type": routes.SAFETENSORS_MEDIA_TYPE,
             routes.JOB_HEADER: self.job_uid,
@@ -212,13 +206,13 @@ class Transfer:
             routes.ATTEMPT_HEADER: str(target.attempt),
             routes.BOOT_HEADER: target.boot_id,
             routes.EXAMPLES_HEADER: str(update.examples),
-            routes.DIGEST_HEADER: body.digest,
+            routes.DIGEST_HEADER: update.digest,
             routes.TRAINING_HEADER: training_header(update.report),
             **self._authority(),
         }
-        async with self._request("PUT", self._url(target.upload_url), headers, body, seconds=seconds) as response:
+        async with self._request("PUT", self._url(target.upload_url), headers, update, seconds=seconds) as response:
             await _read_answer(response)
-        self._recorder.sent_bytes.inc(body.size)
+        self._recorder.sent_bytes.inc(update.size)
 
     async def report_failure(
         self, target: Destination, reason: Reason, message: str, *, traceback: str, seconds: float
@@ -256,7 +250,13 @@ class Transfer:
 
     @asynccontextmanager
     async def _request(
-        self, method: str, url: str, headers: Mapping[str, str], body: Body | bytes | None = None, *, seconds: float
+        self,
+        method: str,
+        url: str,
+        headers: Mapping[str, str],
+        body: EncodedUpdate | bytes | None = None,
+        *,
+        seconds: float,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request and yield its successful response."""
         try:
@@ -264,11 +264,12 @@ class Transfer:
                 async with self._session.request(
                     method,
                     url,
-                    data=_payload(body, limit) if isinstance(body, Body) else body,
+                    data=_payload(body, limit) if isinstance(body, EncodedUpdate) else body,
                     headers=headers,
-                    expect100=isinstance(body, Body) and body.size > EXPECT_BYTES,
+                    expect100=isinstance(body, EncodedUpdate) and body.size > EXPECT_BYTES,
                     timeout=aiohttp.ClientTimeout(
-                        sock_connect=CONNECT_SECONDS, sock_read=None if isinstance(body, Body) else SILENCE_SECONDS
+                        sock_connect=CONNECT_SECONDS,
+                        sock_read=None if isinstance(body, EncodedUpdate) else SILENCE_SECONDS,
                     ),
                     allow_redirects=False,
                 ) as response:
@@ -357,7 +358,7 @@ class UpdatePayload(Payload):
 
     _autoclose = True
 
-    def __init__(self, body: Body, limit: asyncio.Timeout) -> None:
+    def __init__(self, body: EncodedUpdate, limit: asyncio.Timeout) -> None:
         super().__init__(body.blocks, content_type=routes.SAFETENSORS_MEDIA_TYPE)
         self._size = body.size
         self._limit = limit
@@ -376,7 +377,7 @@ class UpdatePayload(Payload):
             self._limit.reschedule(end)
 
 
-def _payload(body: Body, limit: asyncio.Timeout) -> UpdatePayload | bytes:
+def _payload(body: EncodedUpdate, limit: asyncio.Timeout) -> UpdatePayload | bytes:
     return UpdatePayload(body, limit) if body.size > ONE_PIECE_BYTES else b"".join(body.blocks)
 
 

@@ -9,8 +9,9 @@ from typing import Any, TypeVar
 
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import Cancelled
+from fedjob_client.task_machine import TrainerFailed
 from fedjob_client.trainer import ClientContext, Trainer
-from fedjob_client.training import Failure, guarded
+from fedjob_client.training import guarded
 from fedjob_client.transfer import LoadedModel
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
@@ -99,8 +100,8 @@ class Worker:
         finally:
             self._waiting.discard(future)
 
-    async def call_trainer(self, function: Callable[[], Result], what: str) -> Result | Failure:
-        """Return the result of a function that calls the trainer, or a `Failure` if it raises."""
+    async def call_trainer(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
+        """Return the result of a function that calls the trainer, or a `TrainerFailed` if it raises."""
         return await self.run(partial(guarded, function, what, hides_details=self.hides_details))
 
     def stop_waiting(self) -> None:
