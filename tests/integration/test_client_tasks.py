@@ -326,7 +326,6 @@ async def test_a_client_says_who_it_is(api):
     assert (await api.call("GET", "/ready"))[0] == 200
     assert (info["jobUid"], info["role"], info["index"], info["name"]) == ("job-1", "Trainer", 2, "clients-2")
     assert (info["examples"], info["backend"]) == (10, "cpu")
-    assert info["fingerprint"]["openblas_num_threads"] == "1"
     assert health["status"] == "ok"
     assert health["cuda_available"] in {True, False}
 

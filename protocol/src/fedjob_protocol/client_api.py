@@ -160,7 +160,6 @@ class ClientInfo(Answer):
     """Number of training examples; the median over the clients limits the weight of updates."""
     labels: LabelCounts | None = None
     """Training examples of each class, if the clients share one data set; absent for a client's own data."""
-    fingerprint: dict[str, str] = Field(default_factory=dict)
 
 
 class SurveyedClient(Message):

@@ -23,7 +23,7 @@ from fedjob_client.pictures import WRITING, parse_size, read_pictures, uploaded_
 from fedjob_client.service import Service
 from fedjob_client.task_runner import TaskRunner
 from fedjob_client.trainer import Array
-from fedjob_client.training import announced_examples, fingerprint, trainer_backend
+from fedjob_client.training import announced_examples, trainer_backend
 from fedjob_client.worker import Loaded
 from fedjob_protocol import routes
 from fedjob_protocol.client_api import (
@@ -116,7 +116,6 @@ async def info(request: Request) -> Response:
         group=config.group if config else "clients",
         boot_id=service.boot_id,
         backend=backend_of(service),
-        fingerprint=fingerprint(),
         **({} if loaded is None else _examples(loaded)),
     )
     return answer(service.last_info)

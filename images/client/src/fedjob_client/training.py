@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
@@ -30,7 +29,6 @@ from fedjob_client.errors import (
     raised_by_user,
 )
 from fedjob_client.personal import Personal
-from fedjob_client.settings import THREAD_VARIABLES
 from fedjob_client.task_machine import TrainerFailed
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_client.transfer import EncodedUpdate, LoadedModel, encode_update, evenly_spaced
@@ -43,7 +41,6 @@ from fedjob_protocol.tensors import TensorSchema, compare_schema
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
 
 CPU_INFO: Final = Path("/proc/cpuinfo")
-PACKAGES: Final = ("fedjob-client", "numpy", "numba", "numba-cuda")
 MAX_KEPT_EPOCHS: Final = 1000
 """Epochs whose metrics are kept for the round log."""
 MAX_LOGGED_EPOCHS: Final = 100
@@ -53,17 +50,6 @@ FLOAT_TYPES: Final = (np.dtype(np.float32), np.dtype(np.float64))
 Result = TypeVar("Result")
 
 _log = logging.getLogger(__name__)
-
-
-def fingerprint() -> dict[str, str]:
-    """Return what the bits of a result may depend on: versions, CPU, BLAS kernels, numbers of threads."""
-    found = {"python": platform.python_version(), "system": platform.system(), "cpu": _cpu(), "blas": _blas()}
-    for package in PACKAGES:
-        try:
-            found[package] = version(package)
-        except PackageNotFoundError:
-            continue
-    return found | {name.lower(): os.environ[name] for name in THREAD_VARIABLES if name in os.environ}
 
 
 @cache
@@ -82,7 +68,6 @@ def hardware(backend: str) -> str:
     return "".join(c if c.isascii() and c.isprintable() else "?" for c in ", ".join(parts))[:MAX_MACHINE_LENGTH]
 
 
-@cache
 def _blas() -> str:
     """Return the BLAS of NumPy. Other packages may bring their own."""
     libraries = [library for library in threadpool_info() if library["user_api"] == "blas"]
@@ -93,7 +78,6 @@ def _blas() -> str:
     return "no blas known"
 
 
-@cache
 def _cpu() -> str:
     try:
         with CPU_INFO.open(encoding="utf-8", errors="replace") as lines:
