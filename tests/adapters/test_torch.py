@@ -18,7 +18,7 @@ from fedjob_client.errors import (
     SettingsError,
     TrainerError,
 )
-from fedjob_client.torch import TorchTrainer, tensors_of
+from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from fedjob_protocol.config import Device, Role
 from fedjob_protocol.tensors import decode, encode
@@ -267,7 +267,7 @@ def test_resnet18_goes_round_and_back_bit_for_bit():
         for value in net.buffers():
             value.add_(1)  # running means, variances and counters differ from those of a new module
     expected = {name: value.clone() for name, value in net.state_dict().items()}
-    arrays, _ = decode(encode(tensors_of(net)))
+    arrays, _ = decode(encode(trainer_of(lambda: net).init(1)))
     trainer = trainer_of(resnet18)
     trainer.load({name: np.array(array) for name, array in arrays.items()})
     found = trainer.model.state_dict()

@@ -133,5 +133,5 @@ def test_an_estimator_that_keeps_something_else_is_named():
 
 def test_a_model_of_other_shapes_is_named():
     params = trainer_of(classifier, a_classification(features=4)).init(7)
-    with pytest.raises(TrainerError, match=r"\(3, 4\).*SGDClassifier needs.*\(3, 5\)"):
+    with pytest.raises(TrainerError, match=r"SGDClassifier: 'coef_' has shape \(3, 4\), expected \(3, 5\)"):
         trainer_of(classifier, a_classification()).train(params, TrainConfig(round=1))

@@ -121,11 +121,11 @@ def test_the_delta_of_a_float32_model_is_taken_in_float32_and_is_the_clients_own
     [
         (None, "train returned None; it has to return an Update"),
         ({"w": np.zeros(1)}, "train returned dict; it has to return an Update"),
-        (Update(params={"w": np.ones((2, 3))}, num_examples=1), r"missing \['b'\], not in the model \[\]"),
-        (Update(params=a_base() | {"c": np.ones(1)}, num_examples=1), r"missing \[\], not in the model \['c'\]"),
+        (Update(params={"w": np.ones((2, 3))}, num_examples=1), r"missing \['b'\], unknown \[\]"),
+        (Update(params=a_base() | {"c": np.ones(1)}, num_examples=1), r"missing \[\], unknown \['c'\]"),
         (
             Update(params=a_base() | {"w": np.ones((3, 2))}, num_examples=1),
-            r"'w' with shape \(3, 2\); the model has \(2, 3\)",
+            r"'w' has shape \(3, 2\), expected \(2, 3\)",
         ),
         (
             Update(params=a_base() | {"b": np.ones(3, int)}, num_examples=1),

@@ -21,7 +21,7 @@ import numpy as np
 
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import DataError, TrainerError
-from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 
 SINGLE: Final = ("coef_", "intercept_")
 """Attributes of linear models, one array each."""
@@ -61,7 +61,7 @@ class SklearnTrainer:
     def init(self, seed: int) -> Params:
         """Return zeros for linear models, and the estimator's random parameters for perceptrons."""
         estimator = self._fresh(TrainConfig(round=0, seed=seed))
-        params = _learned(estimator)
+        params = _arrays(estimator)
         is_linear = hasattr(estimator, SINGLE[0])
         return {name: np.zeros_like(array) for name, array in params.items()} if is_linear else params
 
@@ -78,7 +78,7 @@ class SklearnTrainer:
             estimator.partial_fit(x[rows], y[rows])
             metrics = self._score(estimator, x, y)
             config.on_epoch(epoch, metrics)
-        return Update(params=_learned(estimator), num_examples=len(y), metrics=metrics)
+        return Update(params=_arrays(estimator), num_examples=len(y), metrics=metrics)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Return accuracy, and the loss if the estimator has probabilities; loss, rmse and r2 for regressors."""
@@ -124,11 +124,9 @@ class SklearnTrainer:
     def _with(self, params: Params, config: TrainConfig) -> Any:
         """Create an estimator with the parameters of a model."""
         estimator = self._fresh(config)
-        own = _learned(estimator)
-        given, needed = ({name: array.shape for name, array in item.items()} for item in (params, own))
-        if given != needed:
-            raise TrainerError(f"the job's model has the arrays {given}, {type(estimator).__name__} needs {needed}")
-        for name, array in _places(estimator).items():
+        own = _arrays(estimator)
+        check_shapes(params, own, f"the job's model does not fit {type(estimator).__name__}")
+        for name, array in own.items():
             array[...] = params[name]
         return estimator
 
@@ -146,7 +144,7 @@ class SklearnTrainer:
         return found
 
 
-def _places(estimator: Any) -> dict[str, Array]:
+def _arrays(estimator: Any) -> dict[str, Array]:
     """Return the estimator's own arrays by name, which can be written to."""
     if all(hasattr(estimator, name) for name in SINGLE):
         return {name: getattr(estimator, name) for name in SINGLE}
@@ -156,11 +154,6 @@ def _places(estimator: Any) -> dict[str, Array]:
         f"{type(estimator).__name__} has its parameters neither in {' and '.join(SINGLE)} "
         f"nor in {' and '.join(LAYERED)}"
     )
-
-
-def _learned(estimator: Any) -> Params:
-    """Return copies of the estimator's arrays."""
-    return {name: np.array(array) for name, array in _places(estimator).items()}
 
 
 def _rows(x: Array) -> Array:

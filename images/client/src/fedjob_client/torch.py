@@ -38,7 +38,7 @@ from torch.optim.optimizer import register_optimizer_step_pre_hook
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, GpuUnavailableError, SettingsError, TrainerError
 from fedjob_client.gpu import named
-from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 from fedjob_protocol.config import Device
 
 
@@ -241,7 +241,7 @@ class TorchTrainer:
             return {name: array.copy() for name, array in self._initial.items()}
         seed_everything(seed)
         self.model = self.make_model().to(self.device)
-        return tensors_of(self.model)
+        return _arrays(self._tensors())
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Call `fit` and return the difference that it made, computed in the module's types."""
@@ -311,10 +311,7 @@ class TorchTrainer:
         """Copy the job's model into `model`. Use it in your own `evaluate`."""
         with torch.no_grad():
             state = self._tensors()
-            given = {name: tuple(array.shape) for name, array in params.items()}
-            own = {name: tuple(value.shape) for name, value in state.items()}
-            if given != own:
-                raise TrainerError(f"the job's model is not the module's: {_difference(given, own)}")
+            check_shapes(params, state, "the job's model does not fit the module")
             for name, value in state.items():
                 value.copy_(torch.from_numpy(params[name]))
             for item, value in self._buffers:
@@ -349,11 +346,6 @@ _PLAIN: Final = {
 """Names of optimizer parameters in the manifest, and in PyTorch."""
 
 
-def tensors_of(model: Any) -> Params:
-    """Return copies of the floating-point tensors of a module's state dict."""
-    return _arrays(_floating(model))
-
-
 def _floating(model: Any) -> dict[str, Any]:
     found = {name: value for name, value in model.state_dict().items() if value.is_floating_point()}
     if not found:
@@ -386,11 +378,3 @@ def _on(device: Any, batch: Any) -> Any:
     if isinstance(batch, tuple | list):
         return [_on(device, item) for item in batch]
     return batch
-
-
-def _difference(given: Mapping[str, tuple[int, ...]], own: Mapping[str, tuple[int, ...]]) -> str:
-    missing, unknown = sorted(own.keys() - given.keys()), sorted(given.keys() - own.keys())
-    if missing or unknown:
-        return f"missing {missing[:5]}, unknown {unknown[:5]}"
-    name = next(name for name in own if own[name] != given[name])
-    return f"{name!r} has shape {given[name]}, the module needs {own[name]}"

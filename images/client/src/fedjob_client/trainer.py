@@ -10,8 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
-import numpy.typing as npt
-
+from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.registry import load_dataset
 from fedjob_client.errors import ClientError, TrainerError, one_line
@@ -19,7 +18,6 @@ from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import DataConfig, Device, ModelConfig, Role
 from fedjob_protocol.training import TrainingConfig
 
-Array: TypeAlias = npt.NDArray[Any]
 Params: TypeAlias = dict[str, Array]
 """A model: arrays by name, float32 or float64."""
 Metrics: TypeAlias = dict[str, float]
@@ -125,6 +123,16 @@ class ClientContext:
     def load_data(self) -> Dataset:
         """Read this client's part of the manifest's data set; raise `DataError` if it cannot be used."""
         return load_dataset(self.data, seed=self.seed, index=self.index, role=self.role)
+
+
+def check_shapes(given: Mapping[str, Any], model: Mapping[str, Any], problem: str) -> None:
+    """Raise `TrainerError`, beginning with ``problem``, unless arrays have the names and shapes of a model's."""
+    missing, unknown = sorted(model.keys() - given.keys()), sorted(given.keys() - model.keys())
+    if missing or unknown:
+        raise TrainerError(f"{problem}: missing {missing[:5]}, unknown {unknown[:5]}")
+    for name, array in given.items():
+        if array.shape != model[name].shape:
+            raise TrainerError(f"{problem}: {name!r} has shape {array.shape}, expected {tuple(model[name].shape)}")
 
 
 TrainerFactory: TypeAlias = Callable[..., Any]

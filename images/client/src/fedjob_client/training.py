@@ -30,7 +30,7 @@ from fedjob_client.errors import (
 )
 from fedjob_client.personal import Personal
 from fedjob_client.task_machine import TrainerFailed
-from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
+from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update, check_shapes
 from fedjob_client.transfer import EncodedUpdate, LoadedModel, encode_update, evenly_spaced
 from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, TrainingReport
 from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
@@ -291,8 +291,7 @@ def checked_params(value: Any, *, what: str = "init") -> Params:
     """
     params = _arrays(value, what)
     for name, array in params.items():
-        if not all_finite(array):
-            raise _not_finite(array, name, what)
+        _check_finite(array, name, what)
     return params
 
 
@@ -318,18 +317,8 @@ def delta_of(update: Any, base: Params) -> Params:
         raise TrainerError(f"train returned {_kind(update)}; it has to return an Update")
     check_examples(update.num_examples)
     arrays = _arrays(update.params if update.params is not None else update.delta, "train")
-    missing, unknown = base.keys() - arrays.keys(), arrays.keys() - base.keys()
-    if missing or unknown:
-        raise TrainerError(
-            f"train returned other arrays than the model has: "
-            f"missing {sorted(missing)}, not in the model {sorted(unknown)}"
-        )
-    delta: Params = {}
-    for name, array in arrays.items():
-        if array.shape != base[name].shape:
-            raise TrainerError(f"train returned {name!r} with shape {array.shape}; the model has {base[name].shape}")
-        delta[name] = _delta(array, base[name] if update.params is not None else None, name)
-    return delta
+    check_shapes(arrays, base, "train returned other arrays than the model has")
+    return {name: _delta(array, base[name] if update.delta is None else None, name) for name, array in arrays.items()}
 
 
 def check_examples(count: Any) -> None:
@@ -384,9 +373,11 @@ def _arrays(value: Any, what: str) -> Params:
     return params
 
 
-def _not_finite(array: Array, name: str, what: str) -> NonFiniteError:
+def _check_finite(array: Array, name: str, what: str) -> None:
+    if all_finite(array):
+        return
     bad = int(array.size - np.isfinite(array).sum())
-    return NonFiniteError(
+    raise NonFiniteError(
         f"{what} returned {name!r} with {bad} of {array.size} values that are not finite; "
         "a lower learningRate often helps"
     )
@@ -398,8 +389,7 @@ def _delta(array: Array, base: Array | None, name: str) -> Array:
         delta = array.astype(np.float32) if base is None else np.asarray(array - base, dtype=np.float32)
     if all_finite(delta):
         return delta
-    if not all_finite(array):
-        raise _not_finite(array, name, "train")
+    _check_finite(array, name, "train")
     raise NonFiniteError(f"train moved {name!r} by more than a float32 can hold; a lower learningRate often helps")
 
 
