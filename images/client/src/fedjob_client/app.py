@@ -68,14 +68,14 @@ def create_app(
     check = partial(_check, settings, public)
     app = Application(PROGRAM, routers, check, is_documented=True, lifespan=lifespan)
     api = app
-    if settings.server_urls:  # a member's is called in memory only
+    if settings.server_urls:  # a member's job API is called in memory only
         api = Application(PROGRAM, [job_router], lambda *_: None, is_documented=False)
     app.state.lab, app.state.api = Lab(), api
     return app
 
 
 def _end_with(member: asyncio.Task[None]) -> None:
-    """End the program if its membership ends by an error: it would only look as if it took part."""
+    """Exit if the membership failed, since the client would keep running without taking part."""
     if not member.cancelled() and (error := member.exception()) is not None:
         _log.critical("the connection to the server has failed", exc_info=error)
         exit_now(EXIT_FATAL)

@@ -16,13 +16,14 @@ import os
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from inspect import signature
 from itertools import pairwise
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any, Final
+from unittest.mock import patch
 
 import numpy as np
 from flwr.app import Array as FlowerArray
@@ -39,7 +40,6 @@ from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import TrainerError, explained
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol.config import Role
-from fedjob_protocol.process import EXIT_FATAL
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,7 +73,7 @@ def start(reference: str, run_config: Mapping[str, Any]) -> Start:
     app = load_app(reference)
     identify()
     try:
-        with _listening():
+        with _intercepted_start():
             app(_Nodes(SUPERNODES), Context(0, 0, {}, RecordDict(), dict(run_config)))
     except _Started as started:
         given = started.args[0]
@@ -98,18 +98,13 @@ def identify() -> None:
 
 
 @contextmanager
-def _listening() -> Iterator[None]:
+def _intercepted_start() -> Iterator[None]:
     """Replace the functions that start a strategy by ones that raise `_Started` with the arguments."""
-    kinds = [kind for kind in _kinds(Strategy) if "start" in vars(kind)]
-    places = [*((kind, "start") for kind in kinds), (sys.modules[ServerApp.__module__], "start_grid")]
-    before = [getattr(*place) for place in places]
-    for place, function in zip(places, before, strict=True):
-        setattr(*place, _raiser(function))
-    try:
+    places = [(kind, "start") for kind in _kinds(Strategy) if "start" in vars(kind)]
+    with ExitStack() as patches:
+        for owner, name in [*places, (sys.modules[ServerApp.__module__], "start_grid")]:
+            patches.enter_context(patch.object(owner, name, _raiser(getattr(owner, name))))
         yield
-    finally:
-        for place, function in zip(places, before, strict=True):
-            setattr(*place, function)
 
 
 def _kinds(kind: type[Any]) -> Iterator[type[Any]]:
@@ -235,14 +230,14 @@ def _sent(found: Start, kind: str, clients: int, rounds: int) -> list[tuple[dict
     strategy, nodes = found.strategy, _Nodes(clients)
     is_new, is_train = isinstance(strategy, Strategy), kind == "train"
     given = ConfigRecord(dict(found.train_config if is_train else found.evaluate_config))
-    older = strategy.configure_fit if is_train and not is_new else strategy.configure_evaluate
-    configure = strategy.configure_train if is_train and is_new else older
     sent = []
     for number in range(1, rounds + 1):
         if is_new:
+            configure = strategy.configure_train if is_train else strategy.configure_evaluate
             messages = list(configure(number, found.arrays, given, nodes))
             records = list(messages[0].content.config_records.values()) if messages else []
         else:
+            configure = strategy.configure_fit if is_train else strategy.configure_evaluate
             messages = configure(number, Parameters([], ""), nodes)
             records = [instructions.config for _, instructions in messages[:1]]
         settings = {name: value for record in records for name, value in record.items() if name not in ROUND_NAMES}
@@ -434,7 +429,7 @@ def _add_noise(arrays: list[Array], deviation: float) -> None:
         array[...] += generator.normal(0, deviation, array.shape).astype(array.dtype)
 
 
-def main() -> int:
+def main() -> None:
     """Write the job of the app in the current directory as JSON. Arguments are overrides as for `job_of`."""
     output = os.dup(1)
     os.dup2(2, 1)  # the app may print
@@ -443,12 +438,10 @@ def main() -> int:
     try:
         found = job_of(folder, sys.argv[1:])
     except Exception as error:  # noqa: BLE001 - an app may raise anything
-        print(explained(error), file=sys.stderr)  # noqa: T201 - the program's output
-        return EXIT_FATAL
+        sys.exit(explained(error))
     with os.fdopen(output, "w") as answer:
         json.dump(found, answer)
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -26,9 +26,9 @@ def uploaded_files(content_type: str, body: bytes) -> dict[str, bytes]:
 
 
 WRITING: Final[Mapping[str, float]] = MappingProxyType({"digits": 0.94, "mnist": 0.71})
-"""Built-in data sets of light writing on a dark ground, and how much of a picture's side the writing fills."""
+"""Built-in data sets of light writing on a dark background, and how much of a picture's side the writing fills."""
 INK: Final = 16
-"""Lightest pixel that still belongs to the dark ground, of 255."""
+"""Lightest pixel that still belongs to the dark background, of 255."""
 
 
 def read_pictures(

@@ -148,8 +148,7 @@ async def turned_away(request: Request) -> Response:
 
 def service_of(request: Request) -> Service:
     """Return the service that handles a request."""
-    service = request.app.state.service
-    assert isinstance(service, Service)
+    service: Service = request.app.state.service
     return service
 
 

@@ -69,7 +69,6 @@ class Buffers:
         self._params = cuda.device_array((shape.features + 1, shape.classes), dtype=np.float32)
         self._params_staged = cuda.pinned_array((shape.features + 1, shape.classes), dtype=np.float32)
         self._totals_staged = cuda.pinned_array(shape.outputs, dtype=np.float64)
-        self._order_sent = cuda.event()
         self._order = cuda.device_array(1, dtype=np.int32)
         self._order_staged = cuda.pinned_array(1, dtype=np.int32)
         label_type = np.int32 if link == "softmax" else np.float32
@@ -140,10 +139,8 @@ class Buffers:
         if self._order.shape[0] < len(rows):
             self._order = cuda.device_array(len(rows), dtype=np.int32)
             self._order_staged = cuda.pinned_array(len(rows), dtype=np.int32)
-        self._order_sent.synchronize()
-        self._order_staged[: len(rows)] = rows
+        self._order_staged[: len(rows)] = rows  # not in use: `totals` waits for the stream before it returns
         self._order[: len(rows)].copy_to_device(self._order_staged[: len(rows)], stream=self._compute)
-        self._order_sent.record(self._compute)
 
     def _fill(self, slot: _Memory, begin: int, rows: Any) -> None:
         """Copy a piece of examples into a slot from row ``begin`` on, after the kernels that use it."""

@@ -19,7 +19,6 @@ last; ``partials`` float64 ``(tiles, outputs)``.
 import math
 import sys
 import threading
-from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cache
 from types import MappingProxyType
@@ -185,13 +184,7 @@ def softmax(scores: Any, label: Any) -> Any:
     return np.float32(math.log(total)) - own, 1 if best == label else 0
 
 
-LINKS: Final[Mapping[str, Callable[..., Any]]] = MappingProxyType(
-    {
-        "linear": cuda.jit(device=True)(linear),
-        "logistic": cuda.jit(device=True)(logistic),
-        "softmax": cuda.jit(device=True)(softmax),
-    }
-)
+LINKS: Final = MappingProxyType({link.__name__: cuda.jit(device=True)(link) for link in (linear, logistic, softmax)})
 """Device functions by the name of the model."""
 
 

@@ -5,7 +5,6 @@ https://doi.org/10.24432/C50P49, CC BY 4.0; the test part, in its order. Pixels 
 held-out examples are the same in every job.
 """
 
-from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -23,10 +22,9 @@ SPLIT_SEED: Final = 1998
 @built_in("digits")
 def digits(*_: object) -> Source:
     """Return the data set ``digits``."""
-    read = cache(read_digits)
 
     def part(rows: slice) -> Split:
-        pixels, labels = read()
+        pixels, labels = read_digits()
         chosen = np.sort(random_generator(SPLIT_SEED).permutation(len(labels))[rows])
         return Split(x=pixels[chosen], y=labels[chosen], image=(8, 8, 1))
 

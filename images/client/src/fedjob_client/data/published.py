@@ -144,12 +144,12 @@ def _fetch(url: str, target: Path, file: File) -> None:
 
 
 def _download(url: str, part: Path, file: File) -> None:
-    """Write the answer to a file, and the progress to the terminal.
+    """Write the response to a file, and the progress to the terminal.
 
     Raises:
         DataError: The server refuses, or sends too much.
         URLError: The server fails or cannot be reached.
-        HTTPException: The answer is damaged.
+        HTTPException: The response is damaged.
         OSError: The connection breaks, or the file cannot be written.
     """
     try:
@@ -188,8 +188,8 @@ def main() -> None:
     name, *options = sys.argv[1:]
     given = dict(option.split("=", 1) for option in options)
     folder = Path(given.get("--dir") or default_folder(name))
+    sys.stdout.write(str(folder))
     if "--quiet" in given and is_complete(name, folder):
-        sys.stdout.write(str(folder))
         return
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -198,7 +198,6 @@ def main() -> None:
         sys.exit(f"fedjob: {error}")
     what = f"{len(files)} files downloaded and verified" if files else "has all files already"
     sys.stderr.write(f"{folder}: {what}\n")
-    sys.stdout.write(str(folder))
 
 
 if __name__ == "__main__":

@@ -18,7 +18,6 @@ from fedjob_client.parameters import read_parameters
 from fedjob_protocol.builtin import DATA_SETS, PLACES
 from fedjob_protocol.client_api import ClientShare, Survey, SurveyRequest
 from fedjob_protocol.config import DataConfig, Role
-from fedjob_protocol.process import EXIT_FATAL
 
 LIMIT_SEED: Final = 20_160_217
 """Seed of the choice of ``maxTrainSamples`` examples, which is the same in every job."""
@@ -110,17 +109,15 @@ def survey(request: SurveyRequest) -> Survey:
     return Survey(clients=tuple(shares))
 
 
-def main() -> int:
+def main() -> None:
     """Run the program."""
     request = SurveyRequest.model_validate_json(sys.stdin.buffer.read())
     try:
         found = survey(request)
     except DataError as error:
-        print(error, file=sys.stderr)  # noqa: T201 - the program's output
-        return EXIT_FATAL
+        sys.exit(str(error))
     print(found.model_dump_json(by_alias=True))  # noqa: T201 - the program's output
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -145,7 +145,7 @@ class Cnn(Network):
         return np.asarray(np.maximum(features @ params["w3"] + params["b3"], 0))
 
     def _back(self, params: Params, x: Array, layers: Any, delta: Array, out: Params) -> None:
-        """Write the gradients before the hidden layer, from the derivative by its outputs before relu."""
+        """Backpropagate the derivative with respect to the hidden layer's outputs before relu."""
         first, second = layers
         np.matmul(second.values.reshape(len(x), -1).T, delta, out=out["w3"])
         down = _unpooled((delta @ params["w3"].T).reshape(second.values.shape), second)
@@ -194,7 +194,7 @@ def _quads(z: Array) -> Array:
 
 
 def _unpooled(delta: Array, layer: Pooled) -> Array:
-    """Return the derivative by the output of the convolution; only the largest of four pixels has one."""
+    """Return the derivative with respect to the convolution's output; only the largest of four pixels has one."""
     count, height, width, _ = layer.patches.shape
     _, half_height, half_width, channels = delta.shape
     quads = np.zeros((count, half_height, half_width, 4, channels), dtype=delta.dtype)
@@ -215,6 +215,6 @@ def _weights(delta: Array, layer: Pooled, weights: Array, bias: Array) -> None:
 
 
 def _inputs(delta: Array, weights: Array) -> Array:
-    """Return the derivative by the input of a convolution: the convolution with the turned kernels."""
-    turned = weights[::-1, ::-1].transpose(0, 1, 3, 2)
-    return np.asarray(_patches(delta, len(weights)) @ turned.reshape(-1, weights.shape[2]))
+    """Return the derivative with respect to a convolution's input: the convolution with the flipped kernels."""
+    flipped = weights[::-1, ::-1].transpose(0, 1, 3, 2)
+    return np.asarray(_patches(delta, len(weights)) @ flipped.reshape(-1, weights.shape[2]))

@@ -107,13 +107,13 @@ class CompiledCnn(Cnn):
 
     def __init__(self, settings: CnnParameters, threads: int = 1) -> None:
         super().__init__(settings)
-        self._pool = ThreadPoolExecutor(threads, thread_name_prefix="cnn")
+        ignore_errors = partial(np.seterr, all="ignore")  # the result is checked as a whole
+        self._pool = ThreadPoolExecutor(threads, thread_name_prefix="cnn", initializer=ignore_errors)
         self._workspaces: dict[tuple[Sizes, int, int], _Workspace] = {}
 
-    def _run(self, tasks: Sequence[Callable[[], None]]) -> None:
-        """Run tasks in the threads; raise what one of them raises."""
-        for done in [self._pool.submit(_quietly, task) for task in tasks]:
-            done.result()
+    def _run(self, function: Callable[..., None], *arguments: Sequence[object]) -> None:
+        """Call a function in the threads, with arguments as for `map`; raise the first exception."""
+        list(self._pool.map(function, *arguments))
 
     @override
     def _convolved(self, params: Params, x: Array) -> tuple[Array, _Batch]:
@@ -121,7 +121,7 @@ class CompiledCnn(Cnn):
         side, _, first, second = params["w2"].shape
         sizes = Sizes(height, width, channels, side, first, second)
         batch = _Batch(sizes, count)
-        self._run([partial(self._forward, params, x, batch, chunks) for chunks in _slots(count)])
+        self._run(partial(self._forward, params, x, batch), _slots(count))
         return batch.features, batch
 
     def _forward(self, params: Params, x: Array, batch: _Batch, chunks: list[slice]) -> None:
@@ -147,7 +147,7 @@ class CompiledCnn(Cnn):
         def part(columns: slice) -> None:
             np.matmul(features, weights[:, columns], out=hidden[:, columns])
 
-        self._run([partial(part, columns) for columns in _parts(weights.shape[1], COLUMNS)])
+        self._run(part, _parts(weights.shape[1], COLUMNS))
         hidden += params["b3"]
         return np.maximum(hidden, 0, out=hidden)
 
@@ -158,30 +158,27 @@ class CompiledCnn(Cnn):
             np.matmul(features[:, rows].T, delta, out=out["w3"][rows])
             np.matmul(delta, weights[rows].T, out=batch.delta[:, rows])
 
-        self._run([partial(part, rows) for rows in _parts(len(weights), COLUMNS)])
+        self._run(part, _parts(len(weights), COLUMNS))
 
     @override
     def _back(self, params: Params, x: Array, layers: _Batch, delta: Array, out: Params) -> None:
         self._through_hidden(params, layers, delta, out)
         # The sums of the parts are added in order.
-        turned = np.ascontiguousarray(params["w2"][::-1, ::-1].transpose(0, 1, 3, 2))
+        flipped = np.ascontiguousarray(params["w2"][::-1, ::-1].transpose(0, 1, 3, 2))
         names = ("w1", "b1", "w2", "b2")
         slots = _slots(len(x))
         found = [{name: np.zeros_like(out[name]) for name in names} for _ in slots]
-        tasks = [
-            partial(self._backward, x, layers, turned, chunks, own) for chunks, own in zip(slots, found, strict=True)
-        ]
-        self._run(tasks)
+        self._run(partial(self._backward, x, layers, flipped), slots, found)
         for name in names:
             out[name][...] = found[0][name]
             for own in found[1:]:
                 out[name] += own[name]
 
-    def _backward(self, x: Array, batch: _Batch, turned: Array, chunks: list[slice], own: Params) -> None:
+    def _backward(self, x: Array, batch: _Batch, flipped: Array, chunks: list[slice], own: Params) -> None:
         sizes = batch.sizes
         side, first, second = sizes.side, sizes.first, sizes.second
         w1, w2 = own["w1"].reshape(-1, first), own["w2"].reshape(side, -1, second)
-        turned = turned.reshape(side, -1, first)
+        flipped = flipped.reshape(side, -1, first)
         for chunk in chunks:
             work = self._workspace(sizes, chunk.stop - chunk.start)
             delta = batch.delta[chunk].reshape(-1, *sizes.last, second)
@@ -191,7 +188,7 @@ class CompiledCnn(Cnn):
             narrow = work.narrow.reshape(-1, second)
             np.matmul(work.shifted_rows.transpose(0, 2, 1), narrow, out=work.second_weights)
             w2 += work.second_weights
-            np.matmul(work.shifted_delta_rows, turned, out=work.delta_products)
+            np.matmul(work.shifted_delta_rows, flipped, out=work.delta_products)
             kernels.add_rows(work.delta_products.reshape(side, -1), work.delta_middle.reshape(-1))
             kernels.unpool_first(work.delta_middle, batch.first_places[chunk], work.wide, own["b1"])
             kernels.columns(work.padded(x[chunk]), side, work.columns)
@@ -204,11 +201,6 @@ class CompiledCnn(Cnn):
         if key not in self._workspaces:
             self._workspaces[key] = _Workspace(sizes, images)
         return self._workspaces[key]
-
-
-def _quietly(task: Callable[[], None]) -> None:
-    with np.errstate(over="ignore", invalid="ignore", divide="ignore"):  # the result is checked as a whole
-        task()
 
 
 def _zeros(*shape: int) -> Array:

@@ -62,7 +62,7 @@ def known_classes(classes: int | None) -> int:
 
 
 def softmax_delta(scores: Array, y: Array) -> tuple[Array, Sums]:
-    """Compute the derivative of the mean cross-entropy by the scores.
+    """Compute the derivative of the mean cross-entropy with respect to the scores.
 
     Args:
         scores: ``(n, classes)``; overwritten by the result.
