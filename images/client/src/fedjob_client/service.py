@@ -106,13 +106,12 @@ class Service:
         self.boot_id = uuid.uuid4().hex
         self.recorder = recorder
         self._taking = asyncio.Lock()
-        self.site = settings.site
-        self.worker = Worker(hides_details=self.is_outside and self.site.report.errors == "type")
+        self.worker = Worker(hides_details=self.is_outside and self.settings.site.report.errors == "type")
         folder = Path(settings.state_dir) if self.is_outside and settings.state_dir else None
         self._record = Record(folder / RECORD_FILE if folder else None)
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
-            self.transfer.max_model_bytes = self.site.limits.max_model_bytes
+            self.transfer.max_model_bytes = self.settings.site.limits.max_model_bytes
         self.loaded: Loaded | None = None
         self.last_info: ClientInfo | None = None
         """The last answer of ``/v1/info``, which stays valid while a new trainer is created."""
@@ -132,8 +131,8 @@ class Service:
         self.transfer.job_uid = loaded.config.job_uid
         self.transfer.model = loaded.model
         note = partial(self._note, loaded.config.job_name)
-        self.tasks = TaskRunner(loaded, self.worker, self.transfer, self.recorder, self.site, note)
-        self.evaluations = Evaluations(loaded, self.worker, self.transfer, self.recorder, self.site, note)
+        self.tasks = TaskRunner(loaded, self.worker, self.transfer, self.recorder, self.settings.site, note)
+        self.evaluations = Evaluations(loaded, self.worker, self.transfer, self.recorder, self.settings.site, note)
 
     def _note(
         self, job: str, task: TaskKind, round_number: int | None, refused: str | None = None, sent_bytes: int = 0
@@ -156,7 +155,7 @@ class Service:
         if not self.is_outside:
             raise Refusal(ErrorCode.FORBIDDEN, "this client got its job when it was started")
         try:
-            config = permitted(self.site, config)
+            config = permitted(self.settings.site, config)
         except ClientError as error:
             why = str(error)[:MAX_REFUSAL]
             if self._note(config.job_name, "join", None, why):  # the operator asks every few seconds

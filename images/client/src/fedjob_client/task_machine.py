@@ -42,6 +42,7 @@ class Task:
     transfers_repeated: int = 0
     reason: Reason | None = None
     message: str | None = None
+    traceback: str = ""
 
     @property
     def work(self) -> tuple[object, ...]:
@@ -106,7 +107,7 @@ def advance(task: Task, event: Event) -> Next:
         case Done():
             return _done(replace(task, failures=0))
         case TrainerFailed():
-            return _failed(replace(task, trainings=1), event.reason, event.message), 0.0
+            return _failed(replace(task, trainings=1, traceback=event.traceback), event.reason, event.message), 0.0
         case TransferFailed():
             return _transfer_failed(task, event)
         case _:
@@ -205,7 +206,7 @@ def _fetch_or_train(task: Task) -> Next:
 
 
 def _begun(task: Task, state: TaskState) -> Next:
-    return replace(task, state=state, reason=None, message=None), 0.0
+    return replace(task, state=state, reason=None, message=None, traceback=""), 0.0
 
 
 def _failed(task: Task, reason: Reason, message: str) -> Task:

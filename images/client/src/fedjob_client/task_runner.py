@@ -35,7 +35,6 @@ class TaskRunner:
         self._site, self._note = site, note
         self._base: LoadedModel | None = None
         self._update: EncodedUpdate | None = None
-        self._traceback = ""
         self._backend = "cpu"
         self._progress = TrainingProgress()
         self._running: asyncio.Task[None] | None = None
@@ -112,8 +111,6 @@ class TaskRunner:
 
     async def _perform(self, task: task_machine.Task, pause: float) -> task_machine.Event:
         """Do what the state of the task requires."""
-        if task.state is not TaskState.FAILED:
-            self._traceback = ""  # of an earlier failure
         target = task.posted.destination
         kind: TaskKind = "train" if isinstance(task.posted, TrainTask) else "init"
         try:
@@ -132,7 +129,7 @@ class TaskRunner:
                 case _:
                     assert task.reason is not None  # failed
                     await self._transfer.report_failure(
-                        target, task.reason, task.message or "", traceback=self._traceback, seconds=seconds
+                        target, task.reason, task.message or "", traceback=task.traceback, seconds=seconds
                     )
                     is_refused = task.reason is Reason.REFUSED_BY_SITE
                     self._note(kind, task.round, task.message if is_refused else None, 0)
@@ -163,7 +160,6 @@ class TaskRunner:
         self._recorder.trainings.labels(backend=self._backend).inc()
         self._recorder.training_seconds.observe(time.perf_counter() - began)
         if isinstance(result, task_machine.TrainerFailed):
-            self._traceback = result.traceback
             return result
         self._update = replace(result, report=self._site.shown_report(result.report))
         self._recorder.model.values = self._update.report.metrics
