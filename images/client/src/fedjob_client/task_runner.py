@@ -1,4 +1,4 @@
-"""Take the steps of the client's task."""
+"""Run the steps of the client's task."""
 
 import asyncio
 import logging
@@ -11,9 +11,9 @@ from fedjob_client.errors import one_line
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.site import Note, Site, TaskKind, check_epochs
 from fedjob_client.trainer import Trainer
-from fedjob_client.training import Failure, TrainingProgress, initial, train, trainer_backend
+from fedjob_client.training import TrainingProgress, initial, train, trainer_backend
 from fedjob_client.transfer import EncodedUpdate, LoadedModel, Transfer, TransferError
-from fedjob_client.worker import TrainerHolder, Worker
+from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.client_api import InitTask, TaskState, TaskView, TrainTask
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.process import program_fields
@@ -23,28 +23,18 @@ _log = logging.getLogger(__name__)
 
 
 class TaskRunner:
-    """Runs the client's task. Round 0 starts from the model that ``transfer`` has, else from the trainer's ``init``."""
+    """Runs the client's task. Round 0 starts from the job's model file, else from the trainer's ``init``."""
 
     def __init__(
-        self,
-        *,
-        client: int,
-        trainers: TrainerHolder,
-        worker: Worker,
-        transfer: Transfer,
-        recorder: MetricsRecorder,
-        site: Site,
-        note: Note,
+        self, job: Loaded, worker: Worker, transfer: Transfer, recorder: MetricsRecorder, site: Site, note: Note
     ) -> None:
-        self._client = client
         self._task: task_machine.Task | None = None
-        self._trainers, self._worker = trainers, worker
-        self._transfer, self._initial_model = transfer, transfer.model
+        self._job, self._worker = job, worker
+        self._transfer = transfer
         self._recorder = recorder
         self._site, self._note = site, note
         self._base: LoadedModel | None = None
         self._update: EncodedUpdate | None = None
-        self._traceback = ""
         self._backend = "cpu"
         self._progress = TrainingProgress()
         self._running: asyncio.Task[None] | None = None
@@ -72,7 +62,8 @@ class TaskRunner:
         """
         task = self._task
         if task is None or task.round != round_number:
-            raise Refusal(ErrorCode.NOT_FOUND, f"client {self._client} has no task for round {round_number}")
+            raise Refusal(ErrorCode.NOT_FOUND, f"client {self._job.config.index} has no task for round {round_number}")
+        final_metrics = self._update.report.metrics if self._update else None
         return TaskView(
             round=round_number,
             state=task.state,
@@ -80,7 +71,7 @@ class TaskRunner:
             attempt=task.posted.destination.attempt,
             epoch=self._progress.epoch,
             epochs=task.posted.config.epochs if isinstance(task.posted, TrainTask) else 0,
-            metrics=self._site.shown(task.metrics or self._progress.metrics),
+            metrics=self._site.shown(final_metrics or self._progress.metrics),
             reason=task.reason,
             message=task.message,
             trainings=task.trainings,
@@ -95,7 +86,7 @@ class TaskRunner:
             await asyncio.gather(self._running, return_exceptions=True)
 
     def _follow(self, following: task_machine.Next) -> None:
-        """Take over the next state of the task, and begin its step if there is a new one."""
+        """Store the next state of the task, and start its step if there is a new one."""
         before = self._task
         self._task, pause = following
         task = self._task
@@ -120,8 +111,6 @@ class TaskRunner:
 
     async def _perform(self, task: task_machine.Task, pause: float) -> task_machine.Event:
         """Do what the state of the task requires."""
-        if task.state is not TaskState.FAILED:
-            self._traceback = ""  # of an earlier failure
         target = task.posted.destination
         kind: TaskKind = "train" if isinstance(task.posted, TrainTask) else "init"
         try:
@@ -136,11 +125,11 @@ class TaskRunner:
                 case TaskState.UPLOADING:
                     assert self._update is not None  # trained
                     await self._transfer.upload(target, self._update, seconds=seconds)
-                    self._note(kind, task.round, None, self._update.body.size)
+                    self._note(kind, task.round, None, self._update.size)
                 case _:
                     assert task.reason is not None  # failed
                     await self._transfer.report_failure(
-                        target, task.reason, task.message or "", traceback=self._traceback, seconds=seconds
+                        target, task.reason, task.message or "", traceback=task.traceback, seconds=seconds
                     )
                     is_refused = task.reason is Reason.REFUSED_BY_SITE
                     self._note(kind, task.round, task.message if is_refused else None, 0)
@@ -153,7 +142,7 @@ class TaskRunner:
             _log.exception("round %d: %s failed", task.round, task.state)
             message = f"the client failed: {type(error).__name__ if self._worker.hides_details else one_line(error)}"
             if task.state is TaskState.TRAINING:
-                return task_machine.TrainingFailed(reason=Reason.CRASHED, message=message)
+                return task_machine.TrainerFailed(reason=Reason.CRASHED, message=message)
             return task_machine.TransferFailed(now=_now(), retryable=False, message=message)
 
     async def _train(self, round_number: int, task: TrainTask | InitTask) -> task_machine.Event:
@@ -162,18 +151,19 @@ class TaskRunner:
             assert self._base is not None  # fetched
             work = partial(self._train_once, base=self._base, round_number=round_number, task=task)
         else:
-            given = self._base if task.origin is not None else self._initial_model
+            given = self._base if task.origin is not None else self._job.model
             work = partial(initial, given=given, task=task)
         began = time.perf_counter()
-        result = await self._worker.call_trainer(partial(self._trainers.use, work), f"round {round_number}: training")
+        result = await self._worker.call_trainer(
+            partial(self._job.use_trainer, work), f"round {round_number}: training"
+        )
         self._recorder.trainings.labels(backend=self._backend).inc()
         self._recorder.training_seconds.observe(time.perf_counter() - began)
-        if isinstance(result, Failure):
-            self._traceback = result.traceback
-            return task_machine.TrainingFailed(reason=result.reason, message=result.message)
+        if isinstance(result, task_machine.TrainerFailed):
+            return result
         self._update = replace(result, report=self._site.shown_report(result.report))
         self._recorder.model.values = self._update.report.metrics
-        return task_machine.Done(metrics=self._update.report.metrics)
+        return task_machine.Done()
 
     def _train_once(self, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask) -> EncodedUpdate:
         self._backend = trainer_backend(trainer)

@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
@@ -30,9 +29,9 @@ from fedjob_client.errors import (
     raised_by_user,
 )
 from fedjob_client.personal import Personal
-from fedjob_client.settings import THREAD_VARIABLES
-from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
-from fedjob_client.transfer import EncodedUpdate, LoadedModel, body_of, evenly_spaced
+from fedjob_client.task_machine import TrainerFailed
+from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update, check_shapes
+from fedjob_client.transfer import EncodedUpdate, LoadedModel, encode_update, evenly_spaced
 from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, TrainingReport
 from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
 from fedjob_protocol.errors import Refusal
@@ -42,7 +41,6 @@ from fedjob_protocol.tensors import TensorSchema, compare_schema
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
 
 CPU_INFO: Final = Path("/proc/cpuinfo")
-PACKAGES: Final = ("fedjob-client", "numpy", "numba", "numba-cuda")
 MAX_KEPT_EPOCHS: Final = 1000
 """Epochs whose metrics are kept for the round log."""
 MAX_LOGGED_EPOCHS: Final = 100
@@ -52,17 +50,6 @@ FLOAT_TYPES: Final = (np.dtype(np.float32), np.dtype(np.float64))
 Result = TypeVar("Result")
 
 _log = logging.getLogger(__name__)
-
-
-def fingerprint() -> dict[str, str]:
-    """Return what the bits of a result may depend on: versions, CPU, BLAS kernels, numbers of threads."""
-    found = {"python": platform.python_version(), "system": platform.system(), "cpu": _cpu(), "blas": _blas()}
-    for package in PACKAGES:
-        try:
-            found[package] = version(package)
-        except PackageNotFoundError:
-            continue
-    return found | {name.lower(): os.environ[name] for name in THREAD_VARIABLES if name in os.environ}
 
 
 @cache
@@ -81,7 +68,6 @@ def hardware(backend: str) -> str:
     return "".join(c if c.isascii() and c.isprintable() else "?" for c in ", ".join(parts))[:MAX_MACHINE_LENGTH]
 
 
-@cache
 def _blas() -> str:
     """Return the BLAS of NumPy. Other packages may bring their own."""
     libraries = [library for library in threadpool_info() if library["user_api"] == "blas"]
@@ -92,7 +78,6 @@ def _blas() -> str:
     return "no blas known"
 
 
-@cache
 def _cpu() -> str:
     try:
         with CPU_INFO.open(encoding="utf-8", errors="replace") as lines:
@@ -139,16 +124,6 @@ def metrics_text(metrics: Mapping[str, float]) -> str:
     return ", ".join(f"{name} {value:.4g}" for name, value in sorted(metrics.items())) or "no metrics"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Failure:
-    """A failed call of the trainer, as the job's status shows it."""
-
-    reason: Reason
-    message: str
-    traceback: str = ""
-    """End of the traceback, if user code raised the exception."""
-
-
 def train(
     trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
@@ -183,16 +158,13 @@ def train(
         _log.warning("round %d: ignoring metrics that are not finite: %s", round_number, left_out)
     words = metrics_text(metrics)
     _log.info("round %d: trained on %d examples in %.2f s: %s", round_number, update.num_examples, seconds, words)
-    return EncodedUpdate(
-        body=body_of(delta),
-        examples=int(update.num_examples),
-        report=TrainingReport(
-            train_seconds=round(seconds, 6),
-            metrics=metrics,
-            epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
-            machine=hardware(trainer_backend(trainer)),
-        ),
+    report = TrainingReport(
+        train_seconds=round(seconds, 6),
+        metrics=metrics,
+        epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
+        machine=hardware(trainer_backend(trainer)),
     )
+    return encode_update(delta, int(update.num_examples), report)
 
 
 def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
@@ -216,11 +188,8 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
         checked = _fitting(trainer.shared(arrays) if isinstance(trainer, Personal) else arrays, checked)
     params = {name: np.array(array) for name, array in checked.items()}  # the trainer may reuse its arrays
     seconds = time.perf_counter() - began
-    return EncodedUpdate(
-        body=body_of(params),
-        examples=announced_examples(trainer) or 1,
-        report=TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer))),
-    )
+    report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
+    return encode_update(params, announced_examples(trainer) or 1, report)
 
 
 def _fitting(given: Params, own: Params) -> Params:
@@ -270,8 +239,8 @@ def announced_examples(trainer: Trainer) -> int | None:
     return int(count)
 
 
-def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = False) -> Result | Failure:
-    """Call a function. If it raises an exception, log it and return a `Failure`.
+def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = False) -> Result | TrainerFailed:
+    """Call a function. If it raises an exception, log it and return a `TrainerFailed`.
 
     Args:
         function: Calls the trainer.
@@ -287,7 +256,7 @@ def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = 
         exit_now(EXIT_FATAL)
     except Cancelled as error:
         _log.info("%s: %s", what, error)
-        return Failure(reason=Reason.TRAINER_ERROR, message=one_line(error))
+        return TrainerFailed(reason=Reason.TRAINER_ERROR, message=one_line(error))
     except Exception as error:  # noqa: BLE001 - a trainer may raise anything
         return _failure(error, what, hides_details=hides_details)
     except SystemExit as error:
@@ -295,13 +264,13 @@ def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = 
         return _failure(raised, what, hides_details=hides_details)
 
 
-def _failure(error: Exception, what: str, *, hides_details: bool) -> Failure:
+def _failure(error: Exception, what: str, *, hides_details: bool) -> TrainerFailed:
     reason = error.reason if isinstance(error, ClientError) else Reason.TRAINER_ERROR
     raised = raised_by_user(error)
     _log.error("%s: %s", what, one_line(error) if raised else error, exc_info=raised)
     if hides_details and not isinstance(error, RefusedError):
-        return Failure(reason=reason, message=type(raised or error).__name__)
-    return Failure(reason=reason, message=explained(error), traceback=end_of_traceback(raised) if raised else "")
+        return TrainerFailed(reason=reason, message=type(raised or error).__name__)
+    return TrainerFailed(reason=reason, message=explained(error), traceback=end_of_traceback(raised) if raised else "")
 
 
 # Checks of what a trainer returns. The messages are for its author, who reads them in the job's status.
@@ -322,8 +291,7 @@ def checked_params(value: Any, *, what: str = "init") -> Params:
     """
     params = _arrays(value, what)
     for name, array in params.items():
-        if not all_finite(array):
-            raise _not_finite(array, name, what)
+        _check_finite(array, name, what)
     return params
 
 
@@ -349,18 +317,8 @@ def delta_of(update: Any, base: Params) -> Params:
         raise TrainerError(f"train returned {_kind(update)}; it has to return an Update")
     check_examples(update.num_examples)
     arrays = _arrays(update.params if update.params is not None else update.delta, "train")
-    missing, unknown = base.keys() - arrays.keys(), arrays.keys() - base.keys()
-    if missing or unknown:
-        raise TrainerError(
-            f"train returned other arrays than the model has: "
-            f"missing {sorted(missing)}, not in the model {sorted(unknown)}"
-        )
-    delta: Params = {}
-    for name, array in arrays.items():
-        if array.shape != base[name].shape:
-            raise TrainerError(f"train returned {name!r} with shape {array.shape}; the model has {base[name].shape}")
-        delta[name] = _delta(array, base[name] if update.params is not None else None, name)
-    return delta
+    check_shapes(arrays, base, "train returned other arrays than the model has")
+    return {name: _delta(array, base[name] if update.delta is None else None, name) for name, array in arrays.items()}
 
 
 def check_examples(count: Any) -> None:
@@ -415,9 +373,11 @@ def _arrays(value: Any, what: str) -> Params:
     return params
 
 
-def _not_finite(array: Array, name: str, what: str) -> NonFiniteError:
+def _check_finite(array: Array, name: str, what: str) -> None:
+    if all_finite(array):
+        return
     bad = int(array.size - np.isfinite(array).sum())
-    return NonFiniteError(
+    raise NonFiniteError(
         f"{what} returned {name!r} with {bad} of {array.size} values that are not finite; "
         "a lower learningRate often helps"
     )
@@ -429,8 +389,7 @@ def _delta(array: Array, base: Array | None, name: str) -> Array:
         delta = array.astype(np.float32) if base is None else np.asarray(array - base, dtype=np.float32)
     if all_finite(delta):
         return delta
-    if not all_finite(array):
-        raise _not_finite(array, name, "train")
+    _check_finite(array, name, "train")
     raise NonFiniteError(f"train moved {name!r} by more than a float32 can hold; a lower learningRate often helps")
 
 
