@@ -8,15 +8,18 @@ import hmac
 import logging
 import os
 import secrets
+import socket
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final, Literal
+from pathlib import Path
+from typing import Annotated, Final
 
 import aiohttp
+import click
+from pydantic import ValidationError
 
 from fedjob_operator.adapters.http import HttpPrograms
 from fedjob_operator.adapters.kube.client import KubeClient, Login, log_in
@@ -25,6 +28,7 @@ from fedjob_operator.adapters.kube.events import EventWriter
 from fedjob_operator.adapters.kube.lease import LeaseKeeper
 from fedjob_operator.adapters.kube.pods import KubePods, through_api_server
 from fedjob_operator.adapters.metrics import OperatorMetrics
+from fedjob_operator.api.problems import problems_of
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import Images
 from fedjob_operator.api.types import Document, as_object
@@ -34,6 +38,8 @@ from fedjob_operator.driver import END_SECONDS, Dependencies, JobDriver, Supervi
 from fedjob_operator.health import HealthServer, Heart, ProbeResult
 from fedjob_operator.ports import Programs
 from fedjob_protocol.errors import FedJobError
+from fedjob_protocol.options import PORT, Option, ProgramSettings
+from fedjob_protocol.routes import METRICS_PORT
 
 log = logging.getLogger(__name__)
 HEALTH_PORT: Final = 8080
@@ -46,22 +52,61 @@ FLUSH_SECONDS: Final = 0.5
 CONNECTIONS: Final = 500
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class OperatorSettings:
-    """Settings of an operator, one per flag of ``fedjob-operator``, which has the defaults and descriptions."""
+def names(value: str) -> tuple[str, ...]:
+    """Split names at commas."""
+    return tuple(name for part in value.split(",") if (name := part.strip()))
 
-    jobs: JobSettings
-    namespaces: tuple[str, ...]
-    namespace: str
-    identity: str
-    key_secret: str
-    lease: str
-    host: str
-    health_port: int
-    metrics_port: int
-    reach: Literal["direct", "api-proxy"]
-    kubeconfig: str | None
-    context: str | None
+
+def job_settings(value: str) -> JobSettings:
+    """Parse the settings of all jobs."""
+    try:
+        return JobSettings.model_validate_json(value, by_alias=True, by_name=False)
+    except ValidationError as error:
+        raise click.BadParameter("; ".join(map(str, problems_of(error, JobSettings)))) from error
+
+
+def own_namespace(file: Path = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")) -> str:
+    """Return the namespace of the pod that this runs in, or ``default`` outside of one."""
+    try:
+        return file.read_text(encoding="utf-8").strip() or "default"
+    except OSError:
+        return "default"
+
+
+def own_identity() -> str:
+    """Return a unique name for this process."""
+    return f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
+
+
+class OperatorSettings(ProgramSettings):
+    """Settings of an operator."""
+
+    log_format: Annotated[str, Option(click.Choice(["text", "json"]))] = "text"
+    """Format of log lines."""
+    jobs: Annotated[JobSettings, Option(job_settings, default="{}")] = JobSettings()
+    """Settings for all jobs as JSON: the chart's value jobs."""
+    namespaces: Annotated[tuple[str, ...], Option(names, default="")] = ()
+    """Comma-separated namespaces to watch for jobs; empty: all."""
+    namespace: Annotated[str, Option(default=own_namespace, show_default="that of the pod, or default")]
+    """Namespace of the operator, with its Lease and key."""
+    identity: Annotated[str, Option(default=own_identity, show_default="host name and a random part")]
+    """Unique name of this operator in the Lease, such as that of its pod."""
+    key_secret: Annotated[str, Option()] = "fedjob-operator-key"  # noqa: S105 - its name
+    """Secret with the key for the credentials of jobs; created if it does not exist."""
+    lease: Annotated[str, Option()] = "fedjob-operator"
+    """Lease for the leader election."""
+    host: Annotated[str, Option()] = "0.0.0.0"  # noqa: S104 - a pod
+    """Address to listen on for health checks and metrics."""
+    health_port: Annotated[int, Option(PORT)] = HEALTH_PORT
+    """Port of /healthz and /readyz; 0 picks a free one."""
+    metrics_port: Annotated[int, Option(PORT)] = METRICS_PORT
+    """Port of /metrics; 0 picks a free one."""
+    reach: Annotated[str, Option(click.Choice(["direct", "api-proxy"]))] = "direct"
+    """Reach pods directly, or from outside the cluster through the API server."""
+    kubeconfig: Annotated[str | None, Option(click.Path(dir_okay=False))] = None
+    """Kubeconfig file.  [default: the pod's ServiceAccount, or that of kubectl]"""
+    context: Annotated[str | None, Option()] = None
+    """Context of the kubeconfig.  [default: the current one]"""
 
 
 def utc_now() -> datetime:

@@ -1,4 +1,4 @@
-"""Shared parts of the HTTP servers: connection limits, protection against foreign web pages, metrics.
+"""Shared parts of the HTTP servers: start and stop, connection limits, protection against foreign web pages, metrics.
 
 Imported only by programs that serve with uvicorn.
 """
@@ -6,21 +6,28 @@ Imported only by programs that serve with uvicorn.
 import asyncio
 import ipaddress
 import logging
+import os
 import socket
+import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import AbstractContextManager
 from socketserver import TCPServer
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+import uvicorn
 from prometheus_client import CollectorRegistry, Gauge, MetricsHandler
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector
+from starlette.types import ASGIApp
 from typing_extensions import override
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
+from fedjob_protocol import process
 from fedjob_protocol.errors import PROBLEM_MEDIA_TYPE, ErrorCode, Refusal, quote
+from fedjob_protocol.options import ServerSettings
 from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, __version__
 
 REQUEST_SECONDS: Final = 30.0
@@ -29,15 +36,8 @@ LINGER_SECONDS: Final = 10.0
 MAX_SHOWN: Final = 10
 """Most metrics of a model that Prometheus sees."""
 MAX_HEAD_BYTES: Final = 64 << 10
-SERVER_OPTIONS: Final[Mapping[str, Any]] = {
-    "access_log": False,
-    "log_config": None,
-    "server_header": False,
-    "date_header": False,
-    "proxy_headers": False,
-    "timeout_keep_alive": 75,  # an operator returns every round
-}
-"""Settings of uvicorn."""
+GRACE_SECONDS: Final = 1
+"""Time for open requests after SIGTERM."""
 
 _log = logging.getLogger(__name__)
 
@@ -110,6 +110,73 @@ class BoundedProtocol(HttpToolsProtocol):
     def _abort(self) -> None:
         if not self.transport.is_closing():
             self.transport.abort()
+
+
+def server_config(app: ASGIApp, protocol: type[BoundedProtocol] = BoundedProtocol) -> uvicorn.Config:
+    """Return uvicorn's settings: the fastest parser and loop, no access log, no unused headers."""
+    return uvicorn.Config(
+        app,
+        http=protocol,
+        ws="none",
+        lifespan="on",
+        backlog=process.BACKLOG,
+        access_log=False,
+        log_config=None,
+        server_header=False,
+        date_header=False,
+        proxy_headers=False,
+        timeout_keep_alive=75,  # an operator returns every round
+        timeout_graceful_shutdown=GRACE_SECONDS,
+    )
+
+
+Hook = Callable[[], Awaitable[None]]
+
+
+class Server(uvicorn.Server):
+    """uvicorn's server; awaits ``started`` once it serves, and ``stopping`` before it waits for open requests."""
+
+    def __init__(self, config: uvicorn.Config, *, started: Hook, stopping: Hook) -> None:
+        super().__init__(config)
+        self._on_started = started
+        self._on_stopping = stopping
+
+    @override
+    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
+        await super().startup(sockets)
+        if self.started:
+            await self._on_started()
+
+    @override
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        if self.started:
+            await self._on_stopping()
+        await super().shutdown(sockets)
+
+    @override
+    def capture_signals(self) -> AbstractContextManager[None]:  # type: ignore[override]  # uvicorn's is a generator
+        return process.stop_on_signals(self._stop)
+
+    def _stop(self) -> None:
+        self.should_exit = True
+
+
+def open_ports(program: str, settings: ServerSettings, registry: CollectorRegistry, risk: str | None) -> socket.socket:
+    """Serve a program's metrics and return its listening socket, or exit if a port cannot be used.
+
+    ``risk`` describes what callers can do without a credential. If there is one, only loopback is allowed by default.
+    """
+    try:
+        if risk:
+            process.check_reach(settings.host, risk, is_insecure=settings.insecure)
+        inherited = os.environ.get(process.LISTENING_VARIABLE)
+        listening = socket.socket(fileno=int(inherited)) if inherited else process.listen(settings.host, settings.port)
+        if settings.metrics_port is not None:
+            _serve_metrics(registry, process.listen(settings.host, settings.metrics_port, option="--metrics-port"))
+    except process.CannotListenError as error:
+        sys.stderr.write(f"{program}: {error}\n")
+        process.exit_now(process.EXIT_USAGE)
+    return listening
 
 
 # Requests by web pages of other sites to servers without a token
@@ -215,12 +282,13 @@ class ModelMetrics(Collector):
         yield family
 
 
-def serve_metrics(registry: CollectorRegistry, listening: socket.socket) -> None:
+def _serve_metrics(registry: CollectorRegistry, listening: socket.socket) -> None:
     """Answer scrapes one at a time from a daemon thread, on a socket from `fedjob_protocol.process.listen`."""
     server = _MetricsServer(listening.getsockname(), _Handler.factory(registry), bind_and_activate=False)
     server.socket.close()  # created by the constructor, never bound
     server.socket = listening
     threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
+    _log.info("metrics at %s/metrics", process.base_url(listening))
 
 
 class _Handler(MetricsHandler):

@@ -84,7 +84,7 @@ def log_to_stderr(level: str = "INFO", *, as_json: bool | None = None) -> None:
     """Log to standard error; standard output is for the announcement of the program's address.
 
     Args:
-        level: The lowest level.
+        level: The lowest level. Messages of libraries below WARNING are shown at level DEBUG only.
         as_json: Write JSON; ``None`` reads the environment variables.
     """
     program_fields.update(json.loads(os.environ.get(LOG_FIELDS_VARIABLE, "{}")))
@@ -94,16 +94,13 @@ def log_to_stderr(level: str = "INFO", *, as_json: bool | None = None) -> None:
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter() if as_json else text)
     logging.basicConfig(handlers=[handler], level=level.upper(), force=True)
+    if level.upper() != "DEBUG":
+        for library in ("aiohttp", "asyncio", "kopf", "kubernetes", "urllib3", "uvicorn"):
+            logging.getLogger(library).setLevel(logging.WARNING)
 
 
 class CannotListenError(FedJobError):
     """The address is in use, not local, or not allowed."""
-
-
-def inherited_socket(environment: Mapping[str, str]) -> socket.socket | None:
-    """Return the listening socket that the parent process passed on, if any."""
-    descriptor = environment.get(LISTENING_VARIABLE)
-    return None if descriptor is None else socket.socket(fileno=int(descriptor))
 
 
 def listen(host: str, port: int, *, option: str = "--port") -> socket.socket:

@@ -31,7 +31,6 @@ from fedjob_operator.adapters.kube.documents import (
     uid_of,
 )
 from fedjob_operator.adapters.metrics import OperatorMetrics
-from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.types import Document, entries
 from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator.core.observed import PodRole
@@ -279,8 +278,6 @@ class SimulatedCluster:
     async def operate(self) -> None:
         """Run the operator's process."""
         settings = OperatorSettings(
-            jobs=JobSettings(),
-            namespaces=(),
             namespace="system",
             identity="operator",
             key_secret="key",
@@ -288,9 +285,6 @@ class SimulatedCluster:
             host="localhost",
             health_port=0,
             metrics_port=0,
-            reach="direct",
-            kubeconfig=None,
-            context=None,
         )
         with self._stand_ins():
             try:

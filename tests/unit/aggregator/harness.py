@@ -10,7 +10,8 @@ import numpy as np
 from uvicorn.server import ServerState
 
 from fedjob_aggregator.app import Settings, create_app, create_service
-from fedjob_aggregator.http.server import AggregatorProtocol, server_config
+from fedjob_aggregator.http.server import AggregatorProtocol
+from fedjob_protocol.http_server import server_config
 from fedjob_protocol.process import base_url, listen
 from fedjob_protocol.tensors import encode, xxh3_of
 
@@ -114,7 +115,7 @@ async def running(folder, *, boot_id="boot", **settings):
     """A running aggregator."""
     options = Settings(folder=folder, **settings)
     service = create_service(options, boot_id=boot_id, wall_clock=lambda: datetime.now(UTC))
-    config, state = server_config(create_app(options, service)), ServerState()
+    config, state = server_config(create_app(options, service), AggregatorProtocol), ServerState()
     loop = asyncio.get_running_loop()
     listening = listen("127.0.0.1", 0)
     url = base_url(listening)

@@ -1,10 +1,12 @@
 """Create the service and the HTTP application."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
-from typing import Final
+from typing import Annotated
+
+import click
+from pydantic import Field
 
 from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.follower import Follower, ReplicaStore, open_replica
@@ -23,35 +25,49 @@ from fedjob_aggregator.uploads import UploadReceiver
 from fedjob_aggregator.writer import Writer
 from fedjob_protocol.credentials import AGGREGATOR, credential
 from fedjob_protocol.http_application import Application
+from fedjob_protocol.options import EXISTING_FILE, FOLDER, PORT, Option, ServerSettings
+from fedjob_protocol.routes import AGGREGATOR_PORT
 
-DEFAULT_MAX_UPLOADS: Final = 64
-DEFAULT_IDLE_SECONDS: Final = 60.0
 
+class Settings(ServerSettings):
+    """Settings of one aggregator process."""
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Settings:
-    """Settings of one aggregator process. The options of the command with these names describe them."""
-
-    folder: Path
-    job_uid: str | None = None
-    replica: str | None = None
-    token: str | None = field(default=None, repr=False)
+    port: Annotated[int, Option(PORT)] = AGGREGATOR_PORT
+    """TCP port; 0 picks a free one."""
+    folder: Annotated[Path, Option(FOLDER, flag="dir")] = Path("aggregator-data")
+    """Folder for checkpoints, manifest and round log; created if it does not exist."""
+    job_uid: Annotated[str | None, Option()] = None
+    """Unique id of the job that owns the folder.  [default: the first job that opens a round]"""
+    replica: Annotated[str | None, Option()] = None
+    """Name of this aggregator, if the job has several.  [default: none]"""
+    staging_bytes: Annotated[int | None, Option(click.IntRange(0))] = None
+    """Memory for uploads in progress, in bytes; others use the disk.  [default: one update, at least 64 MiB]"""
+    max_uploads: Annotated[int, Option(click.IntRange(1))] = 64
+    """Maximum number of concurrent uploads; others wait."""
+    idle_seconds: Annotated[float, Option(click.FloatRange(0, min_open=True))] = 60.0
+    """Time without data after which an upload is cancelled, in seconds."""
+    max_clients: Annotated[int, Option(click.IntRange(1, 10_000))] = DEFAULT_MAX_CLIENTS
+    """Maximum number of registered clients."""
+    max_clients_per_host: Annotated[int, Option(click.IntRange(1, 10_000))] = DEFAULT_MAX_PER_HOST
+    """Maximum number of registered clients per host."""
+    tls_cert: Annotated[Path | None, Option(EXISTING_FILE)] = None
+    """PEM file with the certificate; connections to --port then need TLS. A new one needs no restart."""
+    tls_key: Annotated[Path | None, Option(EXISTING_FILE)] = None
+    """PEM file with the key of --tls-cert.  [default: --tls-cert has it too]"""
+    sessions: Annotated[bool, Option(is_flag=True)] = False
+    """Accept training requests at /training."""
+    members_folder: Annotated[Path | None, Option(FOLDER, flag="members-dir")] = None
+    """Folder for the registered clients.  [default: that of the checkpoints]"""
+    session_clients: Annotated[int, Option(click.IntRange(0, 10_000))] = 1
+    """Fewest connected clients to start a training session with."""
+    session_places: Annotated[int, Option(click.IntRange(0, 10_000))] = 0
+    """Minimum number of places in a training session. A client keeps an index that is lower."""
+    token: str | None = Field(default=None, repr=False)
     """Credential of the operator in the header ``Fedjob-Token``; ``None``: no request needs a credential."""
-    key: str | None = field(default=None, repr=False)
+    key: str | None = Field(default=None, repr=False)
     """Key of the credentials of clients, readers and standbys."""
-    staging_bytes: int | None = None
-    max_uploads: int = DEFAULT_MAX_UPLOADS
-    idle_seconds: float = DEFAULT_IDLE_SECONDS
-    groups: tuple[Group, ...] = field(default_factory=lambda: (open_group(),))
+    groups: tuple[Group, ...] = (open_group(),)
     """Clients that may register."""
-    max_clients: int = DEFAULT_MAX_CLIENTS
-    max_clients_per_host: int = DEFAULT_MAX_PER_HOST
-    sessions: bool = False
-    members_folder: Path | None = None
-    session_clients: int = 1
-    session_places: int = 0
-    tls_cert: Path | None = None
-    tls_key: Path | None = None
 
 
 def create_service(

@@ -1,12 +1,10 @@
 """The command ``fedjob-aggregator``: read the settings, open folder and port, serve until a signal."""
 
-import logging
 import os
 import secrets
 import socket
 import sys
 from datetime import UTC, datetime
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,35 +12,20 @@ import click
 from pydantic import ValidationError
 from starlette.types import ASGIApp
 
-from fedjob_aggregator.app import (
-    DEFAULT_IDLE_SECONDS,
-    DEFAULT_MAX_UPLOADS,
-    Settings,
-    create_app,
-    create_service,
-)
-from fedjob_aggregator.http.server import AggregatorServer, Encrypted, server_config
+from fedjob_aggregator.app import Settings, create_app, create_service
+from fedjob_aggregator.http.server import AggregatorProtocol, Encrypted
 from fedjob_aggregator.metrics import MetricsRecorder
-from fedjob_aggregator.registrations import (
-    DEFAULT_MAX_CLIENTS,
-    DEFAULT_MAX_PER_HOST,
-    Group,
-    open_group,
-)
+from fedjob_aggregator.registrations import Group, open_group
 from fedjob_aggregator.storage.checkpoints import FolderError
 from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_application import describe
-from fedjob_protocol.http_server import serve_metrics
+from fedjob_protocol.http_server import Server, open_ports, server_config
 from fedjob_protocol.process import (
     EXIT_FATAL,
     EXIT_USAGE,
-    INSECURE_VARIABLE,
-    CannotListenError,
     announce,
     base_url,
-    check_reach,
     exit_now,
-    inherited_socket,
     leave_termination,
     listen,
     log_to_stderr,
@@ -55,133 +38,33 @@ from fedjob_protocol.registration import (
     members_variable,
     registration_variable,
 )
-from fedjob_protocol.routes import AGGREGATOR_PORT, __version__
+from fedjob_protocol.routes import __version__
 
 PROGRAM = "fedjob-aggregator"
 
-_log = logging.getLogger(__name__)
-_option = partial(click.option, show_envvar=True)
-_port = click.IntRange(0, 65535)
-_clients = click.IntRange(1, 10_000)
-
 
 @click.command(
-    context_settings={"auto_envvar_prefix": "FEDJOB", "show_default": True, "help_option_names": ["-h", "--help"]},
+    params=Settings.options(),
+    context_settings={"help_option_names": ["-h", "--help"]},
     epilog=(
         f"{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key for all others. "
         "Without them, requests need no credential."
     ),
 )
-@_option("--port", type=_port, default=AGGREGATOR_PORT, help="TCP port; 0 picks a free one.")
-@_option("--host", default="127.0.0.1", help="Address to listen on; 0.0.0.0 for all.")
-@_option(
-    "--insecure",
-    is_flag=True,
-    envvar=INSECURE_VARIABLE,
-    help="Listen beyond this machine without authentication.",
-)
-@_option(
-    "--dir",
-    "folder",
-    type=click.Path(file_okay=False, path_type=Path),
-    default=Path("aggregator-data"),
-    envvar="FEDJOB_DIR",
-    help="Folder for checkpoints, manifest and round log; created if it does not exist.",
-)
-@_option("--job-uid", help="Unique id of the job that owns the folder.  [default: the first job that opens a round]")
-@_option("--replica", help="Name of this aggregator, if the job has several.  [default: none]")
-@_option(
-    "--staging-bytes",
-    type=click.IntRange(0),
-    help="Memory for uploads in progress, in bytes; others use the disk.  [default: one update, at least 64 MiB]",
-)
-@_option(
-    "--max-uploads",
-    type=click.IntRange(1),
-    default=DEFAULT_MAX_UPLOADS,
-    help="Maximum number of concurrent uploads; others wait.",
-)
-@_option(
-    "--idle-seconds",
-    type=click.FloatRange(0, min_open=True),
-    default=DEFAULT_IDLE_SECONDS,
-    help="Time without data after which an upload is cancelled, in seconds.",
-)
-@_option("--metrics-port", type=_port, help="TCP port for Prometheus, without authentication; 0 picks a free one.")
-@_option("--max-clients", type=_clients, default=DEFAULT_MAX_CLIENTS, help="Maximum number of registered clients.")
-@_option(
-    "--max-clients-per-host",
-    type=_clients,
-    default=DEFAULT_MAX_PER_HOST,
-    help="Maximum number of registered clients per host.",
-)
-@_option(
-    "--tls-cert",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="PEM file with the certificate; connections to --port then need TLS. A new one needs no restart.",
-)
-@_option(
-    "--tls-key",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="PEM file with the key of --tls-cert.  [default: --tls-cert has it too]",
-)
-@_option("--sessions", is_flag=True, help="Accept training requests at /training.")
-@_option(
-    "--members-dir",
-    "members_folder",
-    type=click.Path(file_okay=False, path_type=Path),
-    help="Folder for the registered clients.  [default: that of the checkpoints]",
-)
-@_option(
-    "--session-clients",
-    type=click.IntRange(0, 10_000),
-    default=1,
-    help="Fewest connected clients to start a training session with.",
-)
-@_option(
-    "--session-places",
-    type=click.IntRange(0, 10_000),
-    default=0,
-    help="Minimum number of places in a training session. A client keeps an index that is lower.",
-)
-@_option(
-    "--log-level",
-    type=click.Choice(["debug", "info", "warning", "error"]),
-    default="info",
-    help="Verbosity of the log on standard error.",
-)
 @click.version_option(__version__, prog_name=PROGRAM)
-def main(
-    *,
-    port: int,
-    host: str,
-    insecure: bool,
-    metrics_port: int | None,
-    log_level: str,
-    **options: Any,
-) -> None:
+def main(**options: Any) -> None:
     """Receive, verify and fold the updates of federated rounds; commit and serve the models.
 
     Once it serves, it prints one line of JSON with its address; logs go to standard error. SIGTERM stops it cleanly. It
     serves one job, or none: then POST /aggregate and the page at / still work.
     """
-    log_to_stderr(log_level)
+    log_to_stderr(options["log_level"])
     token = os.environ.get(TOKEN_VARIABLE) or None
     groups = _groups(options["max_clients"], is_job=token is not None and not options["sessions"])
     key = os.environ.get(AGGREGATOR_KEY_VARIABLE) or None
     settings = Settings(token=token, key=key, groups=groups, **options)
     metrics = MetricsRecorder()
-    try:
-        if problem := _open_to_all(settings):
-            check_reach(host, problem, is_insecure=insecure)
-        listening = inherited_socket(os.environ) or listen(host, port)
-        if metrics_port is not None:
-            scraped = listen(host, metrics_port, option="--metrics-port")
-            serve_metrics(metrics.registry, scraped)
-            _log.info("metrics at %s/metrics", base_url(scraped))
-    except CannotListenError as error:
-        sys.stderr.write(f"{PROGRAM}: {error}\n")
-        exit_now(EXIT_USAGE)
+    listening = open_ports(PROGRAM, settings, metrics.registry, _open_to_all(settings))
     serve(settings, listening, metrics)
 
 
@@ -229,20 +112,22 @@ def serve(settings: Settings, listening: socket.socket, metrics: MetricsRecorder
         encrypted = Encrypted(listening, settings.tls_cert, settings.tls_key or settings.tls_cert)
         plain = listen("127.0.0.1", 0)
 
-    def started() -> None:
+    renewing = []  # the event loop keeps no reference to a task
+
+    async def started() -> None:
+        if encrypted is not None:
+            renewing.append(await encrypted.serve(server))
         announce(PROGRAM, base_url(plain), boot_id)
+
+    async def stopping() -> None:
+        service.stop()
 
     app: ASGIApp = create_app(settings, service)
     if settings.replica is not None:
         from fedjob_aggregator.http.forwarding import Forwarding  # noqa: PLC0415 - aiohttp takes a while to import
 
         app = Forwarding(app, settings.key, service.leader_url)
-    server = AggregatorServer(
-        server_config(app),
-        started=started,
-        stopping=service.stop,
-        encrypted=encrypted,
-    )
+    server = Server(server_config(app, AggregatorProtocol), started=started, stopping=stopping)
     server.run([plain])
     exit_now(0)  # cuts off a commit that is being written: the one before it counts, as after any crash
 

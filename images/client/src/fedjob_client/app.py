@@ -3,14 +3,12 @@
 import asyncio
 import logging
 import socket
-from collections.abc import AsyncIterator, Collection, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
 
-import uvicorn
 from starlette.datastructures import Headers
-from typing_extensions import override
 
 from fedjob_client.lab import Lab
 from fedjob_client.metrics import MetricsRecorder
@@ -24,12 +22,15 @@ from fedjob_protocol import routes
 from fedjob_protocol.config import Role
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.http_application import Application
-from fedjob_protocol.http_server import SERVER_OPTIONS, BoundedProtocol, check_host, check_same_origin
-from fedjob_protocol.process import EXIT_FATAL, announce, base_url, exit_now, stop_on_signals
+from fedjob_protocol.http_server import (
+    Server,
+    check_host,
+    check_same_origin,
+    server_config,
+)
+from fedjob_protocol.process import EXIT_FATAL, announce, base_url, exit_now
 
 PROGRAM: Final = "fedjob-client"
-GRACE_SECONDS: Final = 1
-"""Time for open requests after SIGTERM."""
 
 _log = logging.getLogger(__name__)
 
@@ -91,51 +92,14 @@ def _check(settings: Settings, public: Collection[str], method: str, path: str, 
         raise Refusal(ErrorCode.BAD_TOKEN, f"this client requires its token in the header {routes.TOKEN_HEADER}")
 
 
-class Server(uvicorn.Server):
-    """A uvicorn server that announces its address, and exits with success after SIGTERM."""
-
-    def __init__(self, app: Application, config: uvicorn.Config, listening: socket.socket) -> None:
-        super().__init__(config)
-        self._app = app
-        self._listening = listening
-
-    @override
-    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        """Start to serve, then announce the address."""
-        await super().startup(sockets)
-        if self.started:
-            url = base_url(self._listening)
-            _log.info("serving at %s", url)
-            announce(PROGRAM, url, self._app.state.service.boot_id)
-
-    @override
-    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        """Stop the service first, since open requests may wait for it."""
-        if self.started:
-            await self._app.state.service.close()
-        await super().shutdown(sockets)
-
-    @override
-    @contextmanager
-    def capture_signals(self) -> Iterator[None]:
-        """Stop on signals. uvicorn's own method raises them again after the shutdown."""
-        with stop_on_signals(self._ask_to_stop):
-            yield
-
-    def _ask_to_stop(self) -> None:
-        self.should_exit = True
-
-
 def serve(settings: Settings, loaded: Loaded | None, listening: socket.socket, recorder: MetricsRecorder) -> bool:
     """Serve until SIGTERM or SIGINT; return whether the server started at all."""
     app = create_app(settings, loaded, recorder)
-    config = uvicorn.Config(
-        app,
-        http=BoundedProtocol,
-        lifespan="on",
-        timeout_graceful_shutdown=GRACE_SECONDS,
-        **SERVER_OPTIONS,
-    )
-    server = Server(app, config, listening)
+
+    async def started() -> None:
+        _log.info("serving at %s", base_url(listening))
+        announce(PROGRAM, base_url(listening), app.state.service.boot_id)
+
+    server = Server(server_config(app), started=started, stopping=lambda: app.state.service.close())  # noqa: PLW0108 - set at the start
     server.run(sockets=[listening])
     return server.started

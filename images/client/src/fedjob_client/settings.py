@@ -6,63 +6,71 @@ import os
 import ssl
 from collections.abc import Iterable, Mapping, MutableMapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 from urllib.parse import urlsplit
 
+import click
 from pydantic import ValidationError
+from typing_extensions import override
 
 from fedjob_client.errors import SettingsError
 from fedjob_client.parameters import describe, first_error
 from fedjob_client.site import NO_SITE, Site
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device
+from fedjob_protocol.options import PORT, Option, ServerSettings
 from fedjob_protocol.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
 from fedjob_protocol.registration import RegisterRequest
 from fedjob_protocol.routes import CLIENT_PORT
 
+INDEX_VARIABLE: Final = "FEDJOB_CLIENT_INDEX"
 THREAD_VARIABLES: Final = (*ONE_THREAD, "VECLIB_MAXIMUM_THREADS")
 """Numbers of threads that libraries read when they are imported. The bits of a result depend on them."""
 NUMBA_OCCUPANCY_VARIABLE: Final = "NUMBA_CUDA_LOW_OCCUPANCY_WARNINGS"
 """Numba warns of problems that are too small to keep a GPU busy; there is nothing wrong with them."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Settings:
+class Settings(ServerSettings):
     """Settings of one client process."""
 
-    host: str = "127.0.0.1"
-    port: int = CLIENT_PORT
-    index: int | None = None
-    """Index of a client without a job, 0 by default, or the one that a member asks for. `config` has that of others."""
-    metrics_port: int | None = None
-    device: Device = Device.AUTO
-    threads: int = 1
-    """Threads that trainers may use."""
-    server_urls: tuple[str, ...] = ()
-    """Aggregators to register with; they know of each other, so the client uses one at a time."""
-    server_ca: str | None = None
-    """PEM file of the authority that signed the certificates of `server_urls`; ``None``: those of the system."""
-    client_url: str | None = None
-    """URL of this client, which the server shows."""
+    port: Annotated[int, Option(PORT, default=None)] = CLIENT_PORT
+    """TCP port to listen on; 0 picks a free one.  [default: 8000; with --server-url 5000]"""
+    insecure: Annotated[bool, Option(is_flag=True)] = False
+    """Listen beyond this machine without authentication, and connect to other machines without TLS."""
+    index: Annotated[int | None, Option(click.IntRange(0, 10**6), envvar=["FEDJOB_INDEX", INDEX_VARIABLE])] = None
+    """Index of the client, which selects its data. A server grants it if it is free.  [default: 0; with --server-url
+    the first free one]"""
+    device: Annotated[Device, Option(click.Choice([*map(str, Device)], case_sensitive=False))] = Device.AUTO
+    """Where to train; auto uses a GPU if there is one, gpu requires it."""
+    threads: Annotated[int, Option(click.IntRange(1, 256))] = 1
+    """Threads for your own trainer, or for the model cnn."""
+    server_urls: Annotated[tuple[str, ...], Option(flag="server-url", envvar="SERVER_URL", default=None)] = ()
+    """Aggregator to register with; several addresses of one server are separated by commas.  [default: none; with
+    --client-url http://127.0.0.1:5000]"""
+    server_ca: Annotated[str | None, Option(click.Path(exists=True, dir_okay=False))] = None
+    """PEM file with the authority of the server's certificate.  [default: those of the system]"""
+    client_url: Annotated[str | None, Option(envvar="CLIENT_URL")] = None
+    """URL of this client. The server only shows it."""
+    group: Annotated[str | None, Option()] = None
+    """Client group to join.  [default: any that accepts this client]"""
+    state_dir: Annotated[str | None, Option(click.Path(file_okay=False))] = None
+    """Directory for layers that stay at this client (model.exclude), and for the secret by which a server recognises it
+    after a restart.  [default: in memory; with --server-url one per user and port]"""
+    stopped_exit_code: Annotated[int, Option(click.IntRange(0, 255))] = 0
+    """Exit code after SIGTERM; use 143 to report a stopped client as failed."""
     registration_token: str | None = None
     """Token that is sent to register."""
-    group: str | None = None
-    """Client group to register for; ``None`` for any."""
     token: str | None = None
     """Token that callers of ``/v1`` have to send; ``None`` for no authentication."""
     aggregator_token: str | None = None
     """Token that is sent to aggregators."""
     config: ClientConfig | None = None
     """The job; ``None`` for a client without one."""
-    state_dir: str | None = None
-    """Directory for layers that stay at this client; ``None`` keeps them in memory."""
-    stopped_exit_code: int = 0
-    """Exit code after SIGTERM."""
     site: Site = NO_SITE
     """The policy of the site."""
 
-    def __post_init__(self) -> None:
+    @override
+    def model_post_init(self, _context: object) -> None:
         try:
             RegisterRequest(client_url=self.client_url, group=self.group)
         except ValidationError as problem:
@@ -139,6 +147,6 @@ def prepare_environment(environment: MutableMapping[str, str]) -> None:
 
 def set_identity(environment: MutableMapping[str, str], config: ClientConfig) -> None:
     """Set the client's index, name and group as environment variables for trainers."""
-    environment["FEDJOB_CLIENT_INDEX"] = str(config.index)
+    environment[INDEX_VARIABLE] = str(config.index)
     environment["FEDJOB_CLIENT_NAME"] = config.name
     environment["FEDJOB_CLIENT_GROUP"] = config.group

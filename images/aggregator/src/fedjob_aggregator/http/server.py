@@ -10,8 +10,6 @@ import logging
 import socket
 import ssl
 import sys
-from collections.abc import Callable
-from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -19,18 +17,15 @@ from typing import Final, NoReturn
 
 import httptools
 import uvicorn
-from starlette.types import ASGIApp
 from typing_extensions import override
 from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 
 from fedjob_aggregator.uploads import SMALL_BODY_BYTES, Reception
 from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.http_server import SERVER_OPTIONS, BoundedProtocol
-from fedjob_protocol.process import BACKLOG, stop_on_signals
+from fedjob_protocol.http_server import BoundedProtocol
 
 BODY_EXTENSION: Final = "fedjob.body"
 """Key in the request's ``extensions``: ``{"body": DirectBody}`` if the body is large."""
-SHUTDOWN_SECONDS: Final = 1
 SCRATCH_BYTES: Final = 256 << 10
 RENEW_SECONDS: Final = 60.0
 """Interval between checks whether there is a new certificate."""
@@ -197,6 +192,13 @@ class Encrypted:
         context.load_cert_chain(self.certificate, self.key)
         return context
 
+    async def serve(self, server: uvicorn.Server) -> "asyncio.Task[NoReturn]":
+        """Add the socket to a running server; return the task that renews the certificate."""
+        context, loop = self.context(), asyncio.get_running_loop()
+        protocol = partial(AggregatorProtocol, server.config, server.server_state, server.lifespan.state)
+        server.servers.append(await loop.create_server(protocol, sock=self.listening, ssl=context))
+        return loop.create_task(self.renew(context))
+
     async def renew(self, context: ssl.SSLContext) -> NoReturn:
         """Read the files again whenever they have changed. New connections then use the new certificate."""
         known = self._changed_at()
@@ -215,46 +217,6 @@ class Encrypted:
         return self.certificate.stat().st_mtime_ns, self.key.stat().st_mtime_ns
 
 
-class AggregatorServer(uvicorn.Server):
-    """uvicorn's server; calls ``started`` once it serves, and ``stopping`` before it awaits open connections."""
-
-    def __init__(
-        self,
-        config: uvicorn.Config,
-        *,
-        started: Callable[[], None],
-        stopping: Callable[[], None],
-        encrypted: Encrypted | None = None,
-    ) -> None:
-        super().__init__(config)
-        self._encrypted = encrypted
-        self._on_started = started
-        self._on_stopping = stopping
-
-    @override
-    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        await super().startup(sockets)
-        if self._encrypted is not None:
-            context, state = self._encrypted.context(), self.lifespan.state
-            protocol = partial(AggregatorProtocol, config=self.config, server_state=self.server_state, app_state=state)
-            loop = asyncio.get_running_loop()
-            self.servers.append(await loop.create_server(protocol, sock=self._encrypted.listening, ssl=context))
-            self._renewing = loop.create_task(self._encrypted.renew(context))
-        self._on_started()
-
-    @override
-    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        self._on_stopping()
-        await super().shutdown(sockets)
-
-    @override
-    def capture_signals(self) -> AbstractContextManager[None]:  # type: ignore[override]  # uvicorn's is a generator
-        return stop_on_signals(self._stop)
-
-    def _stop(self) -> None:
-        self.should_exit = True
-
-
 def max_connections() -> int:
     """Return the most connections: half of the process's limit of open files."""
     if sys.platform == "win32":
@@ -262,16 +224,3 @@ def max_connections() -> int:
     import resource  # noqa: PLC0415 - not available on Windows
 
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2
-
-
-def server_config(app: ASGIApp) -> uvicorn.Config:
-    """Return uvicorn's settings: the fastest parser and loop, no access log, no unused headers."""
-    return uvicorn.Config(
-        app,
-        http=AggregatorProtocol,
-        ws="none",
-        lifespan="off",
-        backlog=BACKLOG,
-        timeout_graceful_shutdown=SHUTDOWN_SECONDS,
-        **SERVER_OPTIONS,
-    )
