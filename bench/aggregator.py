@@ -87,13 +87,13 @@ class Rounds:
             min_reports=clients,
             deadline_seconds=600,
         )
-        self._json("PUT", routes.round_path(number), spec.model_dump_json(by_alias=True).encode())
+        self._json("PUT", routes.ROUND_PATH.format(round_number=number), spec.model_dump_json(by_alias=True).encode())
 
     def wait_committed(self, number: int) -> RoundRecord:
         """Wait until the round is committed."""
         deadline = time.monotonic() + CALL_SECONDS
         while time.monotonic() < deadline:
-            view = self._json("GET", f"{routes.round_path(number)}?wait={COMMIT_WAIT_SECONDS}")
+            view = self._json("GET", f"{routes.ROUND_PATH.format(round_number=number)}?wait={COMMIT_WAIT_SECONDS}")
             if view.state in (RoundState.COMMITTED, RoundState.EVALUATED):
                 assert view.record is not None
                 self._base = ModelReference(round=number, digest=view.record.digest)
@@ -120,7 +120,7 @@ class Rounds:
             routes.DIGEST_HEADER: digest,
         }
         began = time.perf_counter()
-        connection.call("PUT", routes.update_path(number, client), body, **headers)
+        connection.call("PUT", routes.UPDATE_PATH.format(round_number=number, client=client), body, **headers)
         return time.perf_counter() - began
 
     def close(self) -> None:

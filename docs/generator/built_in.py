@@ -28,6 +28,18 @@ HEAD: Final = '''"""Names and parameters of the built-in strategies, models and 
 Made by `make generate` from the places that declare them with `fedjob_protocol.declaration.built_in`: change those.
 """
 '''
+TABLE: Final = '''BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {ROWS}
+"""Parameters, and ``module:name`` of the implementation."""
+
+
+def implementation(name: str) -> Any:
+    """Import a built-in strategy, model or data set."""
+    return resolve_name(BUILT_IN[name][1])
+
+
+def _parameters(package: str) -> Mapping[str, type[Message]]:
+    return {name: parameters for name, (parameters, place) in BUILT_IN.items() if place.startswith(package)}
+'''
 
 
 class Excerpt:
@@ -58,31 +70,27 @@ class Excerpt:
 
 def built_in() -> str:
     """Return the source of the module."""
-    excerpt, tables, places, with_path = Excerpt(), [], {}, []
+    excerpt, tables, rows, with_path = Excerpt(), [], [], []
     for table, package in TABLES.items():
         entries = sorted(_declared(package), key=lambda entry: entry[0].name)
         for declaration, place in entries:
-            places[declaration.name] = place
+            rows.append(f'"{declaration.name}": ({declaration.parameters.__name__}, "{place}"),')
             with_path += [declaration.name] if declaration.needs_path else []
             kind, module = declaration.parameters, place.split(":")[0]
             if kind.__module__ == module:
                 excerpt.add(import_module(module), kind.__name__)
             else:
                 excerpt.imports.add(f"from {kind.__module__} import {kind.__name__}\n")
-        names = "".join(f'"{entry.name}": {entry.parameters.__name__},' for entry, _ in entries)
-        tables.append(f"{table}: Final[Mapping[str, type[Message]]] = MappingProxyType({{{names}}})\n")
+        tables.append(f'{table}: Final = _parameters("{package}")\n')
     excerpt.imports |= {
         "from collections.abc import Mapping\n",
-        "from types import MappingProxyType\n",
-        "from typing import Final\n",
+        "from pkgutil import resolve_name\n",
+        "from typing import Any, Final\n",
         "from fedjob_protocol.wire import Message\n",
     }
-    tables += [
-        f"DATA_SETS_WITH_PATH: Final = frozenset({sorted(with_path)})\n",
-        f"PLACES: Final[Mapping[str, str]] = MappingProxyType({places})\n",
-        '"""``module:name`` of each implementation."""\n',
-    ]
-    return _formatted("".join([HEAD, *sorted(excerpt.imports), *excerpt.texts.values(), *tables]))
+    tables.append(f"DATA_SETS_WITH_PATH: Final = frozenset({sorted(with_path)})\n")
+    parts = [HEAD, *sorted(excerpt.imports), *excerpt.texts.values(), TABLE.replace("ROWS", "".join(rows)), *tables]
+    return _formatted("".join(parts))
 
 
 def _declared(package: str) -> Iterator[tuple[Declaration, str]]:

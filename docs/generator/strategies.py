@@ -1,9 +1,8 @@
 """The reference of the built-in strategies, from the classes that implement them."""
 
-from pkgutil import resolve_name
 from typing import Any
 
-from fedjob_protocol.builtin import PLACES, STRATEGIES
+from fedjob_protocol.builtin import STRATEGIES, implementation
 from fedjob_protocol.declaration import ENTRY_POINTS, MAX_COMPARED
 from generator.markdown import code, page, table
 
@@ -15,7 +14,7 @@ def strategies() -> str:
         schema = kind.model_json_schema()
         required = schema.get("required", ())
         given = [_parameter(each, field, each in required) for each, field in schema["properties"].items()]
-        rows.append((code(name), str(resolve_name(PLACES[name]).__doc__), ", ".join(given) or "-"))
+        rows.append((code(name), str(implementation(name).__doc__), ", ".join(given) or "-"))
         ranges |= {
             each: (code(each), _range(field), field["description"]) for each, field in schema["properties"].items()
         }

@@ -81,7 +81,10 @@ async def test_requests_to_a_real_aggregator_share_one_connection(tmp_path, tran
         server.initialise({"w": np.zeros(elements, dtype=np.float32)})
         for number in range(1, 4):
             server.open(number, clients=1)
-            target = a_target(server.url + routes.update_path(number, 0), boot_id=server.announcement["bootId"])
+            target = a_target(
+                server.url + routes.UPDATE_PATH.format(round_number=number, client=0),
+                boot_id=server.announcement["bootId"],
+            )
             await transfer.upload(target, an_update(elements), seconds=SECONDS)
             server.wait(number)
         mine = [

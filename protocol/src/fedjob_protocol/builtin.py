@@ -4,10 +4,10 @@ Made by `make generate` from the places that declare them with `fedjob_protocol.
 """
 
 from collections.abc import Mapping
-from types import MappingProxyType
-from typing import Annotated, Final, TypeAlias
+from pkgutil import resolve_name
+from typing import Annotated, Any, Final, TypeAlias
 
-from pydantic import Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator, field_validator
+from pydantic import Field, field_validator
 
 from fedjob_protocol.declaration import (
     MAX_COMPARED,
@@ -16,6 +16,7 @@ from fedjob_protocol.declaration import (
     MeanParameters,
     NoParameters,
     ServerLearningRate,
+    either,
 )
 from fedjob_protocol.wire import Message, Number, Whole
 
@@ -101,26 +102,14 @@ class MlpParameters(Message):
         return max(self.hidden_sizes)
 
 
-def _either(expected: str) -> WrapValidator:
-    """Replace the errors of each member of a union by one message."""
-
-    def check(value: object, handler: ValidatorFunctionWrapHandler) -> object:
-        try:
-            return handler(value)
-        except ValidationError:
-            raise ValueError(f"expected {expected}") from None
-
-    return WrapValidator(check)
-
-
 Column: TypeAlias = Annotated[
-    Annotated[int, Field(ge=0, strict=True)] | str | None, _either("the name of a column, or its number from 0,")
+    Annotated[int, Field(ge=0, strict=True)] | str | None, either("the name of a column, or its number from 0,")
 ]
 MAX_CLASSES: Final = 1_000_000
 Names: TypeAlias = Annotated[tuple[str, ...], Field(min_length=2, max_length=MAX_CLASSES)]
 Classes: TypeAlias = Annotated[
     Annotated[int, Field(ge=2, le=MAX_CLASSES, strict=True)] | Names | None,
-    _either(f"the number of classes, 2 to {MAX_CLASSES}, or the list of their names"),
+    either(f"the number of classes, 2 to {MAX_CLASSES}, or the list of their names"),
 ]
 Side: TypeAlias = Annotated[int, Field(ge=1, le=65_536)]
 """Height or width of an image in pixels, or its number of channels."""
@@ -188,65 +177,43 @@ class LogisticDataParameters(SyntheticParameters):
     """True intercept."""
 
 
-STRATEGIES: Final[Mapping[str, type[Message]]] = MappingProxyType(
-    {
-        "FedAdagrad": FedAdagradParameters,
-        "FedAdam": AdaptiveParameters,
-        "FedAvg": MeanParameters,
-        "FedAvgM": FedAvgMParameters,
-        "FedProx": FedProxParameters,
-        "FedYogi": AdaptiveParameters,
-        "Krum": ComparingParameters,
-        "Median": NoParameters,
-        "MultiKrum": MultiKrumParameters,
-        "TrimmedMean": TrimmedMeanParameters,
-    }
-)
-MODELS: Final[Mapping[str, type[Message]]] = MappingProxyType(
-    {
-        "cnn": CnnParameters,
-        "linear": NoParameters,
-        "logistic": NoParameters,
-        "mlp": MlpParameters,
-        "softmax": NoParameters,
-    }
-)
-DATA_SETS: Final[Mapping[str, type[Message]]] = MappingProxyType(
-    {
-        "cifar10": NoParameters,
-        "csv": CsvParameters,
-        "digits": NoParameters,
-        "mnist": NoParameters,
-        "npz": NpzParameters,
-        "synthetic-linear": LinearDataParameters,
-        "synthetic-logistic": LogisticDataParameters,
-    }
-)
+BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
+    "FedAdagrad": (FedAdagradParameters, "fedjob_protocol.strategies.adaptive:FedAdagrad"),
+    "FedAdam": (AdaptiveParameters, "fedjob_protocol.strategies.adaptive:FedAdam"),
+    "FedAvg": (MeanParameters, "fedjob_protocol.strategies.fedavg:FedAvg"),
+    "FedAvgM": (FedAvgMParameters, "fedjob_protocol.strategies.fedavg:FedAvgM"),
+    "FedProx": (FedProxParameters, "fedjob_protocol.strategies.fedavg:FedProx"),
+    "FedYogi": (AdaptiveParameters, "fedjob_protocol.strategies.adaptive:FedYogi"),
+    "Krum": (ComparingParameters, "fedjob_protocol.strategies.krum:Krum"),
+    "Median": (NoParameters, "fedjob_protocol.strategies.trimmed_mean:Median"),
+    "MultiKrum": (MultiKrumParameters, "fedjob_protocol.strategies.krum:MultiKrum"),
+    "TrimmedMean": (TrimmedMeanParameters, "fedjob_protocol.strategies.trimmed_mean:TrimmedMean"),
+    "cnn": (CnnParameters, "fedjob_client.models.cnn:Cnn"),
+    "linear": (NoParameters, "fedjob_client.models.linear:LinearRegression"),
+    "logistic": (NoParameters, "fedjob_client.models.logistic:LogisticRegression"),
+    "mlp": (MlpParameters, "fedjob_client.models.mlp:Mlp"),
+    "softmax": (NoParameters, "fedjob_client.models.softmax:SoftmaxRegression"),
+    "cifar10": (NoParameters, "fedjob_client.data.cifar10:cifar10"),
+    "csv": (CsvParameters, "fedjob_client.data.table:csv_table"),
+    "digits": (NoParameters, "fedjob_client.data.digits:digits"),
+    "mnist": (NoParameters, "fedjob_client.data.mnist:mnist"),
+    "npz": (NpzParameters, "fedjob_client.data.npz:npz"),
+    "synthetic-linear": (LinearDataParameters, "fedjob_client.data.synthetic:synthetic_linear"),
+    "synthetic-logistic": (LogisticDataParameters, "fedjob_client.data.synthetic:synthetic_logistic"),
+}
+"""Parameters, and ``module:name`` of the implementation."""
+
+
+def implementation(name: str) -> Any:
+    """Import a built-in strategy, model or data set."""
+    return resolve_name(BUILT_IN[name][1])
+
+
+def _parameters(package: str) -> Mapping[str, type[Message]]:
+    return {name: parameters for name, (parameters, place) in BUILT_IN.items() if place.startswith(package)}
+
+
+STRATEGIES: Final = _parameters("fedjob_protocol.strategies")
+MODELS: Final = _parameters("fedjob_client.models")
+DATA_SETS: Final = _parameters("fedjob_client.data")
 DATA_SETS_WITH_PATH: Final = frozenset(["csv", "npz"])
-PLACES: Final[Mapping[str, str]] = MappingProxyType(
-    {
-        "FedAdagrad": "fedjob_protocol.strategies.adaptive:FedAdagrad",
-        "FedAdam": "fedjob_protocol.strategies.adaptive:FedAdam",
-        "FedAvg": "fedjob_protocol.strategies.fedavg:FedAvg",
-        "FedAvgM": "fedjob_protocol.strategies.fedavg:FedAvgM",
-        "FedProx": "fedjob_protocol.strategies.fedavg:FedProx",
-        "FedYogi": "fedjob_protocol.strategies.adaptive:FedYogi",
-        "Krum": "fedjob_protocol.strategies.krum:Krum",
-        "Median": "fedjob_protocol.strategies.trimmed_mean:Median",
-        "MultiKrum": "fedjob_protocol.strategies.krum:MultiKrum",
-        "TrimmedMean": "fedjob_protocol.strategies.trimmed_mean:TrimmedMean",
-        "cnn": "fedjob_client.models.cnn:Cnn",
-        "linear": "fedjob_client.models.linear:LinearRegression",
-        "logistic": "fedjob_client.models.logistic:LogisticRegression",
-        "mlp": "fedjob_client.models.mlp:Mlp",
-        "softmax": "fedjob_client.models.softmax:SoftmaxRegression",
-        "cifar10": "fedjob_client.data.cifar10:cifar10",
-        "csv": "fedjob_client.data.table:csv_table",
-        "digits": "fedjob_client.data.digits:digits",
-        "mnist": "fedjob_client.data.mnist:mnist",
-        "npz": "fedjob_client.data.npz:npz",
-        "synthetic-linear": "fedjob_client.data.synthetic:synthetic_linear",
-        "synthetic-logistic": "fedjob_client.data.synthetic:synthetic_logistic",
-    }
-)
-"""``module:name`` of each implementation."""

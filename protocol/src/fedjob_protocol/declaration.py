@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, TypeVar
 
-from pydantic import Field
+from pydantic import Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
 
 from fedjob_protocol.wire import Message, Number, Whole
 
@@ -45,6 +45,18 @@ def built_in(
         return made
 
     return declare
+
+
+def either(expected: str) -> WrapValidator:
+    """Replace the errors of each member of a union by one message."""
+
+    def check(value: object, handler: ValidatorFunctionWrapHandler) -> object:
+        try:
+            return handler(value)
+        except ValidationError:
+            raise ValueError(f"expected {expected}") from None
+
+    return WrapValidator(check)
 
 
 MAX_COMPARED: Final = 1000

@@ -125,19 +125,20 @@ def whole_number(text: str | None, name: str, most: int) -> int:
     return int(text)
 
 
-def wait_seconds(text: str | None) -> float:
-    """Parse the parameter ``wait`` of a request.
+def wait_seconds(request: Request, most: float = 60.0) -> float:
+    """Return the parameter ``wait`` of a request, limited to ``most``.
 
     Raises:
         Refusal: ``bad-request``.
     """
+    text = request.query_params.get("wait", "")
     try:
         seconds = float(text or 0)
     except ValueError:
         seconds = math.nan
     if not 0 <= seconds < math.inf:
-        raise Refusal(ErrorCode.BAD_REQUEST, f"wait must be a number of seconds from 0, it is {(text or '')[:40]!r}")
-    return seconds
+        raise Refusal(ErrorCode.BAD_REQUEST, f"wait must be a number of seconds from 0, it is {text[:40]!r}")
+    return min(seconds, most)
 
 
 # Descriptions for the OpenAPI document

@@ -1,4 +1,4 @@
-"""Settings of the programs, each declared once: a field is also an option of the command and an environment variable."""
+"""Settings of the programs, each declared once: a field is also a command option and an environment variable."""
 
 from pathlib import Path
 from typing import Annotated, Any, Final

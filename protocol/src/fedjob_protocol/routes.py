@@ -1,8 +1,4 @@
-"""Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol.
-
-A program speaks version N and accepts N and N - 1, so that an operator can be upgraded while jobs with older images
-are running.
-"""
+"""Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol."""
 
 from importlib.metadata import version
 from typing import Final
@@ -14,7 +10,6 @@ __version__ = version("fedjob-protocol")
 
 PROTOCOL_VERSION = 1
 """Version of the messages in this package; header ``Fedjob-Protocol`` of every request and answer."""
-OLDEST_SUPPORTED = max(1, PROTOCOL_VERSION - 1)
 
 SAFETENSORS_MEDIA_TYPE: Final = "application/vnd.safetensors"
 
@@ -84,69 +79,16 @@ SERVER_URL: Final = "http://127.0.0.1:5000"
 METRICS_PORT: Final = 9090
 
 
-def check_protocol(header: str | None) -> int:
-    """Return the protocol version in a peer's ``Fedjob-Protocol``, or refuse an unsupported one.
+def check_protocol(header: str | None) -> None:
+    """Refuse a peer with another version in its ``Fedjob-Protocol``.
 
     An absent header counts as the current version, for users of curl.
     """
-    if header is None:
-        return PROTOCOL_VERSION
-    if header.isascii() and header.isdigit() and len(header) <= 6:
-        peer = int(header)
-        if OLDEST_SUPPORTED <= peer <= PROTOCOL_VERSION:
-            return peer
-    raise Refusal(
-        ErrorCode.UNSUPPORTED_PROTOCOL,
-        f"the peer speaks protocol {quote(header)}, this program speaks {OLDEST_SUPPORTED} to {PROTOCOL_VERSION}; "
-        "use images of the same release",
-    )
-
-
-def round_path(round_number: int) -> str:
-    """Return the path of a round, on the aggregator or on a client."""
-    return ROUND_PATH.format(round_number=round_number)
-
-
-def update_path(round_number: int, client: int) -> str:
-    """Return the path of a client's update."""
-    return UPDATE_PATH.format(round_number=round_number, client=client)
-
-
-def failure_path(round_number: int, client: int) -> str:
-    """Return the path of a client's failure report."""
-    return FAILURE_PATH.format(round_number=round_number, client=client)
-
-
-def evaluation_path(round_number: int) -> str:
-    """Return the path of a round's evaluation."""
-    return EVALUATION_PATH.format(round_number=round_number)
-
-
-def train_path(round_number: int) -> str:
-    """Return the path of a client's training task."""
-    return TRAIN_PATH.format(round_number=round_number)
+    if header not in (None, str(PROTOCOL_VERSION)):
+        detail = f"the peer speaks protocol {quote(header)}, this program speaks {PROTOCOL_VERSION}"
+        raise Refusal(ErrorCode.UNSUPPORTED_PROTOCOL, f"{detail}; use images of the same release")
 
 
 def model_path(which: str | int) -> str:
     """Return the path of a model: ``latest``, ``best`` or a round's number."""
     return MODEL_PATH.format(which=which)
-
-
-def member_path(client: int) -> str:
-    """Return the path below which the aggregator passes requests on to a member."""
-    return MEMBER_PATH.format(client=client)
-
-
-def answer_path(request: str) -> str:
-    """Return the path of a member's answer to a request."""
-    return ANSWER_PATH.format(request=request)
-
-
-def standby_path(name: str) -> str:
-    """Return the path of a standby's acknowledgements."""
-    return STANDBY_PATH.format(name=name)
-
-
-def copy_path(file: str) -> str:
-    """Return the path from which a standby copies a file; ``file`` is relative to the leader's folder."""
-    return f"/v1/replication/{file}"

@@ -20,7 +20,7 @@ from enum import StrEnum
 from functools import cached_property
 from itertools import pairwise
 from math import prod
-from typing import Any, Final, NoReturn, TypeAlias
+from typing import Any, Final, Literal, NoReturn, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
@@ -421,14 +421,12 @@ def _malformed(detail: str) -> Refusal:
     return Refusal(ErrorCode.MALFORMED_WEIGHTS, detail)
 
 
-class _Digest:
-    """Incremental digest; other threads run while it processes a large block."""
+class Digest:
+    """Incremental digest, by default of a checkpoint; other threads run while it processes a large block."""
 
-    __slots__ = ("_hasher", "_prefix")
-
-    def __init__(self, prefix: str, hasher: Any) -> None:
-        self._prefix = prefix
-        self._hasher = hasher
+    def __init__(self, algorithm: Literal["sha256", "xxh3-128"] = "sha256") -> None:
+        self._prefix = algorithm
+        self._hasher = hashlib.sha256(usedforsecurity=False) if algorithm == "sha256" else xxhash.xxh3_128()
 
     def update(self, block: Block) -> None:
         """Add the next bytes."""
@@ -439,31 +437,17 @@ class _Digest:
         return f"{self._prefix}:{self._hasher.hexdigest()}"
 
 
-class Xxh3(_Digest):
-    """Incremental ``xxh3-128:…`` of an upload's body."""
-
-    def __init__(self) -> None:
-        super().__init__("xxh3-128", xxhash.xxh3_128())
-
-
-class Sha256(_Digest):
-    """Incremental ``sha256:…`` of a checkpoint."""
-
-    def __init__(self) -> None:
-        super().__init__("sha256", hashlib.sha256(usedforsecurity=False))
-
-
 def xxh3_of(data: Iterable[Block] | Block) -> str:
     """Return the ``xxh3-128:…`` of bytes, or of consecutive blocks of bytes."""
-    return _digest_of(data, Xxh3())
+    return _digest_of(data, Digest("xxh3-128"))
 
 
 def sha256_of(data: Iterable[Block] | Block) -> str:
     """Return the ``sha256:…`` of bytes, or of consecutive blocks of bytes."""
-    return _digest_of(data, Sha256())
+    return _digest_of(data, Digest())
 
 
-def _digest_of(data: Iterable[Block] | Block, digest: _Digest) -> str:
+def _digest_of(data: Iterable[Block] | Block, digest: Digest) -> str:
     for block in [data] if isinstance(data, Block) else data:
         digest.update(block)
     return digest.digest()

@@ -27,7 +27,6 @@ from fedjob_operator.core.actions import (
 )
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import CallError
-from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ModelReference, Participant, RoundSpec
 from fedjob_protocol.client_api import (
     Destination,
@@ -321,23 +320,6 @@ async def test_a_long_answer_of_a_client_is_not_read():
 # Programs of another release
 
 
-@pytest.fixture
-def _speaking_5(monkeypatch):
-    """As if this were a later release, that speaks 5 and 4."""
-    monkeypatch.setattr(routes, "PROTOCOL_VERSION", 5)
-    monkeypatch.setattr(routes, "OLDEST_SUPPORTED", 4)
-
-
-@pytest.mark.usefixtures("_speaking_5")
-async def test_a_program_of_the_release_before_is_spoken_to_in_its_version():
-    problem = Refusal(ErrorCode.UNSUPPORTED_PROTOCOL, "the peer speaks 5").problem().model_dump_json().encode()
-    refusal = answering("426 Upgrade Required", problem, "Fedjob-Protocol: 4")
-    async with meeting(refusal, document(STATE, "Fedjob-Protocol: 4")) as (peer, programs):
-        assert await programs.perform(read_state(peer)) == STATE
-        assert [headers["fedjob-protocol"] for _, headers, _ in peer.requests] == ["5", "4"]
-
-
-@pytest.mark.usefixtures("_speaking_5")
 async def test_a_program_that_answers_in_another_version_is_refused_too():
     error = await failure_of(document(STATE, "Fedjob-Protocol: 6"))  # it may mean something else
     assert error.code == ErrorCode.UNSUPPORTED_PROTOCOL

@@ -3,13 +3,12 @@
 import pytest
 
 from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.routes import OLDEST_SUPPORTED, PROTOCOL_VERSION, check_protocol
+from fedjob_protocol.routes import PROTOCOL_VERSION, check_protocol
 
 
-def test_one_version_back_is_supported():
-    assert max(1, PROTOCOL_VERSION - 1) == OLDEST_SUPPORTED
-    for version in range(OLDEST_SUPPORTED, PROTOCOL_VERSION + 1):
-        assert check_protocol(str(version)) == version
+def test_the_current_version_and_none_are_accepted():
+    check_protocol(str(PROTOCOL_VERSION))
+    check_protocol(None)
 
 
 @pytest.mark.parametrize(

@@ -16,11 +16,10 @@ from hypothesis.extra import numpy as hnp
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.tensors import (
     BLOCK_BYTES,
+    Digest,
     DType,
-    Sha256,
     TensorSchema,
     TensorSpec,
-    Xxh3,
     compare_schema,
     decode,
     encode,
@@ -265,7 +264,7 @@ def test_a_schema_refuses_disorder():
 @given(st.lists(st.binary(max_size=40), max_size=8))
 def test_blocks_do_not_change_a_digest(blocks):
     whole = b"".join(blocks)
-    xxh3, sha256 = Xxh3(), Sha256()
+    xxh3, sha256 = Digest("xxh3-128"), Digest()
     for block in blocks:
         xxh3.update(memoryview(block))
         sha256.update(bytearray(block))

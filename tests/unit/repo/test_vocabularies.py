@@ -1,12 +1,10 @@
 """Closed lists that are written in two places say the same."""
 
-from pkgutil import resolve_name
-
 import pytest
 
 from fedjob_aggregator.aggregation.strategy_loader import load
 from fedjob_protocol.aggregator_api import StrategySettings, checkpoint_name
-from fedjob_protocol.builtin import DATA_SETS, MODELS, PLACES, STRATEGIES
+from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES, implementation
 from fedjob_protocol.declaration import DECLARATION, ComparingParameters, MeanParameters
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy
@@ -24,7 +22,7 @@ def test_reasons_are_camel_case_words():
 
 @pytest.mark.parametrize("name", [*STRATEGIES, *MODELS, *DATA_SETS])
 def test_built_ins_are_where_the_generated_table_says(name: str):
-    assert getattr(resolve_name(PLACES[name]), DECLARATION).name == name
+    assert getattr(implementation(name), DECLARATION).name == name
 
 
 @pytest.mark.parametrize("name", STRATEGIES)

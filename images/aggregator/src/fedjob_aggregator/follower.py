@@ -39,14 +39,14 @@ from fedjob_protocol.aggregator_api import (
 from fedjob_protocol.errors import FedJobError, ProblemDetails, backoff_seconds
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import (
+    COPY_PATH,
     PROTOCOL_HEADER,
     PROTOCOL_VERSION,
     ROUNDS_PATH,
+    STANDBY_PATH,
     TOKEN_HEADER,
-    copy_path,
-    standby_path,
 )
-from fedjob_protocol.tensors import Sha256
+from fedjob_protocol.tensors import Digest
 
 CONNECT_SECONDS: Final = 3.0
 IDLE_SECONDS: Final = 10.0
@@ -85,7 +85,7 @@ class Peer:
 
     def report(self, name: str, progress: Progress, wait_seconds: float) -> Holdings:
         """Report what this standby holds; return when the leader has something new, or after the wait."""
-        path = f"{standby_path(name)}?wait={wait_seconds:g}"
+        path = f"{STANDBY_PATH.format(name=name)}?wait={wait_seconds:g}"
         body = progress.model_dump_json(by_alias=True).encode()
         return self._message(Holdings, "PUT", path, body=body, wait_seconds=wait_seconds)
 
@@ -95,10 +95,10 @@ class Peer:
 
     def file(self, name: str, info: CheckpointInfo) -> Iterator[memoryview]:
         """Yield the blocks of a file with this size and digest; each is valid until the next one."""
-        with self._answer("GET", copy_path(name)) as response:
+        with self._answer("GET", COPY_PATH.format(file=Path(name).name)) as response:
             if response.length != info.bytes:
                 raise PeerError(f"the response has {response.length} bytes, expected {info.bytes}")
-            hasher, memory, left = Sha256(), memoryview(bytearray(BLOCK_BYTES)), info.bytes
+            hasher, memory, left = Digest(), memoryview(bytearray(BLOCK_BYTES)), info.bytes
             while left:
                 count = response.readinto(memory[: min(left, BLOCK_BYTES)])
                 if not count:

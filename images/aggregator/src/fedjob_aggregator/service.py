@@ -67,7 +67,6 @@ from fedjob_protocol.process import program_fields
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.wire import MAX_MESSAGE
 
-LONGEST_WAIT_SECONDS: Final = 60.0
 ACKNOWLEDGE_SECONDS: Final = 5.0
 """Time that the answer to an evaluation waits for standbys; a repeated request waits again."""
 _CHANGING: Final = frozenset({RoundState.OPEN, RoundState.COMMITTING})
@@ -194,7 +193,7 @@ class Service:
     async def _wait_while(self, condition: Callable[[], bool], seconds: float) -> None:
         """Wait until a condition on the state is false, the time is over, or the program stops."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(min(seconds, LONGEST_WAIT_SECONDS)):
+            async with asyncio.timeout(seconds):
                 while condition() and not self._stopping:
                     await self._changed.wait()
 

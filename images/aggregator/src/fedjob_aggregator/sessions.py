@@ -17,7 +17,6 @@ FIRST_SECONDS: Final = 5.0
 """Longest wait for the driver's first report after the start."""
 TAKE_SECONDS: Final = 10.0
 """Time for the driver to accept an order."""
-LONGEST_WAIT_SECONDS: Final = 25.0
 
 
 class TrainingDesk:
@@ -122,7 +121,7 @@ class TrainingDesk:
             is_new = order is not None and order is not declined and (order.session or 0) > report.session
             return order if is_new else None
 
-        await self._wait_while(lambda: new_order() is None, min(wait_seconds, LONGEST_WAIT_SECONDS))
+        await self._wait_while(lambda: new_order() is None, wait_seconds)
         return new_order() or SessionOrder()
 
     async def _wait_while(self, condition: Callable[[], bool], seconds: float) -> None:

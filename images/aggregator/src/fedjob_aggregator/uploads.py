@@ -29,9 +29,9 @@ from fedjob_protocol.tensors import (
     ALIGNMENT,
     LENGTH_BYTES,
     MAX_HEADER_BYTES,
+    Digest,
     Header,
     TensorSchema,
-    Xxh3,
     compare_schema,
     header_bytes,
     header_end,
@@ -190,7 +190,7 @@ class Verifier:
     def __init__(self, check: Check, total_bytes: int) -> None:
         self._check = check
         self._total_bytes = total_bytes
-        self._digest = Xxh3()
+        self._digest = Digest("xxh3-128")
         self._head = bytearray()
         self._header: Header | None = None
         self._position = 0

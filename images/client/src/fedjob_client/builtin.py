@@ -4,7 +4,6 @@ import logging
 import math
 from collections.abc import Mapping
 from functools import cached_property
-from pkgutil import resolve_name
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -21,7 +20,7 @@ from fedjob_client.models.softmax import known_classes
 from fedjob_client.parameters import read_parameters
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol.aggregator_api import MAX_LABELS
-from fedjob_protocol.builtin import MODELS, PLACES
+from fedjob_protocol.builtin import MODELS, implementation
 from fedjob_protocol.config import Device, Role
 
 EVALUATION_ROWS: Final = 4096
@@ -40,7 +39,7 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
     """Create a built-in model from ``model.name`` and ``model.parameters``; raise `SettingsError` if one is unknown."""
     if name not in MODELS:
         raise SettingsError(f"model.name: {name!r} is not known; known: {', '.join(MODELS)}; or name a trainer")
-    make, kind = resolve_name(PLACES[name]), MODELS[name]
+    make, kind = implementation(name), MODELS[name]
     settings = read_parameters(kind, parameters, where="model.parameters", error=SettingsError)
     model: Model = make(settings) if kind.model_fields else make()
     return model

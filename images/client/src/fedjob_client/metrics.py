@@ -1,5 +1,6 @@
 """Prometheus metrics of the client. Labels take values of closed lists only."""
 
+from functools import partial
 from typing import Final
 
 from prometheus_client import Counter, Histogram
@@ -18,23 +19,19 @@ class MetricsRecorder:
 
     def __init__(self) -> None:
         self.registry = registry = program_registry(PREFIX)
-        self.training_seconds = Histogram(
-            f"{PREFIX}_training_seconds",
+        counter = partial(Counter, namespace=PREFIX, registry=registry)
+        histogram = partial(Histogram, namespace=PREFIX, registry=registry, buckets=BUCKETS)
+        self.training_seconds = histogram(
+            "training_seconds",
             "Seconds of each training, from the model in memory to the update ready to be sent, or to its failure.",
-            registry=registry,
-            buckets=BUCKETS,
         )
-        self.trainings = Counter(f"{PREFIX}_trainings", "Trainings that ended.", ["backend"], registry=registry)
+        self.trainings = counter("trainings", "Trainings that ended.", ["backend"])
         self.model = ModelMetrics(f"{PREFIX}_metric", "Metrics of the last training.", registry)
-        self.tasks = Counter(f"{PREFIX}_tasks", "Tasks by how they ended.", ["outcome"], registry=registry)
-        self.evaluations = Counter(
-            f"{PREFIX}_evaluations", "Evaluations by how they ended.", ["outcome"], registry=registry
-        )
-        self.evaluation_seconds = Histogram(
-            f"{PREFIX}_evaluation_seconds", "Seconds of each successful evaluation.", registry=registry, buckets=BUCKETS
-        )
-        self.received_bytes = Counter(f"{PREFIX}_received_bytes", "Bytes of models fetched.", registry=registry)
-        self.sent_bytes = Counter(f"{PREFIX}_sent_bytes", "Bytes of updates that were accepted.", registry=registry)
+        self.tasks = counter("tasks", "Tasks by how they ended.", ["outcome"])
+        self.evaluations = counter("evaluations", "Evaluations by how they ended.", ["outcome"])
+        self.evaluation_seconds = histogram("evaluation_seconds", "Seconds of each successful evaluation.")
+        self.received_bytes = counter("received_bytes", "Bytes of models fetched.")
+        self.sent_bytes = counter("sent_bytes", "Bytes of updates that were accepted.")
         for backend in ("cpu", "gpu"):
             self.trainings.labels(backend=backend)
         for state in sorted(ENDED):

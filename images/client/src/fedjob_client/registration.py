@@ -33,7 +33,7 @@ from fedjob_protocol.registration import (
     RegisteredAnswer,
     RegisterRequest,
 )
-from fedjob_protocol.routes import CLIENTS_PATH, REGISTER_PATH, TOKEN_HEADER, answer_path
+from fedjob_protocol.routes import ANSWER_PATH, CLIENTS_PATH, REGISTER_PATH, TOKEN_HEADER
 
 TRY_SECONDS: Final = 10.0
 LEAVE_SECONDS: Final = 1.0
@@ -193,7 +193,7 @@ class Membership:
         """Call the API, and send its answer. If that fails, the operator repeats the request."""
         status, raw = await call(self._api, request)
         answer = MemberAnswer(boot_id=self._service.boot_id, status=status, body=raw.decode())
-        url = self._transfer.server_url + answer_path(request.id)
+        url = self._transfer.server_url + ANSWER_PATH.format(request=request.id)
         try:
             await self._transfer.send_json("PUT", url, answer.model_dump_json(by_alias=True), seconds=TRY_SECONDS)
         except TransferError as error:

@@ -53,8 +53,6 @@ from fedjob_protocol.http_server import check_same_origin
 from fedjob_protocol.process import EXIT_FATAL, exit_now
 from fedjob_protocol.reasons import Reason
 
-MAX_WAIT_SECONDS: Final = 60.0
-
 job_router = APIRouter(tags=["job"])
 
 _log = logging.getLogger(__name__)
@@ -94,8 +92,7 @@ async def evaluate(request: Request) -> Response:
     service, task = service_of(request), await read_message(request, EvaluateTask)
     _check_job(service, task.job_uid)
     assert service.evaluations is not None
-    seconds = min(wait_seconds(request.query_params.get("wait")), MAX_WAIT_SECONDS)
-    return answer(await service.evaluations.post(task, wait_seconds=seconds))
+    return answer(await service.evaluations.post(task, wait_seconds=wait_seconds(request)))
 
 
 @job_router.get(routes.INFO_PATH, **described(ClientInfo))

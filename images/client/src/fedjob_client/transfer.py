@@ -32,7 +32,7 @@ from fedjob_protocol.aggregator_api import ROUND_KEY, FailureReport, TrainingRep
 from fedjob_protocol.client_api import Destination, ModelOrigin
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails, Refusal
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.tensors import Sha256, decode, encode_chunks, sha256_of, xxh3_of
+from fedjob_protocol.tensors import Digest, decode, encode_chunks, sha256_of, xxh3_of
 
 EXPECT_BYTES: Final = 1 << 20
 """Larger updates are sent with ``Expect: 100-continue``, so that a refused one costs nothing."""
@@ -392,7 +392,7 @@ async def _read_model(response: aiohttp.ClientResponse, model: ModelOrigin, most
             code=ErrorCode.TOO_LARGE,
         )
     data = bytearray()  # grows with the data: a false length allocates nothing
-    hasher = Sha256()
+    hasher = Digest()
     async for chunk in response.content.iter_any():
         if len(data) + len(chunk) > length:
             break

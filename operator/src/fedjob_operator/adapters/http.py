@@ -62,10 +62,7 @@ class HttpPrograms:
     async def perform(self, action: AnyCall) -> Message:
         """Make the call of an action."""
         request = _request(action)
-        status, raw, version = await self._send(action, request, routes.PROTOCOL_VERSION)
-        if status == HTTPStatus.UPGRADE_REQUIRED and (older := _older_version(version)) is not None:
-            # A program of the previous release refuses newer messages and reports its own version.
-            status, raw, version = await self._send(action, request, older)
+        status, raw, version = await self._send(action, request)
         where = f"{request.method} {action.pod.url}{request.path}"
         if status >= HTTPStatus.MULTIPLE_CHOICES:
             raise _error(where, status, raw)
@@ -79,13 +76,13 @@ class HttpPrograms:
             problem = f"{path_of(first['loc'])}: {first['msg']}"
             raise CallError(f"{where}: the answer is not a valid {request.answer.__name__}: {problem}") from error
 
-    async def _send(self, action: Call, request: _HttpCall, version: int) -> tuple[int, bytes, str | None]:
+    async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, str | None]:
         """Return status, body and protocol version of the answer."""
         url = f"{action.pod.url}{request.path}"
         # Not compressed: a small answer could unpack to a large one.
         headers = {
             "Accept-Encoding": "identity",
-            routes.PROTOCOL_HEADER: str(version),
+            routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
             routes.TOKEN_HEADER: credential(self.job_key, action.holder),
         }
         data = None
@@ -123,15 +120,22 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901 - one case per action
         case actions.Appoint():
             return _HttpCall("PUT", routes.LEADERSHIP_PATH, AggregatorState, action.leadership, wait=APPOINT_SECONDS)
         case actions.OpenRound():
-            return _HttpCall("PUT", routes.round_path(action.round), RoundView, action.spec)
+            return _HttpCall("PUT", routes.ROUND_PATH.format(round_number=action.round), RoundView, action.spec)
         case actions.WatchRound():
             settled = "" if action.settled is None else f"&settled={action.settled}"
-            path = f"{routes.round_path(action.round)}?wait={WATCH_SECONDS}{settled}"
+            path = f"{routes.ROUND_PATH.format(round_number=action.round)}?wait={WATCH_SECONDS}{settled}"
             return _HttpCall("GET", path, RoundView, wait=WATCH_SECONDS)
         case actions.ReportFailure():
-            return _HttpCall("PUT", routes.failure_path(action.round, action.client), RoundView, action.report)
+            return _HttpCall(
+                "PUT",
+                routes.FAILURE_PATH.format(round_number=action.round, client=action.client),
+                RoundView,
+                action.report,
+            )
         case actions.RecordEvaluation():
-            return _HttpCall("PUT", routes.evaluation_path(action.round), RoundView, action.evaluation)
+            return _HttpCall(
+                "PUT", routes.EVALUATION_PATH.format(round_number=action.round), RoundView, action.evaluation
+            )
         case actions.FetchInfo():
             return _HttpCall("GET", routes.INFO_PATH, ClientInfo)
         case actions.ConfigureClient():
@@ -139,20 +143,15 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901 - one case per action
         case actions.TurnAway():
             return _HttpCall("POST", routes.TURNED_AWAY_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
         case actions.StartTask():
-            path = routes.INIT_PATH if isinstance(action.task, InitTask) else routes.train_path(action.round)
+            path = (
+                routes.INIT_PATH
+                if isinstance(action.task, InitTask)
+                else routes.TRAIN_PATH.format(round_number=action.round)
+            )
             return _HttpCall("POST", path, TaskView, action.task)
         case actions.Evaluate():
             path = f"{routes.EVALUATE_PATH}?wait={EVALUATE_WAIT_SECONDS}"
             return _HttpCall("POST", path, EvaluationView, action.task, wait=EVALUATE_WAIT_SECONDS)
-
-
-def _older_version(header: str | None) -> int | None:
-    """Return the protocol version of a peer if it is supported and older than ours."""
-    try:
-        version = check_protocol(header)
-    except Refusal:
-        return None
-    return version if version < routes.PROTOCOL_VERSION else None
 
 
 async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:

@@ -28,7 +28,7 @@ from fedjob_protocol.config import Device
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.reasons import ACTIONABLE, NO_ROOM, PERMANENT, Reason
 from fedjob_protocol.registration import LOST_SECONDS, ExternalGroup, ExternalGroups
-from fedjob_protocol.routes import member_path
+from fedjob_protocol.routes import MEMBER_PATH
 
 PodSlot = tuple[PodRole, int]
 """Role and index of a pod. Successive pods of a slot differ in their ordinal."""
@@ -440,7 +440,11 @@ def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
 def _member_pod(member: Member, aggregator: PodView | None) -> PodView:
     message = f"it left, or was silent for {LOST_SECONDS:g} s"
     gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
-    url = None if aggregator is None or aggregator.url is None else aggregator.url + member_path(member.client)
+    url = (
+        None
+        if aggregator is None or aggregator.url is None
+        else aggregator.url + MEMBER_PATH.format(client=member.client)
+    )
     return PodView(
         role=PodRole.CLIENT,
         index=member.client,

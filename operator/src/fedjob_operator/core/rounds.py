@@ -63,7 +63,7 @@ from fedjob_protocol.client_api import (
 from fedjob_protocol.errors import ErrorCode, backoff_seconds, shortened
 from fedjob_protocol.reasons import NAMES_CAUSE, RAISED, Reason
 from fedjob_protocol.round import RoundState
-from fedjob_protocol.routes import INITIAL, failure_path, model_path, update_path
+from fedjob_protocol.routes import FAILURE_PATH, INITIAL, UPDATE_PATH, model_path
 from fedjob_protocol.training import TrainingConfig, TrainingSettings
 
 MAX_NAMED: Final = 3
@@ -581,8 +581,8 @@ def start_task(context: Context, current: CurrentRound, *, client: PodView, view
         term=job.status.term,
         attempt=current.attempt,
         boot_id=view.boot_id,
-        upload_url=root + update_path(number, index),
-        failure_url=root + failure_path(number, index),
+        upload_url=root + UPDATE_PATH.format(round_number=number, client=index),
+        failure_url=root + FAILURE_PATH.format(round_number=number, client=index),
         deadline_seconds=max(remaining, 1.0),
     )
     base = base_of_round(job, number)

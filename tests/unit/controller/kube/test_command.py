@@ -5,6 +5,7 @@ from click.testing import CliRunner
 
 from fedjob_operator import __main__ as command
 from fedjob_operator.adapters.kube.client import LoginError
+from fedjob_operator.service import own_namespace
 
 
 @pytest.fixture
@@ -16,7 +17,7 @@ def asked(monkeypatch):
         found.append(settings)
 
     monkeypatch.setattr(command, "run", run)
-    monkeypatch.setattr(command, "configure_logs", lambda *_args, **_options: None)
+    monkeypatch.setattr(command, "log_to_stderr", lambda *_args, **_options: None)
     return found
 
 
@@ -65,13 +66,13 @@ def test_a_missing_requirement_gives_a_one_line_error(monkeypatch, error):
         raise error
 
     monkeypatch.setattr(command, "run", run)
-    monkeypatch.setattr(command, "configure_logs", lambda *_args, **_options: None)
+    monkeypatch.setattr(command, "log_to_stderr", lambda *_args, **_options: None)
     result = start()
     assert (result.exit_code, result.output) == (1, f"Error: {error}\n")
 
 
 def test_the_namespace_is_that_of_the_pod(tmp_path):
     file = tmp_path / "namespace"
-    assert command.own_namespace(file) == "default"
+    assert own_namespace(file) == "default"
     file.write_text("ops\n")
-    assert command.own_namespace(file) == "ops"
+    assert own_namespace(file) == "ops"

@@ -4,13 +4,12 @@ import re
 from collections.abc import Mapping
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
-from pkgutil import resolve_name
 from typing import Any, Final
 
 from pydantic import ValidationError
 
 from fedjob_protocol.aggregator_api import RoundSpec, StrategySettings
-from fedjob_protocol.builtin import PLACES, STRATEGIES
+from fedjob_protocol.builtin import STRATEGIES, implementation
 from fedjob_protocol.declaration import ENTRY_POINTS, MAX_COMPARED, ComparingParameters
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.http_application import describe
@@ -65,7 +64,7 @@ def load_for_round(spec: RoundSpec) -> Strategy:
 
 
 def _built_in(settings: StrategySettings) -> Strategy:
-    make = resolve_name(PLACES[settings.name])
+    make = implementation(settings.name)
     try:
         parameters = STRATEGIES[settings.name].model_validate(settings.parameters)
     except ValidationError as error:

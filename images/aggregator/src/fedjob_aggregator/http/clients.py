@@ -66,7 +66,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
         """Return the operator's requests to a member, which shows that it is alive."""
         message = await read_message(request, Poll)
         registrations.check_credential(message.boot_id, request.headers.get(TOKEN_HEADER, ""))
-        seconds = min(wait_seconds(request.query_params.get("wait")), POLL_SECONDS)
+        seconds = wait_seconds(request, POLL_SECONDS)
         requests = await while_connected(request, registrations.requests(message, seconds=seconds))
         state = service.state
         number = state.current.round if state.current is not None else None

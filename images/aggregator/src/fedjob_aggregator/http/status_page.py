@@ -278,8 +278,7 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
     @router.put(routes.SESSIONS_PATH, **described(SessionOrder, takes=SessionReport, parameters=[wait]))
     async def sessions(request: Request) -> Response:
         """Report the state of the sessions, and return the next one that was requested."""
-        seconds = wait_seconds(request.query_params.get("wait"))
-        return answer(await desk.exchange(await read_message(request, SessionReport), seconds))
+        return answer(await desk.exchange(await read_message(request, SessionReport), wait_seconds(request)))
 
     @router.get(routes.TRAINING_PATH, include_in_schema=False)
     async def form(_request: Request) -> Response:

@@ -210,10 +210,9 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
     @router.get(routes.ROUND_PATH, **described(RoundView, parameters=[ROUND, wait, settled]))
     async def read_round(request: Request) -> Response:
         """Return the state of a round."""
-        query = request.query_params
-        seconds, known = wait_seconds(query.get("wait")), query.get("settled")
+        known = request.query_params.get("settled")
         count = None if known is None else whole_number(known, "settled", MAX_CLIENT)
-        return answer(await service.wait(round_of(request), seconds, count))
+        return answer(await service.wait(round_of(request), wait_seconds(request), count))
 
     since = parameter("since", "query", "First round; default 0.")
     limit = parameter("limit", "query", f"Number of records; default {DEFAULT_PAGE}, at most {LARGEST_PAGE}.")
@@ -266,8 +265,7 @@ def _add_replication_routes(router: APIRouter, service: Service) -> None:
     async def report_standby(request: Request) -> Response:
         """Report what a standby holds, and return what the leader holds."""
         progress = await read_message(request, Progress)
-        seconds = wait_seconds(request.query_params.get("wait"))
-        return answer(await service.report_standby(request.path_params["name"], progress, seconds))
+        return answer(await service.report_standby(request.path_params["name"], progress, wait_seconds(request)))
 
     file = parameter("file", "path", "Name of the file of a checkpoint or of a strategy's state.", kind="string")
 

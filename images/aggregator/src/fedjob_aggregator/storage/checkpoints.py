@@ -42,7 +42,7 @@ from fedjob_protocol.aggregator_api import (
 )
 from fedjob_protocol.errors import ErrorCode, FedJobError, Refusal
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.tensors import LENGTH_BYTES, Header, Sha256, TensorSchema, header_bytes, parse_header, sha256_of
+from fedjob_protocol.tensors import LENGTH_BYTES, Digest, Header, TensorSchema, header_bytes, parse_header, sha256_of
 from fedjob_protocol.wire import Message
 
 LOCK_SECONDS: Final = 10.0
@@ -408,7 +408,7 @@ class CheckpointStore:
         self, name: str, tensors: TensorSchema, metadata: Mapping[str, str], data: Iterable[bytes | memoryview]
     ) -> tuple[str, int]:
         """Write a file with tensors, and return its digest and size."""
-        head, digest = header_bytes(tensors, metadata), Sha256()
+        head, digest = header_bytes(tensors, metadata), Digest()
 
         def blocks() -> Iterator[bytes | memoryview]:
             for block in chain([head], data):

@@ -7,14 +7,15 @@ import hashlib
 import logging
 import os
 import sys
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from http.client import HTTPException
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final, NamedTuple
 from urllib.error import HTTPError, URLError
 from urllib.request import urlopen
+
+from filelock import FileLock
 
 from fedjob_client.errors import DataError, one_line
 
@@ -74,7 +75,7 @@ def fetched(name: str) -> Path:
         return folder
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        with _locked(folder):
+        with FileLock(folder / ".lock"):
             _log.info("downloading %s to %s", name, folder)
             fetch(name, folder)
     except OSError as error:
@@ -86,16 +87,6 @@ def is_complete(name: str, folder: Path) -> bool:
     """Return whether a folder has all files of a data set, by their sizes."""
     files = PUBLISHED[name].files
     return all((folder / file.name).is_file() and (folder / file.name).stat().st_size == file.size for file in files)
-
-
-@contextmanager
-def _locked(folder: Path) -> Iterator[None]:
-    with (folder / ".lock").open("w") as lock:
-        if sys.platform != "win32":
-            import fcntl  # noqa: PLC0415 - not available on Windows
-
-            fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
 
 
 def fetch(name: str, folder: Path, *, base: str | None = None) -> list[Path]:

@@ -6,7 +6,6 @@
 
 import sys
 from functools import cache, partial
-from pkgutil import resolve_name
 from typing import Final
 
 import numpy as np
@@ -15,7 +14,7 @@ from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_gen
 from fedjob_client.data.partition import held_out_part, owners, partition
 from fedjob_client.errors import DataError
 from fedjob_client.parameters import read_parameters
-from fedjob_protocol.builtin import DATA_SETS, PLACES
+from fedjob_protocol.builtin import DATA_SETS, implementation
 from fedjob_protocol.client_api import ClientShare, Survey, SurveyRequest
 from fedjob_protocol.config import DataConfig, Role
 
@@ -77,7 +76,7 @@ def _source(config: DataConfig, seed: int, index: int) -> Source:
         raise DataError(f"data.name: {config.name!r} is not known; known: {', '.join(DATA_SETS)}")
     kind = DATA_SETS[config.name]
     parameters = read_parameters(kind, config.parameters, where="data.parameters", error=DataError)
-    source: Source = resolve_name(PLACES[config.name])(config, parameters, seed, index)
+    source: Source = implementation(config.name)(config, parameters, seed, index)
     return source
 
 

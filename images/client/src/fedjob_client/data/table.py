@@ -19,12 +19,12 @@ from pathlib import Path
 from typing import Annotated, Final, TypeAlias
 
 import numpy as np
-from pydantic import Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
+from pydantic import Field
 
 from fedjob_client.data.dataset import MAX_CLASSES, Array, Source, Split, class_labels, path_of, random_generator
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import DataConfig
-from fedjob_protocol.declaration import built_in
+from fedjob_protocol.declaration import built_in, either
 from fedjob_protocol.wire import Message
 
 MAX_FILE_BYTES: Final = 4 << 30
@@ -38,26 +38,12 @@ SPLIT_SEED: Final = 4180
 Side: TypeAlias = Annotated[int, Field(ge=1, le=65_536)]
 """Height or width of an image in pixels, or its number of channels."""
 Names: TypeAlias = Annotated[tuple[str, ...], Field(min_length=2, max_length=MAX_CLASSES)]
-
-
-def _either(expected: str) -> WrapValidator:
-    """Replace the errors of each member of a union by one message."""
-
-    def check(value: object, handler: ValidatorFunctionWrapHandler) -> object:
-        try:
-            return handler(value)
-        except ValidationError:
-            raise ValueError(f"expected {expected}") from None
-
-    return WrapValidator(check)
-
-
 Column: TypeAlias = Annotated[
-    Annotated[int, Field(ge=0, strict=True)] | str | None, _either("the name of a column, or its number from 0,")
+    Annotated[int, Field(ge=0, strict=True)] | str | None, either("the name of a column, or its number from 0,")
 ]
 Classes: TypeAlias = Annotated[
     Annotated[int, Field(ge=2, le=MAX_CLASSES, strict=True)] | Names | None,
-    _either(f"the number of classes, 2 to {MAX_CLASSES}, or the list of their names"),
+    either(f"the number of classes, 2 to {MAX_CLASSES}, or the list of their names"),
 ]
 
 
