@@ -232,14 +232,10 @@ def info(
 ) -> ClientInfo:
     """Build a client's info response."""
     return ClientInfo(
-        protocol=1,
-        version="0",
         job_uid=UID,
         role=role,
         index=index,
         name=f"clients-{index}",
-        group="clients",
-        boot_id=f"client-boot-{index}",
         backend=backend,
         examples=examples,
     )
@@ -323,7 +319,7 @@ class SeenBuilder:
         known = digest or chain_digest(committed)
         checkpoint = CheckpointInfo(round=committed, digest=known, parent=None, bytes=1000) if committed >= 0 else None
         values: dict[str, Any] = {"job_uid": None if committed < 0 else UID, **fields}
-        state = AggregatorState(protocol=1, version="0", term=term, boot_id=boot, committed=checkpoint, **values)
+        state = AggregatorState(version="0", term=term, boot_id=boot, committed=checkpoint, **values)
         return self.pod(pod(PodRole.AGGREGATOR))._answered(state)
 
     def ready(

@@ -309,7 +309,6 @@ class SceneMaker:
         known = self.job.status.rounds.committed
         committed = self._mostly(known, known + 1, known - 1)
         return AggregatorState(
-            protocol=1,
             version="0",
             job_uid=UID if self._maybe(0.97) else self._pick((None, "another-uid")),
             term=self._mostly(1, 0, 2, 9),

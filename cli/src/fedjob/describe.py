@@ -9,7 +9,6 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from fedjob import CommandError, answer, say
-from fedjob.engine import utc_now
 from fedjob.kubectl import Document, Kubectl, opened
 from fedjob.progress import rounded, seconds_left, slow_round
 from fedjob_operator.api.status import Summary
@@ -18,6 +17,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import LoggedFailure
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import Reason
 
 UNSEEN_AFTER: Final = timedelta(seconds=20)

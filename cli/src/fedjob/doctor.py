@@ -9,9 +9,9 @@ from typing import Final
 from typing_extensions import override
 
 from fedjob import EXIT_FAILED, CommandError, answer
-from fedjob.engine import utc_now
 from fedjob.kubectl import RESOURCE, Document, Kubectl
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_protocol.process import utc_now
 
 LEASE: Final = "fedjob-operator"
 OLD_LEASE: Final = timedelta(seconds=30)

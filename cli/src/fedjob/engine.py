@@ -8,7 +8,6 @@ import socket
 import ssl
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -22,15 +21,11 @@ from fedjob_operator.api.spec import External
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.context import LOCAL
 from fedjob_operator.reconcile import OnChange, Reconciler
-from fedjob_protocol.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
+from fedjob_protocol.concurrency import background
+from fedjob_protocol.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen, utc_now
 from fedjob_protocol.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
 
 Result = TypeVar("Result")
-
-
-def utc_now() -> datetime:
-    """Return the time in UTC."""
-    return datetime.now(UTC)
 
 
 def check_registration(host: str, groups: Sequence[External] = ()) -> None:
@@ -158,11 +153,10 @@ async def execute(
                 await stopped.wait()
                 reconciler.stop()
 
-        stopping = asyncio.create_task(stop())
         try:
-            job = await reconciler.run()
+            async with background(stop(), "stop"):
+                job = await reconciler.run()
         finally:
-            stopping.cancel()
             await pods.close()
     if job is None:
         raise CommandError(f"{folder.job_file} was removed while the job was running")

@@ -42,18 +42,16 @@ class RunFolder:
 
     def __init__(self, path: Path) -> None:
         self.path = path
+        self.target = shlex.quote(str(path))
+        """Name of the run in commands."""
+        self.job_file = path / JOB_FILE
+        """The resource with its status, as JSON."""
+        self.page_file = path / "run" / "page"
+        """The URL of the page while `fedjob run` runs the job."""
+        self.continuation_file = path / "run" / "continue"
+        """The command that continues the job, once it is interrupted or has failed."""
         self._ends: dict[Path, tuple[int, int]] = {}
         """Lines and bytes of each log that were read, so that only new ones are read again."""
-
-    @property
-    def target(self) -> str:
-        """Name of the run in commands."""
-        return shlex.quote(str(self.path))
-
-    @property
-    def job_file(self) -> Path:
-        """The resource with its status, as JSON."""
-        return self.path / JOB_FILE
 
     def prepare(self) -> FileLock:
         """Create the folder and its subfolders, lock it, and remove the run-time files of an earlier run.
@@ -89,16 +87,6 @@ class RunFolder:
             return False
         lock.release()
         return False
-
-    @property
-    def page_file(self) -> Path:
-        """The URL of the page while `fedjob run` runs the job."""
-        return self.path / "run" / "page"
-
-    @property
-    def continuation_file(self) -> Path:
-        """The command that continues the job, once it is interrupted or has failed."""
-        return self.path / "run" / "continue"
 
     def continuation(self) -> str:
         """Return the command that continues the job; empty if there is none."""

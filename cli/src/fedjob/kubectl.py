@@ -15,7 +15,7 @@ from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 from urllib.parse import urlencode
@@ -40,6 +40,7 @@ from fedjob_operator.core.finished import SERVE_UNTIL
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import LoggedFailure, LoggedFailures, RoundLog, RoundRecord
+from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import Reason
 
 RESOURCE: Final = "federatedjobs.fedjob.dev"
@@ -295,7 +296,7 @@ class ClusterJob:
         if is_finished(job.status):
             if job.status.start_time is None:
                 raise CommandError(f"job {self._name} never started a round: {job.status.phase}: {job.status.message}")
-            until = f"{SERVE_UNTIL}={datetime.now(UTC) + SERVED:%Y-%m-%dT%H:%M:%SZ}"  # noqa: TID251 - an edge
+            until = f"{SERVE_UNTIL}={utc_now() + SERVED:%Y-%m-%dT%H:%M:%SZ}"
             try:
                 self._kubectl.run("annotate", RESOURCE, self._name, "--overwrite", until)
             except CommandError as failure:

@@ -15,7 +15,6 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from fedjob import EXIT_FAILED, CommandError, answer, say
-from fedjob.engine import utc_now
 from fedjob.folder import RunFolder
 from fedjob.kubectl import RESOURCE, Kubectl, parse_job
 from fedjob_operator.api.status import FederatedJobStatus, RecentRound
@@ -23,6 +22,7 @@ from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_operator.core.context import NOT_LISTED, ORDINARY
+from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import ROUTINE
 from fedjob_protocol.wire import printable
 

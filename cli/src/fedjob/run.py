@@ -17,16 +17,9 @@ from uuid import uuid4
 
 from pydantic.alias_generators import to_camel
 
-from fedjob import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, answer, say, wants_json
+from fedjob import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, answer, file_errors, say, wants_json
 from fedjob.child import run_module
-from fedjob.engine import (
-    check_registration,
-    execute,
-    interruptible,
-    open_address,
-    public_url,
-    utc_now,
-)
+from fedjob.engine import check_registration, execute, interruptible, open_address, public_url
 from fedjob.folder import RunFolder, choose
 from fedjob.init import FLOWER_TRAINER, app_document
 from fedjob.manifest import ManifestError, check_document, load_manifest, with_layout
@@ -47,6 +40,7 @@ from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, STRATEGIES
 from fedjob_protocol.config import CONFIG_VARIABLE
 from fedjob_protocol.declaration import ENTRY_POINTS
 from fedjob_protocol.forkserver import ForkServer
+from fedjob_protocol.process import utc_now
 from fedjob_protocol.registration import REGISTRATION_TOKEN_VARIABLE
 
 MANIFEST_FOLDER_ANNOTATION = "fedjob.dev/manifest-folder"
@@ -90,10 +84,8 @@ def run(options: RunOptions, forks: ForkServer) -> int:
     _fetch_missing(wanted)
     folder = choose(wanted.metadata.name, options.folder, resume=options.resume)
     with folder.prepare():
-        try:
+        with file_errors(folder.job_file):
             job = _resumed(wanted, folder) if options.resume else created(wanted, folder, home_of(options.file))
-        except OSError as error:
-            raise CommandError(f"{folder.job_file} cannot be written: {error.strerror or error}") from error
         for note in [*local_notes(wanted), *_flower_notes(wanted)]:
             say(f"note: {note}")
         say(f"{job.metadata.name}: {folder.path}")

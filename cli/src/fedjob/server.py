@@ -18,14 +18,7 @@ from pydantic import ValidationError
 
 from fedjob import EXIT_USAGE, CommandError, answer, file_errors, say
 from fedjob.child import last_line, request, start_predictor
-from fedjob.engine import (
-    check_registration,
-    execute,
-    interruptible,
-    open_address,
-    public_url,
-    utc_now,
-)
+from fedjob.engine import check_registration, execute, interruptible, open_address, public_url
 from fedjob.folder import RunFolder
 from fedjob.manifest import ManifestError, load_manifest
 from fedjob.progress import Display
@@ -42,8 +35,10 @@ from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_protocol import routes
+from fedjob_protocol.concurrency import background
 from fedjob_protocol.credentials import credential, pod_holder
 from fedjob_protocol.forkserver import ForkServer
+from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import NO_QUORUM
 from fedjob_protocol.registration import (
     MAX_HISTORY,
@@ -299,16 +294,15 @@ class Server:
         """Serve without a job until a session was requested, and create its job."""
         folder = self._session(len(self._history)) if self._history else self._folder
         pods = LocalPods(replace(self._settings, folder=folder.path.resolve()), clock=utc_now)
-        tasks = [asyncio.create_task(work) for work in (self._keep_aggregator(pods), self._accept_request())]
-        starting = asyncio.create_task(self._request_first())
         try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
-                task.result()
+            async with (
+                background(self._keep_aggregator(pods), "aggregator") as keeping,
+                background(self._accept_request(), "requests") as accepting,
+                background(self._request_first(), "first request"),
+            ):
+                done, _ = await asyncio.wait([keeping, accepting], return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.gather(*done)
         finally:
-            for task in (*tasks, starting):
-                task.cancel()
-            await asyncio.gather(*tasks, starting, return_exceptions=True)
             await pods.close()
 
     async def _keep_aggregator(self, pods: LocalPods) -> NoReturn:
@@ -424,7 +418,6 @@ class Server:
         before = self._history[-1].before
         self._state = SessionState.CLIENTS_TRAINING
         self._stopped.clear()
-        reporting = asyncio.create_task(self._report_changes())
         try:
             with folder.prepare(), closing(Display()) as display:
                 # `fedjob stop` posts to "stop" below this URL.
@@ -435,13 +428,11 @@ class Server:
                     display.update(job, earlier)
 
                 settings = replace(self._settings, folder=folder.path.resolve())
-                job = await execute(settings, on_change, stopped=self._stopped)
+                async with background(self._report_changes(), "reports"):
+                    job = await execute(settings, on_change, stopped=self._stopped)
             self._note(session_record(number, job, before), job.status)
         except CommandError as error:
             self._message = str(error)
-        finally:
-            reporting.cancel()
-            await asyncio.gather(reporting, return_exceptions=True)
         say(f"session {number} has finished: {self._message}")
 
     def _note(self, record: SessionRecord, status: FederatedJobStatus) -> None:

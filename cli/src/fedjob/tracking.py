@@ -14,12 +14,12 @@ from threading import Thread
 from typing import Any, Final, TypeAlias
 
 from fedjob import EXIT_USAGE, CommandError, file_errors, say
-from fedjob.engine import utc_now
 from fedjob.folder import RunFolder
 from fedjob.show import fields_of
 from fedjob_operator.api.types import Phase, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.process import utc_now
 
 MAX_CLIENTS: Final = 50
 """Limit of the clients with curves of their own, the first by index."""

@@ -50,6 +50,7 @@ from fedjob_operator.core.context import Platform
 from fedjob_operator.core.observed import PodView
 from fedjob_operator.ports import CallError, Programs
 from fedjob_operator.reconcile import OnChange, Reconciler
+from fedjob_protocol.concurrency import background
 from fedjob_protocol.errors import FedJobError, backoff_seconds
 from fedjob_protocol.process import task_fields
 
@@ -307,17 +308,6 @@ class Dependencies:
     """Held while the refusal of an invalid spec is written."""
     without_room: set[str] = field(default_factory=set)
     """Unique ids of the pods that wait for resources that others hold."""
-
-
-@contextlib.asynccontextmanager
-async def background(work: Coroutine[Any, Any, None], name: str) -> AsyncIterator[asyncio.Task[None]]:
-    """Run a task alongside the body, and cancel it at the end."""
-    task = asyncio.get_running_loop().create_task(work, name=name)
-    try:
-        yield task
-    finally:
-        task.cancel()
-        await asyncio.wait({task})
 
 
 class JobDriver:

@@ -53,6 +53,7 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
 )
 from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, TaskView
+from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, backoff_seconds
 
 log = logging.getLogger(__name__)
@@ -535,11 +536,7 @@ class Reconciler:
         """Wait until an invalid resource is changed."""
         log.warning("the job is invalid: %s; waiting until it is changed", error)
         self._reported = None
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(REREAD_SECONDS):
-                while self._reported is None:
-                    self._woken.clear()
-                    await self._woken.wait()
+        await wait_while(lambda: self._reported is None, self._woken, REREAD_SECONDS)
 
     async def _wait(self, decision: Step, now: datetime, held_back: float) -> None:
         """Wait for an event, but not beyond the time that the decision names."""

@@ -12,7 +12,6 @@ import socket
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
@@ -34,11 +33,13 @@ from fedjob_operator.api.status import Images
 from fedjob_operator.api.types import Document, as_object
 from fedjob_operator.build.names import MANAGED_BY_LABEL, MANAGER
 from fedjob_operator.core.context import Platform
-from fedjob_operator.driver import END_SECONDS, Dependencies, JobDriver, Supervisor, Watches, background
+from fedjob_operator.driver import END_SECONDS, Dependencies, JobDriver, Supervisor, Watches
 from fedjob_operator.health import HealthServer, Heart, ProbeResult
 from fedjob_operator.ports import Programs
+from fedjob_protocol.concurrency import background
 from fedjob_protocol.errors import FedJobError
-from fedjob_protocol.options import PORT, Option, ProgramSettings
+from fedjob_protocol.options import PORT, CommandSettings, Option
+from fedjob_protocol.process import utc_now
 from fedjob_protocol.routes import METRICS_PORT
 
 log = logging.getLogger(__name__)
@@ -78,7 +79,7 @@ def own_identity() -> str:
     return f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
 
 
-class OperatorSettings(ProgramSettings):
+class OperatorSettings(CommandSettings):
     """Settings of an operator."""
 
     log_format: Annotated[str, Option(click.Choice(["text", "json"]))] = "text"
@@ -107,11 +108,6 @@ class OperatorSettings(ProgramSettings):
     """Kubeconfig file.  [default: the pod's ServiceAccount, or that of kubectl]"""
     context: Annotated[str | None, Option()] = None
     """Context of the kubeconfig.  [default: the current one]"""
-
-
-def utc_now() -> datetime:
-    """Return the time in UTC."""
-    return datetime.now(UTC)  # noqa: TID251 - the edge that hands the clock in
 
 
 async def serve(settings: OperatorSettings) -> None:

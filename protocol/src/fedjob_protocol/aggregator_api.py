@@ -456,7 +456,6 @@ class CheckpointInfo(Answer):
 class AggregatorState(Answer):
     """Answer of ``GET /v1/state``."""
 
-    protocol: int
     version: str
     job_uid: str | None
     """``None`` before the first round."""

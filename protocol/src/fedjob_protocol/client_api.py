@@ -147,14 +147,10 @@ class EvaluationView(Answer):
 class ClientInfo(Answer):
     """Answer of ``GET /v1/info``."""
 
-    protocol: int
-    version: Line
     job_uid: str | None
     role: Line
     index: int
     name: Line
-    group: Line
-    boot_id: str
     backend: Literal["cpu", "gpu"]
     examples: int | None = None
     """Number of training examples; the median over the clients limits the weight of updates."""

@@ -15,17 +15,14 @@ EXIT_LIFELINE: Final = 3
 """Exit code of a program whose parent is gone."""
 
 
-def hold_lifeline(environment: Mapping[str, str]) -> threading.Thread | None:
+def hold_lifeline(environment: Mapping[str, str]) -> None:
     """Exit with `EXIT_LIFELINE` as soon as standard input ends, if ``FEDJOB_LIFELINE=stdin`` is set.
 
     The parent holds the other end of the pipe; the kernel closes it however the parent dies. Nothing is flushed or
     logged: a write could block forever on a pipe without a reader, and results that count are durable already.
     """
-    if environment.get(LIFELINE_VARIABLE) != LIFELINE_ON_STDIN:
-        return None
-    thread = threading.Thread(target=_watch, name="lifeline", daemon=True)
-    thread.start()
-    return thread
+    if environment.get(LIFELINE_VARIABLE) == LIFELINE_ON_STDIN:
+        threading.Thread(target=_watch, name="lifeline", daemon=True).start()
 
 
 def _watch() -> NoReturn:

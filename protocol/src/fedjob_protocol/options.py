@@ -26,7 +26,7 @@ class Option:
         self.arguments = {"type": parser, "show_default": True, "show_envvar": True, **arguments}
 
 
-class ProgramSettings(BaseModel):
+class CommandSettings(BaseModel):
     """Settings of every program."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", use_attribute_docstrings=True)
@@ -46,7 +46,7 @@ class ProgramSettings(BaseModel):
         return found
 
 
-class ServerSettings(ProgramSettings):
+class ServerSettings(CommandSettings):
     """Settings of client and aggregator."""
 
     host: Annotated[str, Option()] = "127.0.0.1"

@@ -51,6 +51,11 @@ task_fields: ContextVar[Mapping[str, object]] = ContextVar("task_fields", defaul
 """Fields of each line of this asyncio task, such as the job that it runs."""
 
 
+def utc_now() -> datetime:
+    """Return the time in UTC."""
+    return datetime.now(UTC)  # noqa: TID251 - the edges of the programs pass this clock on
+
+
 class PrintableFormatter(logging.Formatter):
     """Log formatter that removes control characters, since records may quote peers."""
 

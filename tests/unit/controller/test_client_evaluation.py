@@ -5,11 +5,11 @@ import pytest
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import Evaluate, RecordEvaluation
 from fedjob_operator.core.evaluation import combined
-from fedjob_protocol.aggregator_api import ClientEvaluation, EvaluationReport, ModelReference
+from fedjob_protocol.aggregator_api import ClientEvaluation, ModelReference
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluationState, EvaluationView
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
-from tests.support.builders import UID, a_job, at, chain_digest, of_type, only, record, seen, settled
+from tests.support.builders import a_job, at, chain_digest, of_type, only, record, seen, settled
 
 BASE = ModelReference(round=1, digest=chain_digest(1))
 BY_CLIENTS = a_job().rounds(5).having(evaluation={"modes": ["Clients"], "deadlineSeconds": 60}).objective()
@@ -143,9 +143,3 @@ def test_the_order_of_the_answers_does_not_matter():
     forwards = combined(items)
     backwards = combined(items[::-1])
     assert forwards == backwards
-
-
-def test_an_older_aggregator_receives_no_unknown_fields():
-    plain = EvaluationReport(job_uid=UID, term=1, digest=chain_digest(1), metrics={"loss": 1.0})
-    assert "clients" not in plain.model_dump_json(by_alias=True)
-    assert "spread" not in plain.model_dump_json(by_alias=True)

@@ -75,7 +75,6 @@ def holding(
     if newest is not None:
         info = CheckpointInfo(round=newest.round, digest=newest.digest, parent=newest.parent, bytes=1000)
     state = AggregatorState(
-        protocol=1,
         version="0",
         job_uid=UID,
         term=term,

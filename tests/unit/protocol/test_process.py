@@ -4,6 +4,7 @@ import json
 import logging
 import subprocess
 import sys
+import threading
 
 import pytest
 
@@ -42,8 +43,9 @@ def test_an_unknown_host_is_one_clear_line():
 
 
 def test_no_lifeline_is_held_unless_asked_for():
-    assert hold_lifeline({}) is None
-    assert hold_lifeline({"FEDJOB_LIFELINE": "no"}) is None
+    hold_lifeline({})
+    hold_lifeline({"FEDJOB_LIFELINE": "no"})
+    assert "lifeline" not in [thread.name for thread in threading.enumerate()]
 
 
 @pytest.mark.parametrize("program", ["fedjob_client", "fedjob_aggregator"])

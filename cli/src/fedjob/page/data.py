@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from fedjob import CommandError
 from fedjob.describe import description, timeline
-from fedjob.engine import utc_now
 from fedjob.kubectl import Source
 from fedjob.models import choose_round
 from fedjob.show import fields_of
@@ -16,6 +15,7 @@ from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.context import client_indices, client_name
 from fedjob_protocol.aggregator_api import LoggedFailure, RoundRecord
+from fedjob_protocol.process import utc_now
 
 Row = dict[str, Any]
 MAX_NAMED: Final = 20

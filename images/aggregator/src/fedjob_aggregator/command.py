@@ -4,7 +4,6 @@ import os
 import secrets
 import socket
 import sys
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +29,7 @@ from fedjob_protocol.process import (
     listen,
     log_to_stderr,
     stop_on_signals,
+    utc_now,
 )
 from fedjob_protocol.registration import (
     EXTERNAL_GROUPS_VARIABLE,
@@ -101,7 +101,7 @@ def serve(settings: Settings, listening: socket.socket, metrics: MetricsRecorder
     boot_id = secrets.token_hex(8)
     try:
         with stop_on_signals(lambda: exit_now(0)):  # large checkpoints take a while to be verified
-            service = create_service(settings, boot_id=boot_id, wall_clock=_wall_clock, metrics=metrics)
+            service = create_service(settings, boot_id=boot_id, wall_clock=utc_now, metrics=metrics)
     except FolderError as error:
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         leave_termination(os.environ, error.reason, str(error))
@@ -130,7 +130,3 @@ def serve(settings: Settings, listening: socket.socket, metrics: MetricsRecorder
     server = Server(server_config(app, AggregatorProtocol), started=started, stopping=stopping)
     server.run([plain])
     exit_now(0)  # cuts off a commit that is being written: the one before it counts, as after any crash
-
-
-def _wall_clock() -> datetime:
-    return datetime.now(UTC)  # noqa: TID251 - the edge

@@ -22,6 +22,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedjob_aggregator.storage.disk import Disk
 from fedjob_protocol.aggregator_api import KnownMember, Member
+from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.credentials import PEER, credential, holder_of, member_holder
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.registration import (
@@ -236,18 +237,14 @@ class Registrations:
         self._writing = asyncio.Lock()
         self._counted_at, self._count = -math.inf, 0
         self._warned_at = -math.inf
-        self._began, self._are_back = clock(), asyncio.Event()
+        self._began, self._changed = clock(), asyncio.Event()
         self._load(self._expected(self._read()))
 
     def _load(self, entries: Iterable[Registration]) -> None:
         """Replace all entries."""
         self._entries = {entry.identity: entry for entry in entries}
         self._running = {entry.boot_id: entry.identity for entry in self._entries.values() if entry.boot_id}
-        self._note_returns()
-
-    def _note_returns(self) -> None:
-        if not self._are_back.is_set() and not any(entry.is_expected for entry in self._entries.values()):
-            self._are_back.set()
+        self._changed.set()
 
     # Credentials
 
@@ -409,7 +406,7 @@ class Registrations:
         self._entries[entry.identity] = entry
         if entry.boot_id is not None:
             self._running[entry.boot_id] = entry.identity
-        self._note_returns()
+        self._changed.set()
 
     def _remove(self, entry: Registration) -> None:
         del self._entries[entry.identity]
@@ -536,9 +533,8 @@ class Registrations:
 
     async def settled(self) -> None:
         """Wait for the clients that were there before a restart; they return within `RETURN_SECONDS` or not at all."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(max(self._began + RETURN_SECONDS - self._clock(), 0.0)):
-                await self._are_back.wait()
+        seconds = max(self._began + RETURN_SECONDS - self._clock(), 0.0)
+        await wait_while(lambda: any(entry.is_expected for entry in self._entries.values()), self._changed, seconds)
 
     async def replace_lost(self, places: int) -> None:
         """Let connected members without a place in the session take those of lost ones."""

@@ -7,7 +7,6 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final, assert_never
 
@@ -62,6 +61,7 @@ from fedjob_protocol.aggregator_api import (
     RoundSpec,
     RoundView,
 )
+from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.process import program_fields
 from fedjob_protocol.round import RoundState
@@ -100,6 +100,7 @@ class Service:
         self._metrics = metrics
         self._replica = replica
         self._changed = asyncio.Event()
+        """Lets all waiting requests check their conditions."""
         self.state = State(boot_id=boot_id, job_uid=store.manifest.job_uid, term=store.manifest.term)
         """State of the machine; changed by this class alone."""
         self._resume(store.record)
@@ -192,15 +193,7 @@ class Service:
 
     async def _wait_while(self, condition: Callable[[], bool], seconds: float) -> None:
         """Wait until a condition on the state is false, the time is over, or the program stops."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while condition() and not self._stopping:
-                    await self._changed.wait()
-
-    def _wake(self) -> None:
-        """Let all waiting requests check their conditions."""
-        self._changed.set()
-        self._changed = asyncio.Event()
+        await wait_while(lambda: condition() and not self._stopping, self._changed, seconds)
 
     # Requests of the operator, one at a time
 
@@ -334,7 +327,7 @@ class Service:
         if self._replica is not None:
             self._replica.follower.stop()
         self._receiver.stop_all(Refusal(ErrorCode.UNAVAILABLE, "the aggregator is stopping"))
-        self._wake()
+        self._changed.set()
         self._cancel_timers()
         self._writer.stop()
         self._receiver.stop()
@@ -393,7 +386,7 @@ class Service:
                 elif leadership.leader is not None:
                     await self._follow(replica, leadership)
                 replica.appoint(leadership)
-                self._wake()
+                self._changed.set()
             return self.overview()
 
     async def _lead(self, replica: Replica, leadership: Leadership) -> None:
@@ -441,18 +434,17 @@ class Service:
         if progress.job_uid != self.state.job_uid:
             raise Refusal(ErrorCode.WRONG_JOB, f"this aggregator serves job {self.state.job_uid}")
         replica.hear(name, progress, self.state)
-        self._wake()
+        self._changed.set()
         await self._wait_while(lambda: replica.is_equal(progress) and replica.leads(self.state), wait_seconds)
         self.check_leads()
         return replica.holdings(self.state).model_copy(update={"members": self.registrations.known()})
 
     async def _acknowledged(self) -> None:
         """Wait until enough aggregators hold the newest checkpoint."""
-        if self._replica is not None:
-            self._replica.begin_waiting()
-            self._wake()
-            while not self._replica.counts(self.state):
-                await self._changed.wait()
+        if replica := self._replica:
+            replica.begin_waiting()
+            self._changed.set()
+            await wait_while(lambda: not replica.counts(self.state), self._changed, None)
 
     # The machine
 
@@ -460,7 +452,7 @@ class Service:
         """Continue after the round of a record; an attempt is lost."""
         is_closed = record is not None and record.round <= self.store.log.last_round
         self.state = restored(self.state, record, is_closed=is_closed, best=self.store.manifest.best)
-        self._wake()
+        self._changed.set()
 
     def _apply(self, event: Event) -> "list[asyncio.Future[Any]]":
         """Apply an event and return the steps that it started."""
@@ -470,7 +462,7 @@ class Service:
         self._log_failures(before.current, event)
         futures = [future for command in following.commands if (future := self._perform(command)) is not None]
         if before.current is not self.state.current or before.last is not self.state.last:
-            self._wake()
+            self._changed.set()
             if self.state.current is not None and self.state.current.state is RoundState.ABANDONED:
                 self._writer.release()
         return futures

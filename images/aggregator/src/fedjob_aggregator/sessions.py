@@ -3,11 +3,10 @@
 import asyncio
 import math
 import time
-from collections.abc import Callable
-from contextlib import suppress
 from typing import Final
 
 from fedjob_aggregator.registrations import Registrations
+from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.registration import SessionOrder, SessionReport, SessionState, TrainingRequest
 
@@ -65,7 +64,7 @@ class TrainingDesk:
         try:
             clients = await self._registrations.compact(self._places)
             order = self._order = SessionOrder(session=number, request=request, clients=clients)
-            self._wake()
+            self._changed.set()
             await self._until_accepted(number)
         finally:
             self._order = None
@@ -85,7 +84,7 @@ class TrainingDesk:
 
     async def first_report(self) -> None:
         """Wait a while for the driver's first report after the start: a session may be running."""
-        await self._wait_while(lambda: self._reported < 0, FIRST_SECONDS)
+        await wait_while(lambda: self._reported < 0, self._changed, FIRST_SECONDS)
 
     def _check_ready(self) -> None:
         """Refuse a request if no session can start now."""
@@ -99,7 +98,9 @@ class TrainingDesk:
             raise Refusal(ErrorCode.UNAVAILABLE, f"{detail} and CLIENT_URL")
 
     async def _until_accepted(self, number: int) -> None:
-        await self._wait_while(lambda: self.report.session < number and self.report.refused is None, TAKE_SECONDS)
+        await wait_while(
+            lambda: self.report.session < number and self.report.refused is None, self._changed, TAKE_SECONDS
+        )
         if self.report.refused is not None:
             raise Refusal(ErrorCode.UNAVAILABLE, f"the session cannot start: {self.report.refused}")
         if self.report.session < number:
@@ -112,7 +113,7 @@ class TrainingDesk:
         if report.is_waiting and report.history:
             await self._registrations.replace_lost(report.history[-1].clients)
         declined = self._order if report.refused is not None else None
-        self._wake()
+        self._changed.set()
         if report.session == self._stopped and report.state is SessionState.CLIENTS_TRAINING:
             return SessionOrder(stops=True)
 
@@ -121,15 +122,5 @@ class TrainingDesk:
             is_new = order is not None and order is not declined and (order.session or 0) > report.session
             return order if is_new else None
 
-        await self._wait_while(lambda: new_order() is None, wait_seconds)
+        await wait_while(lambda: new_order() is None, self._changed, wait_seconds)
         return new_order() or SessionOrder()
-
-    async def _wait_while(self, condition: Callable[[], bool], seconds: float) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while condition():
-                    await self._changed.wait()
-
-    def _wake(self) -> None:
-        self._changed.set()
-        self._changed = asyncio.Event()

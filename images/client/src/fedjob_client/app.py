@@ -4,7 +4,7 @@ import asyncio
 import logging
 import socket
 from collections.abc import AsyncIterator, Collection
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Final
 
@@ -19,6 +19,7 @@ from fedjob_client.settings import Settings
 from fedjob_client.transfer import open_session
 from fedjob_client.worker import Loaded
 from fedjob_protocol import routes
+from fedjob_protocol.concurrency import background
 from fedjob_protocol.config import Role
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.http_application import Application
@@ -48,20 +49,14 @@ def create_app(
 
     @asynccontextmanager
     async def lifespan(app: Application) -> AsyncIterator[None]:
-        async with open_session(settings.aggregator_token, settings.server_ca) as session:
+        async with open_session(settings.aggregator_token, settings.server_ca) as session, AsyncExitStack() as stack:
             service = Service(settings, loaded, session, recorder or MetricsRecorder())
             app.state.service = api.state.service = service
-            member = None
+            stack.push_async_callback(service.close)
             if settings.server_urls:
-                member = asyncio.create_task(Membership(service, api).run())
+                member = await stack.enter_async_context(background(Membership(service, api).run(), "membership"))
                 member.add_done_callback(_end_with)
-            try:
-                yield
-            finally:
-                if member is not None:
-                    member.cancel()
-                    await asyncio.gather(member, return_exceptions=True)
-                await service.close()
+            yield
 
     routers = [simple_router] if settings.server_urls else [job_router, simple_router]
     is_server = loaded is not None and loaded.config.role is Role.SERVER

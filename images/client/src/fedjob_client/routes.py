@@ -104,14 +104,10 @@ async def info(request: Request) -> Response:
         return answer(service.last_info)
     config = None if loaded is None else loaded.config
     service.last_info = ClientInfo(
-        protocol=routes.PROTOCOL_VERSION,
-        version=routes.__version__,
         job_uid=config.job_uid if config else None,
         role=config.role if config else Role.TRAINER,
         index=config.index if config else index,
         name=config.name if config else f"client-{index}",
-        group=config.group if config else "clients",
-        boot_id=service.boot_id,
         backend=backend_of(service),
         **({} if loaded is None else _examples(loaded)),
     )

@@ -3,7 +3,6 @@
 import asyncio
 import logging
 import uuid
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -25,6 +24,7 @@ from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.client_api import ClientInfo, ModelOrigin
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.process import utc_now
 
 _log = logging.getLogger(__name__)
 
@@ -140,7 +140,7 @@ class Service:
         """Write a line about a job or a task to the site's record; return whether it is new."""
         if not self.is_outside:
             return True
-        now = datetime.now(UTC)  # noqa: TID251 - the edge
+        now = utc_now()
         server = self.transfer.server_url
         return self._record.add(
             Entry(at=now, server=server, job=job, task=task, round=round_number, refused=refused, sent_bytes=sent_bytes)

@@ -58,20 +58,11 @@ DEFAULT_PAGE: Final = 100
 LARGEST_PAGE: Final = 1000
 
 CLIENT: Final = parameter("client", "path", "Index of the client.")
-UPLOAD_HEADERS: Final = (
-    parameter(routes.JOB_HEADER, "header", "The job's uid.", required=True, kind="string"),
-    parameter(routes.TERM_HEADER, "header", "The operator's term, from the task.", required=True),
-    parameter(routes.ATTEMPT_HEADER, "header", "The attempt, from the task.", required=True),
-    parameter(routes.BOOT_HEADER, "header", "The aggregator's boot id, from the task.", required=True, kind="string"),
-    parameter(routes.DIGEST_HEADER, "header", "`xxh3-128:` and 32 hexadecimal digits.", required=True, kind="string"),
-    parameter(routes.EXAMPLES_HEADER, "header", "Number of training examples.", required=True),
-    parameter(
-        routes.TRAINING_HEADER,
-        "header",
-        "Details of the training for the round log: a `TrainingReport` as JSON.",
-        kind="string",
-    ),
-)
+UPLOAD_HEADERS: Final = [
+    parameter(str(field.alias), "header", field.description, required=name != "training", kind="string")
+    for name, field in UploadHeaders.model_fields.items()
+    if field.description
+]
 
 
 class Accepted(Answer):

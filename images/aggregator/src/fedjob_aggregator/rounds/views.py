@@ -18,7 +18,7 @@ from fedjob_protocol.aggregator_api import (
     Weighting,
 )
 from fedjob_protocol.round import RoundState
-from fedjob_protocol.routes import PROTOCOL_VERSION, __version__
+from fedjob_protocol.routes import __version__
 
 MAX_JUDGEMENTS: Final = 1000
 """Most judgements in one record."""
@@ -67,7 +67,6 @@ def overview(
     elif state.last is not None:
         current = committed_view(state.boot_id, state.last.record, state.last.state)
     return AggregatorState(
-        protocol=PROTOCOL_VERSION,
         version=__version__,
         job_uid=state.job_uid,
         term=state.term,

@@ -74,7 +74,6 @@ def fetched(name: str) -> Path:
     if is_complete(name, folder):
         return folder
     try:
-        folder.mkdir(parents=True, exist_ok=True)
         with FileLock(folder / ".lock"):
             _log.info("downloading %s to %s", name, folder)
             fetch(name, folder)
