@@ -16,6 +16,8 @@ POLL_SECONDS: Final = 25.0
 """Longest time that a member waits for requests before it asks again. Many proxies cut a connection after 60 s."""
 LOST_SECONDS: Final = 30.0
 """Time without a poll after which a member counts as lost."""
+RETURN_SECONDS: Final = 7.0
+"""Time for members to return after a restart; they try again after up to 5 s."""
 
 MAX_REQUESTS: Final = 8
 """Most requests in the answer to a poll, and most that a member answers at a time; others follow with a later poll."""

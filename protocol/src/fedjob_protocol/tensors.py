@@ -20,6 +20,7 @@ from enum import StrEnum
 from functools import cached_property
 from itertools import pairwise
 from math import prod
+from pathlib import Path
 from typing import Any, Final, Literal, NoReturn, TypeAlias
 
 import numpy as np
@@ -439,15 +440,15 @@ class Digest:
 
 def xxh3_of(data: Iterable[Block] | Block) -> str:
     """Return the ``xxh3-128:…`` of bytes, or of consecutive blocks of bytes."""
-    return _digest_of(data, Digest("xxh3-128"))
-
-
-def sha256_of(data: Iterable[Block] | Block) -> str:
-    """Return the ``sha256:…`` of bytes, or of consecutive blocks of bytes."""
-    return _digest_of(data, Digest())
-
-
-def _digest_of(data: Iterable[Block] | Block, digest: Digest) -> str:
+    digest = Digest("xxh3-128")
     for block in [data] if isinstance(data, Block) else data:
         digest.update(block)
     return digest.digest()
+
+
+def sha256_of(data: Block | Path) -> str:
+    """Return the ``sha256:…`` of bytes or of a file."""
+    if not isinstance(data, Path):
+        return f"sha256:{hashlib.sha256(data).hexdigest()}"
+    with data.open("rb") as file:
+        return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"

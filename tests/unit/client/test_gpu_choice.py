@@ -10,7 +10,7 @@ from fedjob_client.errors import GpuFailedError, GpuUnavailableError, SettingsEr
 from fedjob_client.gpu import SIMULATOR_VARIABLE
 from fedjob_client.models.softmax import SoftmaxRegression
 from fedjob_client.settings import Settings
-from fedjob_client.training import guarded
+from fedjob_client.worker import Worker
 from fedjob_protocol.config import Device, Role
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_classification, a_context
@@ -94,15 +94,15 @@ async def test_the_simple_training_says_why_it_cannot_use_a_gpu():
     assert refused.json["detail"].startswith("GpuUnavailable: there is no NVIDIA driver")
 
 
-def test_a_failed_gpu_ends_the_process_so_that_its_successor_gets_a_new_context(monkeypatch, tmp_path):
+async def test_a_failed_gpu_ends_the_process_so_that_its_successor_gets_a_new_context(monkeypatch, tmp_path):
     ended = []
     monkeypatch.setenv("FEDJOB_TERMINATION_LOG", str(tmp_path / "termination"))
-    monkeypatch.setattr("fedjob_client.training.exit_now", ended.append)
+    monkeypatch.setattr("fedjob_client.worker.exit_now", ended.append)
 
     def train():
         raise GpuFailedError("training on the GPU: a kernel failed while it ran (CUDA error 719)")
 
-    guarded(train, "round 3")
+    await Worker().call_trainer(train, "round 3")
     assert ended == [1]
     assert '"reason":"GpuFailed"' in (tmp_path / "termination").read_text()
 

@@ -269,7 +269,7 @@ def test_blocks_do_not_change_a_digest(blocks):
         xxh3.update(memoryview(block))
         sha256.update(bytearray(block))
     assert xxh3.digest() == xxh3_of(whole) == f"xxh3-128:{xxhash.xxh3_128_hexdigest(whole)}"
-    assert sha256.digest() == sha256_of(whole) == sha256_of(blocks) == f"sha256:{hashlib.sha256(whole).hexdigest()}"
+    assert sha256.digest() == sha256_of(whole) == f"sha256:{hashlib.sha256(whole).hexdigest()}"
 
 
 def test_known_values():

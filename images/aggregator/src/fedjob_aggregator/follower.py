@@ -46,13 +46,12 @@ from fedjob_protocol.routes import (
     STANDBY_PATH,
     TOKEN_HEADER,
 )
-from fedjob_protocol.tensors import Digest
+from fedjob_protocol.tensors import BLOCK_BYTES, Digest
 
 CONNECT_SECONDS: Final = 3.0
 IDLE_SECONDS: Final = 10.0
 """Longest time without a byte of an answer, in addition to the requested wait."""
 MAX_ANSWER_BYTES: Final = 64 << 20
-BLOCK_BYTES: Final = 1 << 20
 PAGE_ROUNDS: Final = 100
 """Records per request."""
 HEARTBEAT_SECONDS: Final = 2.0

@@ -28,6 +28,7 @@ from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.registration import (
     LOST_SECONDS,
     MAX_REQUESTS,
+    RETURN_SECONDS,
     ExternalGroup,
     ExternalGroups,
     ListedClient,
@@ -45,8 +46,6 @@ OPEN_GROUP: Final = "clients"
 CONTESTED_SECONDS: Final = 600.0
 """Time for which the job's status warns that two programs used one identity."""
 REGISTERED_FILE: Final = "registered.json"
-RETURN_SECONDS: Final = 7.0
-"""Time for clients to return after a restart; they try again after up to 5 s."""
 WARNING_SECONDS: Final = 10.0
 """Shortest time between two warnings about refused clients."""
 TOGETHER_SECONDS: Final = 1.0

@@ -2,15 +2,14 @@
 
 import logging
 import math
-import os
 import platform
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 import numpy as np
 from threadpoolctl import threadpool_info
@@ -19,24 +18,16 @@ from fedjob_client.errors import (
     ArchitectureError,
     Cancelled,
     ClientError,
-    GpuFailedError,
     NonFiniteError,
-    RefusedError,
     TrainerError,
-    end_of_traceback,
-    explained,
     one_line,
-    raised_by_user,
 )
 from fedjob_client.personal import Personal
-from fedjob_client.task_machine import TrainerFailed
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update, check_shapes
 from fedjob_client.transfer import EncodedUpdate, LoadedModel, encode_update, evenly_spaced
 from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, TrainingReport
 from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
 from fedjob_protocol.errors import Refusal
-from fedjob_protocol.process import EXIT_FATAL, exit_now, leave_termination
-from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tensors import TensorSchema, compare_schema
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
 
@@ -47,7 +38,6 @@ MAX_LOGGED_EPOCHS: Final = 100
 """Epochs that are logged per training, evenly spaced."""
 FLOAT_TYPES: Final = (np.dtype(np.float32), np.dtype(np.float64))
 
-Result = TypeVar("Result")
 
 _log = logging.getLogger(__name__)
 
@@ -237,40 +227,6 @@ def announced_examples(trainer: Trainer) -> int | None:
         return None
     check_examples(count)
     return int(count)
-
-
-def guarded(function: Callable[[], Result], what: str, *, hides_details: bool = False) -> Result | TrainerFailed:
-    """Call a function. If it raises an exception, log it and return a `TrainerFailed`.
-
-    Args:
-        function: Calls the trainer.
-        what: The operation, for the log.
-        hides_details: Report only the exception's type, since messages may quote the client's data.
-    """
-    try:
-        return function()
-    except GpuFailedError as error:
-        # This process cannot use the GPU any more. A new one gets the same task again.
-        _log.error("%s failed", what, exc_info=error)
-        leave_termination(os.environ, error.reason, str(error))
-        exit_now(EXIT_FATAL)
-    except Cancelled as error:
-        _log.info("%s: %s", what, error)
-        return TrainerFailed(reason=Reason.TRAINER_ERROR, message=one_line(error))
-    except Exception as error:  # noqa: BLE001 - a trainer may raise anything
-        return _failure(error, what, hides_details=hides_details)
-    except SystemExit as error:
-        raised = RuntimeError(f"the trainer called sys.exit({error.code})")
-        return _failure(raised, what, hides_details=hides_details)
-
-
-def _failure(error: Exception, what: str, *, hides_details: bool) -> TrainerFailed:
-    reason = error.reason if isinstance(error, ClientError) else Reason.TRAINER_ERROR
-    raised = raised_by_user(error)
-    _log.error("%s: %s", what, one_line(error) if raised else error, exc_info=raised)
-    if hides_details and not isinstance(error, RefusedError):
-        return TrainerFailed(reason=reason, message=type(raised or error).__name__)
-    return TrainerFailed(reason=reason, message=explained(error), traceback=end_of_traceback(raised) if raised else "")
 
 
 # Checks of what a trainer returns. The messages are for its author, who reads them in the job's status.

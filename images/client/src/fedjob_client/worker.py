@@ -2,21 +2,35 @@
 
 import asyncio
 import gc
+import logging
+import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, TypeVar
 
 from fedjob_client.data.dataset import Dataset, Split
-from fedjob_client.errors import Cancelled
+from fedjob_client.errors import (
+    Cancelled,
+    ClientError,
+    GpuFailedError,
+    RefusedError,
+    end_of_traceback,
+    explained,
+    one_line,
+    raised_by_user,
+)
 from fedjob_client.task_machine import TrainerFailed
 from fedjob_client.trainer import ClientContext, Trainer
-from fedjob_client.training import guarded
 from fedjob_client.transfer import LoadedModel
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.process import EXIT_FATAL, exit_now, leave_termination
+from fedjob_protocol.reasons import Reason
 
 Result = TypeVar("Result")
+
+_log = logging.getLogger(__name__)
 
 
 class Loaded:
@@ -73,7 +87,10 @@ class Loaded:
 
 
 class Worker:
-    """Runs functions in one thread, one at a time and in order. ``hides_details`` is as in `guarded`."""
+    """Runs functions in one thread, one at a time and in order.
+
+    With ``hides_details``, failures only have the exception's type, since messages may quote the client's data.
+    """
 
     def __init__(self, *, hides_details: bool = False) -> None:
         self.hides_details = hides_details
@@ -102,7 +119,33 @@ class Worker:
 
     async def call_trainer(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
         """Return the result of a function that calls the trainer, or a `TrainerFailed` if it raises."""
-        return await self.run(partial(guarded, function, what, hides_details=self.hides_details))
+        return await self.run(partial(self._guarded, function, what))
+
+    def _guarded(self, function: Callable[[], Result], what: str) -> Result | TrainerFailed:
+        """Call a function. If it raises an exception, log it as a failure of the operation ``what``."""
+        try:
+            return function()
+        except GpuFailedError as error:
+            # This process cannot use the GPU any more. A new one gets the same task again.
+            _log.error("%s failed", what, exc_info=error)
+            leave_termination(os.environ, error.reason, str(error))
+            exit_now(EXIT_FATAL)
+        except Cancelled as error:
+            _log.info("%s: %s", what, error)
+            return TrainerFailed(reason=Reason.TRAINER_ERROR, message=one_line(error))
+        except Exception as error:  # noqa: BLE001 - a trainer may raise anything
+            return self._failure(error, what)
+        except SystemExit as error:
+            return self._failure(RuntimeError(f"the trainer called sys.exit({error.code})"), what)
+
+    def _failure(self, error: Exception, what: str) -> TrainerFailed:
+        reason = error.reason if isinstance(error, ClientError) else Reason.TRAINER_ERROR
+        raised = raised_by_user(error)
+        _log.error("%s: %s", what, one_line(error) if raised else error, exc_info=raised)
+        if self.hides_details and not isinstance(error, RefusedError):
+            return TrainerFailed(reason=reason, message=type(raised or error).__name__)
+        traceback = end_of_traceback(raised) if raised else ""
+        return TrainerFailed(reason=reason, message=explained(error), traceback=traceback)
 
     def stop_waiting(self) -> None:
         """Refuse all waiting calls. A running function continues, which may take a long time."""

@@ -164,8 +164,8 @@ def dump(model: BaseModel) -> Document:
     return model.model_dump(mode="json", by_alias=True, exclude_none=True)
 
 
-def _count_or_percent(least: int) -> BeforeValidator:
-    """Return the validator of a count of at least `least`, or a percentage such as "20%"."""
+def _count_or_percent(least: int) -> tuple[BeforeValidator, WithJsonSchema]:
+    """Return the validator and the schema of a count of at least `least`, or a percentage such as "20%"."""
 
     def check(value: object) -> object:
         value = integral(value)
@@ -179,12 +179,8 @@ def _count_or_percent(least: int) -> BeforeValidator:
             raise ValueError(f"should be from {least} to {MAX_CLIENTS}, or a percentage")
         return value
 
-    return BeforeValidator(check)
-
-
-def _count_or_percent_schema(least: int) -> WithJsonSchema:
     # "minimum" and "maximum" only apply to numbers, "pattern" only to strings: no union is needed.
-    return WithJsonSchema(
+    return BeforeValidator(check), WithJsonSchema(
         {
             "x-kubernetes-int-or-string": True,
             "anyOf": [{"type": "integer"}, {"type": "string"}],
@@ -237,9 +233,9 @@ Counter = Annotated[int, Whole(0, MAX_SAFE_INTEGER)]
 """A number that only increases."""
 Time = Annotated[AwareDatetime, WrapValidator(_utc_time)]
 """A time in UTC; an RFC 3339 string in documents."""
-CountOrPercent = Annotated[int | str, _count_or_percent(1), _count_or_percent_schema(1)]
+CountOrPercent = Annotated[int | str, *_count_or_percent(1)]
 """A count of at least 1, or "1%" to "100%"."""
-CountOrPercentOrZero = Annotated[int | str, _count_or_percent(0), _count_or_percent_schema(0)]
+CountOrPercentOrZero = Annotated[int | str, *_count_or_percent(0)]
 """A count, or "1%" to "100%"."""
 
 

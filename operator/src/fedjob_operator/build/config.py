@@ -1,9 +1,8 @@
 """The configuration that client programs and the aggregator are started with."""
 
-from typing import Final
-
 from fedjob_operator.api.spec import ClientGroup
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.names import SERVER_ROLE
 from fedjob_operator.core.context import client_group, client_indices, client_name, needs_evaluator
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.config import (
@@ -16,9 +15,6 @@ from fedjob_protocol.config import (
     PartitionConfig,
     Role,
 )
-
-EVALUATOR_NAME: Final = "evaluator"
-SERVER_NAME: Final = "server"
 
 
 def client_config(
@@ -51,8 +47,8 @@ def client_config(
         job_name=job.metadata.name,
         role=Role.EVALUATOR if is_evaluator else Role.TRAINER,
         index=index,
-        name=EVALUATOR_NAME if is_evaluator else client_name(job, index),
-        group=EVALUATOR_NAME if is_evaluator else group.name,
+        name=role.value if is_evaluator else client_name(job, index),
+        group=role.value if is_evaluator else group.name,
         seed=spec.seed,
         model=ModelConfig(name=spec.model.name, parameters=spec.model.parameters, exclude=spec.model.exclude),
         data=DataConfig(**{**dict(data), "partition": partition}),
@@ -79,7 +75,7 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     """
     config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, **local)
     data = config.data if needs_evaluator(job) else client_config(job, role=PodRole.CLIENT, index=0).data
-    update = {"role": Role.SERVER, "name": SERVER_NAME, "group": SERVER_NAME, "data": data, "model_url": model_url}
+    update = {"role": Role.SERVER, "name": SERVER_ROLE, "group": SERVER_ROLE, "data": data, "model_url": model_url}
     return config.model_copy(update=update)
 
 

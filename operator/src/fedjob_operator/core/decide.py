@@ -72,11 +72,10 @@ from fedjob_protocol.aggregator_api import AggregatorState
 from fedjob_protocol.client_api import EvaluationState
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import NO_MODEL, PERMANENT, RAISED, Reason
+from fedjob_protocol.registration import RETURN_SECONDS
 
 HEAR_SECONDS: Final = 2.0
 """Time that an operator that takes over a job waits for the first answers of its pods."""
-RETURN_SECONDS: Final = 7.0
-"""The same for clients outside the cluster. They try again after up to 5 s."""
 NOTICE_SECONDS: Final = 3.0
 """Time until a registration is noticed."""
 JOIN_SECONDS: Final = 30.0

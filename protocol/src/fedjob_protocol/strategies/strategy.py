@@ -67,10 +67,6 @@ class Updates(Protocol):
         """Weight of each update: its number of examples, up to the limit; 1 with weighting Uniform."""
 
     @property
-    def norms(self) -> Floats:
-        """L2 norm of each update. Reads all updates once."""
-
-    @property
     def squared_distances(self) -> Floats:
         """Squared L2 distance of each pair of updates, a symmetric matrix. Reads all updates once."""
 

@@ -352,15 +352,6 @@ class Spooling:
         return rows
 
     @cached_property
-    def norms(self) -> Floats:
-        """L2 norm of each update."""
-        sums = np.zeros(len(self.clients))
-        for block in self._blocks():
-            sums += np.square(block).sum(axis=1)
-        norms: Floats = np.sqrt(sums)
-        return norms
-
-    @cached_property
     def squared_distances(self) -> Floats:
         """Squared L2 distance of each pair of updates.
 
@@ -368,18 +359,15 @@ class Spooling:
         distances, and keeps the digits of updates that are similar.
         """
         products = np.zeros((len(self.clients), len(self.clients)))
-        for block in self._blocks():
+        for begin in range(0, self._elements, self.block_elements):
+            count = min(self.block_elements, self._elements - begin)
+            block = self.read(range(len(self.clients)), begin, count).astype(np.float64)
             centred = block - block.mean(axis=0)
             products += centred @ centred.T
         lengths = np.diagonal(products)
         distances: Floats = np.maximum(lengths[:, None] + lengths[None, :] - (products + products.T), 0.0)
         np.fill_diagonal(distances, 0.0)
         return distances
-
-    def _blocks(self) -> Iterable[Floats]:
-        for begin in range(0, self._elements, self.block_elements):
-            count = min(self.block_elements, self._elements - begin)
-            yield self.read(range(len(self.clients)), begin, count).astype(np.float64)
 
 
 # The next model

@@ -14,7 +14,6 @@ from starlette.responses import FileResponse, Response
 
 from fedjob_aggregator.http.server import BODY_EXTENSION
 from fedjob_aggregator.service import Service
-from fedjob_aggregator.storage.disk import file_digest
 from fedjob_aggregator.uploads import RequestBody, UploadHeaders
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import (
@@ -47,10 +46,9 @@ from fedjob_protocol.http_application import (
     whole_number,
 )
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.tensors import BLOCK_BYTES, sha256_of
 from fedjob_protocol.wire import Answer
 
-BLOCK_BYTES: Final = 1 << 20
-"""Read and sent at a time."""
 INLINE_BYTES: Final = 256 << 10
 """Up to this size a file is read on the event loop: faster than the switch to a thread."""
 MAX_CLIENT: Final = 1_000_000
@@ -236,7 +234,7 @@ async def _initial_model(model: InitialModel, request: Request) -> Response:
 
         return Forwarded("GET", model.location, {} if model.token is None else {routes.TOKEN_HEADER: model.token})
     try:
-        digest = await asyncio.to_thread(file_digest, Path(model.location))
+        digest = await asyncio.to_thread(sha256_of, Path(model.location))
         return file_response(Path(model.location), request, model_headers(digest, 0))
     except OSError as error:
         raise Refusal(ErrorCode.NOT_FOUND, f"{model.location}: {error.strerror or error}") from error

@@ -22,7 +22,7 @@ from typing import IO, Any, Final, NamedTuple
 from filelock import FileLock, Timeout
 from pydantic import Field, ValidationError
 
-from fedjob_aggregator.storage.disk import TEMPORARY_SUFFIX, Disk, file_digest, write_all
+from fedjob_aggregator.storage.disk import TEMPORARY_SUFFIX, Disk, write_all
 from fedjob_protocol.aggregator_api import (
     BASE_KEY,
     CHECKPOINT_FOLDER,
@@ -536,7 +536,7 @@ def file_header(file: IO[bytes], total_bytes: int) -> Header:
 
 def _file_problem(path: Path, expected: str, kind: str) -> str | None:
     try:
-        digest = file_digest(path)
+        digest = sha256_of(path)
     except FileNotFoundError:
         return f"the {kind} {path} is missing"
     return None if digest == expected else f"the {kind} {path} has {digest}, {expected} was committed"

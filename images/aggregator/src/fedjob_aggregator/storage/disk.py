@@ -4,7 +4,6 @@ A sink is filled on the event loop and drained, block by block, by one worker th
 bytes can be read again by the thread that folds.
 """
 
-import hashlib
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
@@ -93,12 +92,6 @@ def read_blocks(file: IO[bytes], begin: int, end: int, block_bytes: int = READ_B
             filled += count
         yield block
         begin += len(block)
-
-
-def file_digest(path: Path) -> str:
-    """Return the SHA-256 of a file, as in checkpoints."""
-    with path.open("rb") as file:
-        return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
 
 
 # Staging of uploads

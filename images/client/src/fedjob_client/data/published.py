@@ -3,7 +3,6 @@
 ``python -m fedjob_client.data.published NAME [--dir=FOLDER] [--from=URL] [--quiet=True]`` is for `fedjob data fetch`.
 """
 
-import hashlib
 import logging
 import os
 import sys
@@ -18,8 +17,8 @@ from urllib.request import urlopen
 from filelock import FileLock
 
 from fedjob_client.errors import DataError, one_line
+from fedjob_protocol.tensors import BLOCK_BYTES, sha256_of
 
-BLOCK_BYTES: Final = 1 << 20
 SILENCE_SECONDS: Final = 60.0
 """Timeout for each block."""
 TRIES: Final = 3
@@ -108,10 +107,11 @@ def fetch(name: str, folder: Path, *, base: str | None = None) -> list[Path]:
     root = (base or (f"{mirror.rstrip('/')}/{name}" if mirror else data.base)).rstrip("/")
     if not root.startswith(("http://", "https://")):
         raise DataError(f"{root}: the URL has to start with http:// or https://")
-    missing = [file for file in data.files if _digest(folder / file.name) != file.sha256]
-    for file in missing:
-        _fetch(f"{root}/{file.name}", folder / file.name, file)
-    return [folder / file.name for file in missing]
+    files = {folder / file.name: file for file in data.files}
+    missing = [path for path, file in files.items() if not path.is_file() or sha256_of(path) != f"sha256:{file.sha256}"]
+    for path in missing:
+        _fetch(f"{root}/{path.name}", path, files[path])
+    return missing
 
 
 def _fetch(url: str, target: Path, file: File) -> None:
@@ -126,7 +126,7 @@ def _fetch(url: str, target: Path, file: File) -> None:
                 if not left:
                     hint = "if you have the files, set data.path to their folder"
                     raise DataError(f"{url}: {one_line(error)}; tried {TRIES} times; {hint}") from error
-        if (digest := _digest(part)) != file.sha256:
+        if (digest := sha256_of(part).removeprefix("sha256:")) != file.sha256:
             raise DataError(f"{url} is not the published file: its sha256 is {digest}, expected {file.sha256}")
         part.replace(target)
     finally:
@@ -163,14 +163,6 @@ def _download(url: str, part: Path, file: File) -> None:
         raise DataError(f"{url}: status {error.code} {error.reason}; {hint}") from error
     if left:
         raise ConnectionError(f"ended after {file.size - left} of {file.size} bytes")
-
-
-def _digest(path: Path) -> str | None:
-    """Return the SHA-256 of a file; ``None`` if there is none."""
-    if not path.is_file():
-        return None
-    with path.open("rb") as stream:
-        return hashlib.file_digest(stream, "sha256").hexdigest()
 
 
 def main() -> None:
