@@ -1,4 +1,4 @@
-"""Specs, updates and states for tests of the aggregator, with sensible values where a test does not care."""
+"""Builders of specs, updates and states for aggregator tests, with sensible defaults."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -151,7 +151,7 @@ def a_record(attempt):
 
 
 def committed(round_number=0, *, closed=True, **changes):
-    """A driver whose last committed round is this one."""
+    """Return a driver with the given round committed."""
     driver = Driver()
     for number in range(round_number + 1):
         last = number == round_number
@@ -165,7 +165,7 @@ def committed(round_number=0, *, closed=True, **changes):
 
 
 def opened(round_number=1, **changes):
-    """A driver with this round open."""
+    """Return a driver with the given round open."""
     driver = committed(round_number - 1) if round_number else Driver()
     driver.open(round_number, **({"clients": 1} if round_number == 0 else {}) | changes)
     return driver

@@ -1,4 +1,4 @@
-"""The real application on a loopback port in the test's own event loop, and the calls of operator and clients."""
+"""The real application on a loopback port in the test's event loop, with helpers for operator and client calls."""
 
 import asyncio
 import io
@@ -18,7 +18,7 @@ from fedjob_protocol.tensors import encode, xxh3_of
 JOB = "job-uid"
 KEY = "the aggregators' key"
 SECRETS = {"token": "secret", "key": KEY}
-"""Settings of an aggregator that asks for credentials; `secret` is the operator's."""
+"""Settings of an aggregator that requires credentials; `secret` is the operator's."""
 MODEL = {"bias": np.zeros(3), "weight": np.arange(10, dtype=np.float32).reshape(2, 5)}
 
 
@@ -47,7 +47,7 @@ def full(*_):
 
 
 class Api:
-    """Calls of one aggregator."""
+    """HTTP client for one aggregator."""
 
     def __init__(self, url, service, session):
         self.url, self.service, self._session = url, service, session
@@ -112,7 +112,7 @@ class Api:
 
 @asynccontextmanager
 async def running(folder, *, boot_id="boot", **settings):
-    """A running aggregator."""
+    """Run an aggregator."""
     options = Settings(folder=folder, **settings)
     service = create_service(options, boot_id=boot_id, wall_clock=lambda: datetime.now(UTC))
     config, state = server_config(create_app(options, service), AggregatorProtocol), ServerState()

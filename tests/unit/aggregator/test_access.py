@@ -48,7 +48,7 @@ REQUESTS = {
         ("", set()),
     ],
 )
-def test_each_holder_may_do_its_own_and_nothing_else(holder, allowed):
+def test_each_credential_grants_access_to_its_own_routes_only(holder, allowed):
     assert {name for name, request in REQUESTS.items() if may(holder, *request)} == allowed
 
 
@@ -64,7 +64,7 @@ def test_the_table_has_every_route(tmp_path):
         service.store.close()
 
 
-async def test_without_a_credential_a_jobs_aggregator_answers_its_health_and_nothing_else(tmp_path):
+async def test_only_health_is_served_without_a_credential(tmp_path):
     async with running(tmp_path / "lab") as lab:
         paths = (await lab.get("/openapi.json"))["paths"]
     requests = {(method.upper(), path) for path, operations in paths.items() for method in operations}

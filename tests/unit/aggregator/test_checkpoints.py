@@ -72,7 +72,7 @@ def failure(folder, **arguments):
 # Commits
 
 
-def test_a_digest_is_what_sha256sum_prints_and_names_the_one_before(tmp_path):
+def test_digests_match_sha256sum_and_form_a_chain(tmp_path):
     store = opened(tmp_path)
     store.claim("job", 1)
     records = [commit(store, number) for number in range(3)]
@@ -115,7 +115,7 @@ def test_stored_checkpoints_are_found_again(tmp_path):
 
 
 class Photographer(Disk):
-    """Copies the folder before and after each operation: what a crash at that moment would leave."""
+    """Snapshots the folder before and after each operation to simulate a crash at that point."""
 
     def __init__(self, folder, album):
         self.folder, self.album, self.count = folder, album, 0
@@ -139,7 +139,7 @@ class Photographer(Disk):
         self.around(super().remove, path)
 
 
-def test_a_crash_at_any_operation_leaves_the_round_before_or_the_next_one(tmp_path):
+def test_a_crash_at_any_operation_leaves_the_previous_or_the_next_round(tmp_path):
     folder, album = tmp_path / "folder", tmp_path / "album"
     album.mkdir()
     store = opened(folder)
@@ -238,7 +238,7 @@ class Failing(Disk):
 
 
 @pytest.mark.parametrize("operation", range(1, 12))
-def test_a_commit_that_storage_refuses_changes_nothing_and_works_when_there_is_room(tmp_path, operation):
+def test_a_failed_commit_changes_nothing_and_succeeds_once_there_is_space(tmp_path, operation):
     disk = Failing()
     store = opened(tmp_path, disk)
     store.claim("job", 1)
@@ -337,7 +337,7 @@ def test_a_folder_that_is_in_use_is_refused_after_a_while(folder, monkeypatch):
     opened(folder).close()
 
 
-def test_a_path_that_is_no_folder_is_refused(tmp_path):
+def test_a_path_that_is_not_a_folder_is_rejected(tmp_path):
     path = tmp_path / "file"
     path.write_text("")
     assert failure(path).reason is Reason.CHECKPOINT_FAILED
@@ -402,7 +402,7 @@ def test_the_log_is_read_in_pages_that_are_bounded_but_never_empty(folder, monke
     assert (len(lines), more) == (1, True)
 
 
-def test_a_line_that_is_appended_meanwhile_is_not_half_in_a_page(folder, monkeypatch):
+def test_a_concurrent_append_leaves_no_partial_line_in_a_page(folder, monkeypatch):
     log = RoundLogFile(folder / "rounds.jsonl", Disk())
     added = log.record(2).model_copy(update={"round": 3})
     read = log._line
@@ -411,7 +411,7 @@ def test_a_line_that_is_appended_meanwhile_is_not_half_in_a_page(folder, monkeyp
     assert (len(lines), more, log.last_round) == (3, False, 3)
 
 
-def test_a_strange_line_is_named(tmp_path):
+def test_a_malformed_line_is_reported(tmp_path):
     path = tmp_path / "rounds.jsonl"
     path.write_bytes(b'{"round":1}\n')
     with pytest.raises(FolderError, match="line 1"):

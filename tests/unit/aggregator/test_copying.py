@@ -1,4 +1,4 @@
-"""A standby's folder: equal to the leader's in the end, wherever it begins and at whatever operation it crashes."""
+"""A standby's folder converges to the leader's from any initial state and after a crash at any operation."""
 
 import shutil
 from contextlib import contextmanager
@@ -17,7 +17,7 @@ BLOCK = 512
 
 
 class CrashError(OSError):
-    """The program ends here."""
+    """A simulated crash."""
 
 
 class CrashingDisk(Disk):
@@ -81,7 +81,7 @@ def commit(store, number, value, *, best=False, close=True):
 
 
 def a_folder(path, *values, term=1, best=(2,), close=True):
-    """A folder with a round for each value; the last one's record may be open."""
+    """Create a folder with one round per value; the last round's record may be open."""
     store = ReplicaStore(path)
     store.claim("job", term)
     for number, value in enumerate(values):
@@ -121,7 +121,7 @@ def standing_by(folder, disk=None):
 
 
 def copy(folder, leader):
-    """Copy, and once more, which has to write nothing; return what is held then."""
+    """Copy twice, check that the second copy writes nothing, and return the stored state."""
     with standing_by(folder) as store:
         peer = LocalPeer(leader)
         store.copy(peer, peer.holdings())
@@ -168,7 +168,7 @@ def test_a_standby_keeps_the_best_model_that_its_leader_lost(leader, tmp_path):
         assert store.manifest.best == leader.manifest.best
 
 
-def test_nothing_is_left_of_a_copy_that_does_not_arrive_as_it_has_to(leader, tmp_path):
+def test_a_failed_transfer_leaves_nothing_behind(leader, tmp_path):
     class Liar(LocalPeer):
         def file(self, name, info):
             yield from super().file(name, info)

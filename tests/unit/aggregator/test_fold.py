@@ -1,4 +1,4 @@
-"""The fold against the reference in unbounded integers: exact, whatever the order and the blocks."""
+"""The fold matches an arbitrary-precision reference exactly, for any order and block size."""
 
 import math
 
@@ -48,7 +48,7 @@ def folded(updates, scale_bits, base, *, blocks=(7,)):
 
 
 def next_values(accumulator, begin, base, **scale):
-    """ModelReference + mean of some elements of the one tensor."""
+    """Return base + mean for some elements of the single tensor."""
     mean = accumulator.quotients(begin, base.size, **scale)
     return narrowed(TensorSchema.of_arrays({"t": base}).tensors[0], mean + base)
 
@@ -145,7 +145,7 @@ def test_no_accepted_update_makes_a_finite_base_infinite(dtype):
     assert np.isfinite(next_values(accumulator, 0, base, total_weight=1, scale_bits=0)).all()
 
 
-def test_a_mean_that_is_not_finite_is_refused_by_name():
+def test_a_non_finite_mean_is_rejected_by_name():
     base = np.array([np.inf], np.float32)
     accumulator = folded([(np.ones(1, np.float32), 1)], 0, base, blocks=(1,))
     with pytest.raises(UnusableModelError, match="'t' is not finite in F32"):
@@ -159,7 +159,7 @@ def model(*names):
 @settings(max_examples=30)
 @given(st.permutations(["a", "b", "c", "d"]))
 @example(["a", "b", "c", "d"])
-def test_an_update_in_any_order_of_tensors_is_folded_where_it_belongs(order):
+def test_an_update_is_folded_correctly_in_any_tensor_order(order):
     arrays = model("a", "b", "c", "d")
     header, position, data = {}, 0, b""
     for name in order:

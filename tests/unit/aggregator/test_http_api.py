@@ -22,7 +22,7 @@ LARGE = {"a": np.arange(700_000, dtype=np.float32)}
         ({"Fedjob-Token": "secret"}, 200, None),
     ],
 )
-async def test_v1_wants_the_token_and_a_protocol_it_speaks(tmp_path, headers, status, code):
+async def test_v1_requires_the_token_and_a_supported_protocol(tmp_path, headers, status, code):
     async with running(tmp_path, token="secret") as api:
         for method, path in (("GET", "/v1/state"), ("GET", "/v1/nothing")):
             seen, answer, fields = await api.call(method, path, headers=headers)
@@ -50,7 +50,7 @@ async def test_v1_wants_the_token_and_a_protocol_it_speaks(tmp_path, headers, st
         ("PUT", "/v1/rounds/0/updates/0", 422, "bad-request"),
     ],
 )
-async def test_every_error_is_a_problem_with_its_word(api, method, path, status, code):
+async def test_every_error_is_a_problem_response_with_a_code(api, method, path, status, code):
     seen, problem, headers = await api.call(method, path)
     assert (seen, problem["status"], problem["code"]) == (status, status, code)
     assert headers["Content-Type"] == "application/problem+json"
@@ -65,7 +65,7 @@ async def test_a_bug_is_a_problem_without_its_traceback(api, monkeypatch, caplog
     assert "ZeroDivisionError" in caplog.text
 
 
-async def test_a_model_is_served_whole_in_parts_and_not_at_all(api):
+async def test_model_downloads_support_range_and_conditional_requests(api):
     record = await api.initialise(LARGE)
     path = "/v1/models/0"
     status, whole, headers = await api.call("GET", path)

@@ -24,7 +24,7 @@ async def refused(call):
     return problem["code"]
 
 
-async def test_the_record_has_name_labels_and_what_the_client_measured(api):
+async def test_the_record_has_the_clients_name_labels_and_metrics(api):
     await api.initialise()
     participants = [{"client": 0, "name": "a", "labels": [3, 0, 7]}, {"client": 1, "name": "b"}]
     await api.open(1, participants=participants, clientsPerRound=2)
@@ -71,7 +71,7 @@ async def fail(api, round_number, client, **changes):
     return await api.call("PUT", f"/v1/rounds/{round_number}/failures/{client}", json=report | changes)
 
 
-async def test_a_long_poll_answers_at_each_report_where_it_asks_for_that(api):
+async def test_a_long_poll_can_return_after_each_report(api):
     await api.initialise()
     await api.open(1)
     waiting = asyncio.create_task(api.get("/v1/rounds/1?wait=20&settled=0"))
@@ -83,7 +83,7 @@ async def test_a_long_poll_answers_at_each_report_where_it_asks_for_that(api):
     assert [item["client"] for item in (await again)["failed"]] == [1]
 
 
-async def test_a_new_attempt_forgets_what_was_folded(api):
+async def test_a_new_attempt_discards_folded_updates(api):
     await api.initialise()
     await api.open(1, clients=2)
     await api.upload(1, 0, encode(delta(100.0)))
@@ -124,7 +124,7 @@ async def test_an_evaluation_closes_the_record_and_keeps_the_best_model_as_a_bas
         assert (await api.commit(5, [delta()], base=models[1]))["record"]["base"] == models[1]
 
 
-async def test_a_restart_goes_on_from_what_was_committed(tmp_path):
+async def test_a_restart_resumes_from_the_last_commit(tmp_path):
     async with running(tmp_path) as api:
         await api.initialise()
         await api.open(1, clients=2, term=3)
@@ -158,7 +158,7 @@ async def test_a_full_disk_refuses_a_claim_and_an_evaluation_until_there_is_room
     assert (await api.call("PUT", **call))[0] == 200
 
 
-async def test_a_round_of_as_many_participants_as_a_job_can_have_is_opened(tmp_path):
+async def test_a_round_opens_with_the_maximum_number_of_participants(tmp_path):
     longest = [{"client": 1_000_000 - place, "name": f"{place:x>253}"} for place in range(MAX_PARTICIPANTS)]
     counts = {"clientsPerRound": MAX_PARTICIPANTS, "minReports": MAX_PARTICIPANTS}
     assert MAX_PARTICIPANTS == MAX_CLIENTS

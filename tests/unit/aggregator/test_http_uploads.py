@@ -38,7 +38,7 @@ async def open_round(api, model=MODEL, **changes):
         ({"Fedjob-Training": json.dumps({"machine": "x" * 8000})}, "bad-request", False),
     ],
 )
-async def test_an_upload_with_wrong_headers_is_refused_by_its_word(api, changes, code, fails):
+async def test_an_upload_with_invalid_headers_is_rejected_with_its_code(api, changes, code, fails):
     participants = [{"client": 0, "name": "a"}, {"client": 1, "name": "b"}]
     await open_round(api, participants=participants, clientsPerRound=2)
     status, problem, headers = await api.upload(1, 0, **changes)
@@ -48,7 +48,7 @@ async def test_an_upload_with_wrong_headers_is_refused_by_its_word(api, changes,
     assert [item["client"] for item in view["failed"]] == [0] * fails
     if code != "bad-request":
         assert [item["code"] for item in view["refused"]] == [code]
-    # Whatever it was, the next client of the round is served.
+    # After any rejection, the next client of the round is still served.
     assert (await api.upload(1, 1))[0] == 200
 
 
@@ -66,7 +66,7 @@ async def test_large_updates_are_folded_in_memory_and_on_disk_to_the_same_model(
 
 
 @pytest.mark.parametrize("staging_bytes", [None, 0])
-async def test_a_connection_is_used_again_after_a_large_upload_and_after_a_refused_one(tmp_path, staging_bytes):
+async def test_a_connection_is_reused_after_a_large_upload_and_after_a_refused_one(tmp_path, staging_bytes):
     async with running(tmp_path, staging_bytes=staging_bytes) as api:
         await open_round(api, LARGE)
         reader, writer = await connect(api)
@@ -92,7 +92,7 @@ def head(api, client, body, *, length=..., extra=()):
 
 
 async def answer(reader):
-    """One answer with its body; a limit keeps a hanging connection from hanging the test."""
+    """Read one response and its body, with a timeout so that the test cannot hang."""
     async with asyncio.timeout(20):
         start = await reader.readuntil(b"\r\n\r\n")
         fields = dict(line.split(b": ", 1) for line in start.split(b"\r\n")[1:] if line)
@@ -121,7 +121,7 @@ async def test_a_sender_that_uses_expect_gets_continue(api, model):
     writer.close()
 
 
-async def test_a_sender_that_is_refused_in_the_middle_reads_why_and_can_go_on(api):
+async def test_a_sender_rejected_mid_upload_gets_the_reason_and_can_continue(api):
     await open_round(api, LARGE, clients=2, clientsPerRound=1)
     body = large()
     reader, writer = await connect(api)
@@ -135,7 +135,7 @@ async def test_a_sender_that_is_refused_in_the_middle_reads_why_and_can_go_on(ap
     writer.close()
 
 
-async def test_a_newer_upload_of_a_client_takes_the_place_of_one_that_hangs(api):
+async def test_a_newer_upload_replaces_a_stalled_one_from_the_same_client(api):
     await open_round(api, LARGE, clients=1)
     body = large()
     reader, writer = await connect(api)
@@ -146,7 +146,7 @@ async def test_a_newer_upload_of_a_client_takes_the_place_of_one_that_hangs(api)
     writer.close()
 
 
-async def test_an_upload_that_stands_still_is_given_up(tmp_path):
+async def test_a_stalled_upload_times_out(tmp_path):
     async with running(tmp_path, idle_seconds=0.05) as api:
         await open_round(api, LARGE)
         body = large()
@@ -185,7 +185,7 @@ async def test_a_request_that_does_not_arrive_in_time_is_cut_off(tmp_path, monke
         writer.close()
 
 
-async def test_idle_connections_lock_nobody_out(tmp_path, monkeypatch):
+async def test_idle_connections_do_not_block_other_clients(tmp_path, monkeypatch):
     monkeypatch.setattr("fedjob_aggregator.http.server.max_connections", lambda: 4)
     async with running(tmp_path) as api:
         idle = [await connect(api) for _ in range(6)]
@@ -198,7 +198,7 @@ async def test_idle_connections_lock_nobody_out(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("length", [100_000, 1_000_000])
-async def test_the_rest_of_a_refused_body_is_waited_for_only_so_long(tmp_path, monkeypatch, length):
+async def test_draining_a_rejected_body_has_a_timeout(tmp_path, monkeypatch, length):
     monkeypatch.setattr("fedjob_protocol.http_server.LINGER_SECONDS", 0.05)
     async with running(tmp_path) as api:
         await open_round(api, LARGE)

@@ -44,7 +44,7 @@ def leader(*, newest=COMMIT, **changes):
 
 
 def seen(term):
-    """The state of a machine that has seen this term."""
+    """Return the state of a machine that has seen this term."""
     return State(boot_id=BOOT, term=term)
 
 
@@ -70,7 +70,7 @@ def test_only_the_appointed_replica_leads_until_it_sees_a_higher_term():
         pytest.param(standing("stranger"), leadership(), ErrorCode.FORBIDDEN, id="another job"),
     ],
 )
-def test_an_appointment_that_does_not_fit_is_refused(who, said, code):
+def test_an_invalid_appointment_is_rejected(who, said, code):
     assert code_of(who.is_new, said) is code
 
 
@@ -79,7 +79,7 @@ def test_a_late_copy_of_an_election_or_of_an_appointment_changes_nothing():
     assert not leader().is_new(leadership(committed={"round": 0, "digest": sha(0)}))
 
 
-def test_an_election_in_a_higher_term_ends_every_reign():
+def test_an_election_in_a_higher_term_deposes_any_leader():
     who = appointed(leader(), leadership(None, term=2))
     assert code_of(who.check_leads, seen(2)) is ErrorCode.UNAVAILABLE
 
@@ -108,13 +108,13 @@ def test_without_acknowledgement_a_commit_counts_at_once_unless_a_higher_term_wa
         COMMIT.model_copy(update={"term": 2}),
     ],
 )
-def test_a_standby_that_holds_something_else_acknowledges_nothing(held):
+def test_a_diverged_standby_acknowledges_nothing(held):
     who = leader()
     who.hear(NAMES[1], progress(held), seen(1))
     assert not who.counts(seen(1))
 
 
-def test_what_an_earlier_leader_stood_for_counts_only_under_a_stamp_of_the_own_term():
+def test_an_earlier_leaders_commit_counts_only_when_stamped_with_the_current_term():
     for newest, counts in ((COMMIT, False), (COMMIT.model_copy(update={"term": 2}), True)):
         who = leader(term=2, newest=newest)
         who.hear(NAMES[1], progress(newest, term=2), seen(2))
@@ -140,7 +140,7 @@ def test_a_complete_record_counts_once_it_is_in_enough_logs():
         (NAMES[1], progress(term=1), ErrorCode.STALE_TERM),
     ],
 )
-def test_the_leader_hears_its_own_standbys_only(name, said, code):
+def test_the_leader_accepts_reports_from_its_own_standbys_only(name, said, code):
     assert code_of(leader(term=2).hear, name, said, seen(2)) is code
 
 
@@ -152,7 +152,7 @@ def test_reports_are_discarded_when_the_leader_changes():
         assert next((view.committed for view in who.standbys()), None) == committed
 
 
-def test_the_leader_says_how_far_each_standby_is_and_since_when_it_is_silent(monkeypatch):
+def test_the_leader_reports_progress_and_last_contact_of_each_standby(monkeypatch):
     who = leader()
     monkeypatch.setattr(Clock, "now", 10.0)
     who.hear(NAMES[1], progress(), seen(1))

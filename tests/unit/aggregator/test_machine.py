@@ -41,7 +41,7 @@ def code_of(call, *arguments, **keywords):
 # Opening
 
 
-def test_a_first_round_is_opened_on_no_model():
+def test_the_first_round_opens_without_a_model():
     driver = Driver()
     driver.open(0, clients=1)
     assert (driver.state.job_uid, driver.state.term, driver.current.state) == (JOB, 1, RoundState.OPEN)
@@ -80,7 +80,7 @@ def test_a_committed_round_is_not_opened_again():
     assert driver.state == state
 
 
-def test_the_same_request_again_changes_nothing():
+def test_a_repeated_request_is_idempotent():
     driver = opened()
     driver.report(0)
     state = driver.state
@@ -88,7 +88,7 @@ def test_the_same_request_again_changes_nothing():
     assert driver.state == state
 
 
-def test_a_higher_term_takes_the_attempt_over_and_keeps_what_was_folded():
+def test_a_higher_term_takes_over_the_attempt_and_keeps_folded_updates():
     driver = opened()
     driver.report(0)
     assert driver.open(1, term=5) == []
@@ -101,8 +101,8 @@ def test_the_same_attempt_with_other_settings_is_a_conflict():
     assert code_of(driver.open, 1, clients=4) is ErrorCode.ROUND_CONFLICT
 
 
-def test_a_higher_term_fences_a_lower_one_off_though_its_own_opening_was_refused():
-    """The deadline was edited in between, so that the attempt cannot go on; the next one of the higher term comes."""
+def test_a_higher_term_fences_a_lower_one_even_if_its_open_request_was_rejected():
+    """The deadline was edited, so the attempt cannot continue; the higher term starts the next one."""
     driver = opened()
     assert code_of(driver.open, 1, term=2, deadline_seconds=61.0) is ErrorCode.ROUND_CONFLICT
     assert code_of(driver.fail, 0, term=1) is ErrorCode.STALE_TERM
@@ -110,7 +110,7 @@ def test_a_higher_term_fences_a_lower_one_off_though_its_own_opening_was_refused
     assert (driver.state.term, driver.current.failed) == (2, {})
 
 
-def test_a_higher_attempt_starts_anew_and_a_lower_one_is_stale():
+def test_a_higher_attempt_starts_fresh_and_a_lower_one_is_stale():
     driver = opened()
     driver.report(0)
     driver.open(1, attempt=3, now=200.0)
@@ -160,7 +160,7 @@ def test_an_unknown_attempt_is_opened_after_a_restart():
         ({}, 1, 7, ErrorCode.NOT_A_PARTICIPANT),
     ],
 )
-def test_uploads_count_only_where_they_belong(changes, round_number, client, code):
+def test_misdirected_uploads_are_rejected(changes, round_number, client, code):
     driver = opened(term=2, attempt=2)
     held = reference(**({"term": 2, "attempt": 2} | changes))
     assert code_of(admit, driver.state, round_number, client, held, xxh(9)) is code
@@ -177,7 +177,7 @@ def test_an_upload_is_admitted_once():
     assert code_of(admit, driver.state, 1, 0, reference(), xxh(9)) is ErrorCode.ALREADY_REPORTED
 
 
-def test_a_client_whose_answer_got_lost_hears_that_its_update_counted():
+def test_a_retry_after_a_lost_response_confirms_that_the_update_counted():
     driver = committed(1, clients=2)
     assert admit(driver.state, 1, 1, reference(), xxh(1)).digest == xxh(1)
     assert code_of(admit, driver.state, 1, 1, reference(), xxh(9)) is ErrorCode.ROUND_CLOSED
@@ -193,7 +193,7 @@ def test_a_client_that_failed_or_is_being_folded_is_out_of_this_attempt():
 
 
 @pytest.mark.parametrize(("weighting", "weight"), [(Weighting.EXAMPLES, 10), (Weighting.UNIFORM, 1)])
-def test_updates_are_weighted_as_the_round_says(weighting, weight):
+def test_updates_use_the_weighting_of_the_round(weighting, weight):
     driver = opened(weighting=weighting)
     (fold,) = driver.offer(0)
     assert fold == Fold(round=1, attempt=1, client=0, weight=weight)
@@ -224,7 +224,7 @@ def test_a_round_closes_when_all_clients_reported_failed_or_were_rejected():
     assert commit.attempt.closing == "AllReported"
 
 
-def test_a_round_that_nobody_can_fill_any_more_is_abandoned():
+def test_a_round_that_can_no_longer_reach_quorum_is_abandoned():
     driver = opened(min_reports=2)
     driver.report(0)
     driver.fail(1)
@@ -264,7 +264,7 @@ def test_a_fold_in_flight_at_the_deadline_is_waited_for():
     assert list(commit.attempt.folded) == [0]
 
 
-def test_deadline_and_refusals_of_an_attempt_that_is_over_mean_nothing():
+def test_deadline_and_rejections_of_a_finished_attempt_are_ignored():
     driver = opened()
     driver.open(1, attempt=2)
     assert driver.deadline(attempt=1) == []
@@ -309,7 +309,7 @@ def test_an_initial_model_needs_no_examples():
         (ErrorCode.STORAGE_FULL, None),
     ],
 )
-def test_only_updates_that_are_wrong_in_themselves_make_their_client_fail(code, reason):
+def test_only_invalid_updates_mark_their_client_as_failed(code, reason):
     driver = opened()
     driver.refuse(0, code)
     assert [refused.code for refused in driver.current.refused] == [code]
@@ -356,14 +356,14 @@ def test_the_first_failure_counts():
         ({"round_number": 2}, ErrorCode.WRONG_ROUND),
     ],
 )
-def test_a_failure_counts_only_where_it_belongs(changes, code):
+def test_a_misdirected_failure_does_not_count(changes, code):
     assert code_of(opened().fail, 0, **changes) is code
 
 
 # Committing
 
 
-def test_a_commit_that_storage_refuses_is_tried_again_ever_more_rarely():
+def test_a_failed_commit_is_retried_with_backoff():
     driver = opened(clients=1)
     driver.report(0)
     waits = []
@@ -378,7 +378,7 @@ def test_a_commit_that_storage_refuses_is_tried_again_ever_more_rarely():
     assert driver.state.committed == 1
 
 
-def test_a_strategy_that_fails_ends_the_attempt_and_its_participants_have_failed_by_it():
+def test_a_strategy_error_ends_the_attempt_and_marks_its_participants_as_failed():
     driver = opened(clients=2)
     driver.report(0)
     driver.report(1)
@@ -404,7 +404,7 @@ def test_a_commit_moves_on_by_one_round():
     assert driver.state.last.state is RoundState.EVALUATED
 
 
-def test_lost_sums_abandon_the_attempt_and_say_why():
+def test_lost_sums_abandon_the_attempt_with_a_reason():
     driver = opened()
     driver.offer(0)
     lost = SumsLost(round=1, attempt=1, message="disk broken")
@@ -443,7 +443,7 @@ def test_a_round_without_evaluation_is_not_evaluated_even_while_its_record_is_be
     assert code_of(committed(1, closed=closed).evaluate) is ErrorCode.ROUND_CONFLICT
 
 
-def test_the_next_round_waits_until_the_record_is_closed_and_only_one_that_may_open_gives_the_evaluation_up():
+def test_the_next_round_waits_for_the_record_and_only_a_valid_one_cancels_the_evaluation():
     driver = committed(1, expects_evaluation=True)
     assert code_of(driver.open, 2, base=ModelReference(round=1, digest=sha(9))) is ErrorCode.WRONG_BASE
     assert driver.state.last.state is RoundState.COMMITTED
@@ -458,7 +458,7 @@ def test_the_next_round_waits_until_the_record_is_closed_and_only_one_that_may_o
 # Restarts and views
 
 
-def test_the_boot_id_is_the_only_thing_that_a_restart_changes_in_what_is_durable():
+def test_a_restart_changes_only_the_boot_id_in_the_durable_state():
     before = committed(1).state
     after = restarted(before)
     assert (after.last, after.term, after.job_uid) == (before.last, before.term, before.job_uid)

@@ -1,6 +1,6 @@
 """Random histories of the machine with a writer, a disk and crashes: every round once, in order, no fold lost.
 
-A history is a seed, so that a failure can be repeated: ``History(seed).run()``.
+A seed determines the history, so failures are reproducible: ``History(seed).run()``.
 """
 
 import random
@@ -33,13 +33,13 @@ CLIENTS = 5
 
 
 class History:
-    """One history: an operator that makes mistakes, clients that repeat themselves, a writer that is slow and fails."""
+    """One history with a faulty operator, clients that send duplicates, and a slow, unreliable writer."""
 
     def __init__(self, seed):
         self.random = random.Random(seed)
         self.driver = Driver(State(boot_id="boot-0"))
         self.boots = 0
-        self.queue = []  # what the writer still has to do
+        self.queue = []  # the writer's pending work
         self.sums = None  # round, attempt and clients of the writer's sums
         self.disk = []  # committed records
         self.log = []  # closed records
@@ -71,7 +71,7 @@ class History:
         try:
             commands = action(*arguments, **keywords)
         except Refusal as refusal:
-            # It changes nothing, beyond the term that was claimed before the request was looked at.
+            # Nothing changes except the term, which is claimed before the request is validated.
             after = self.driver.state
             assert (after.last, after.current) == (before.last, before.current)
             self.seen[refusal.code.value] += 1
@@ -186,7 +186,7 @@ class History:
         assert attempt.spec.min_reports <= len(record.contributors) <= attempt.spec.clients_per_round
         if self.disk and len(self.log) < len(self.disk):
             assert not self.disk[-1].expects_evaluation, "the record was not closed before the next round"
-            self.log.append(self.disk[-1])  # as the store does, before it lets the record go
+            self.log.append(self.disk[-1])  # as the store does before it releases the record
         self.disk.append(record)
         self.seen["commits"] += 1
         self.apply(self.driver.apply, Committed(record=record))

@@ -1,4 +1,4 @@
-"""Members over HTTP: registration, requests to them, what their tokens allow, what is kept over a restart."""
+"""Members over HTTP: registration, relayed requests, token permissions and persistence across restarts."""
 
 import asyncio
 import stat
@@ -34,7 +34,7 @@ async def poll(api, boot="boot-1", *, received=(), wait=0, token=None, is_leavin
     return (await api.call("PUT", f"/v1/clients?wait={wait}", json=body, headers=headers))[:2]
 
 
-async def test_a_poll_is_answered_with_the_round_and_how_many_are_connected(api):
+async def test_a_poll_returns_the_round_and_the_number_of_connected_clients(api):
     assert (await register(api))[0] == 201
     await register(api, "http://other:8001", "boot-2")
     status, answer = await poll(api)
@@ -70,7 +70,7 @@ async def test_the_newest_poll_gets_the_request(api):
     asking.cancel()
 
 
-async def test_a_request_that_its_caller_has_given_up_is_not_passed_on(api):
+async def test_a_cancelled_request_is_not_forwarded(api):
     await register(api)
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.2):
@@ -107,7 +107,7 @@ async def test_a_leaving_member_is_absent_at_once_even_if_its_last_poll_ends_lat
     assert [client["state"] for client in (await api.get("/clients"))["clients"]] == ["connected"], "it came back"
 
 
-async def test_a_clients_token_allows_its_own_and_nothing_else(tmp_path):
+async def test_a_client_token_grants_access_to_that_client_only(tmp_path):
     async with running(tmp_path, **SECRETS) as api:
         _, answer = await register(api)
         token = answer["token"]
@@ -139,7 +139,7 @@ async def test_only_a_standby_can_name_the_host_that_a_client_comes_from(tmp_pat
         assert peers == {"passed-on": "10.0.0.9", "forged": "127.0.0.1"}
 
 
-async def test_what_is_listed_for_people_has_no_secret(tmp_path):
+async def test_the_client_listing_contains_no_secret(tmp_path):
     async with running(tmp_path, **SECRETS, sessions=True) as api:
         _, answer = await register(api, boot="a-secret-of-the-client")
         listed = str(await api.get("/clients"))
@@ -148,7 +148,7 @@ async def test_what_is_listed_for_people_has_no_secret(tmp_path):
         assert answer["token"] not in listed
 
 
-async def test_a_web_page_that_led_its_own_name_here_sees_no_clients(tmp_path):
+async def test_dns_rebinding_cannot_list_clients(tmp_path):
     async with running(tmp_path, **SECRETS, sessions=True) as api:
         await register(api)
         for path in ("/clients", "/"):
@@ -156,7 +156,7 @@ async def test_a_web_page_that_led_its_own_name_here_sees_no_clients(tmp_path):
             assert (status, answer["code"]) == (403, "forbidden")
 
 
-async def test_a_restart_forgets_nobody(tmp_path):
+async def test_registrations_survive_a_restart(tmp_path):
     async with running(tmp_path, **SECRETS) as api:
         await register(api)
         await register(api, "http://other:8001", "boot-2")
@@ -172,25 +172,25 @@ async def test_a_restart_forgets_nobody(tmp_path):
 @pytest.mark.parametrize(
     "url", [7, "", "client:8001", "ftp://a", "http://a:secret@b", "http://a b", "http://" + "a" * 3000]
 )
-async def test_what_is_no_address_is_refused(api, url):
+async def test_an_invalid_address_is_rejected(api, url):
     status, answer, _ = await api.call("POST", "/clients", json={"client_url": url})
     assert (status, "client_url" in answer["detail"]) == (422, True)
 
 
-async def test_a_registration_token_is_asked_for_where_one_is_set(tmp_path):
+async def test_a_registration_token_is_required_if_configured(tmp_path):
     async with running(tmp_path, groups=(open_group(token="let-me-in"),)) as api:
         assert (await register(api))[0] == 401
         assert (await register(api, **{"Fedjob-Token": "wrong"}))[0] == 401
         assert (await register(api, **{"Fedjob-Token": "let-me-in"}))[0] == 201
 
 
-async def test_the_page_of_another_site_registers_nobody(api):
+async def test_cross_site_registration_is_rejected(api):
     assert (await register(api, Origin="http://evil.example"))[0] == 403
 
 
 @pytest.mark.parametrize("field", ["boot_id", "group"])
 @pytest.mark.parametrize("value", ["", "x" * 254, 7, "ü", "a\nb"])
-async def test_what_is_no_name_is_refused_by_its_field(api, field, value):
+async def test_an_invalid_name_is_rejected_with_its_field(api, field, value):
     status, answer, _ = await api.call("POST", "/clients", json={"client_url": URL, field: value})
     assert (status, field in answer["detail"]) == (422, True)
 

@@ -17,7 +17,7 @@ KEY = "the aggregators' key"
 
 
 class Registry(Registrations):
-    """Its clock stands still."""
+    """A registry with a frozen clock."""
 
     def __init__(self, folder, groups, **limits):
         self.now = 0.0
@@ -53,7 +53,7 @@ def test_indices_are_given_in_the_order_of_registration_and_kept():
     assert [member.client for member in registry.at(0.0).members()] == [0, 1, 2]
 
 
-async def test_clients_from_before_a_restart_are_only_there_once_they_are_heard_again(tmp_path):
+async def test_after_a_restart_clients_are_absent_until_they_reconnect(tmp_path):
     before = a_registry()
     for number in (1, 2):
         register(before, number)
@@ -82,7 +82,7 @@ def test_an_index_is_granted_if_it_is_free():
     assert register(registry, 1, client=2, boot="restarted").index == 3, "it keeps the one that it has"
 
 
-def test_a_client_is_lost_after_30_seconds_and_there_again_at_its_next_poll():
+def test_a_client_is_lost_after_30_seconds_and_reconnects_on_its_next_poll():
     registry = a_registry()
     register(registry, 1)
     assert not registry.at(LOST_SECONDS - 0.1).members()[0].is_lost
@@ -93,7 +93,7 @@ def test_a_client_is_lost_after_30_seconds_and_there_again_at_its_next_poll():
     assert (back.is_lost, back.since, back.client) == (False, BEGAN + timedelta(seconds=50), 0)
 
 
-def test_the_place_of_a_lost_client_is_taken_by_one_that_comes():
+def test_a_new_client_takes_the_slot_of_a_lost_one():
     registry = a_registry(("outside", 3, 2, None))
     assert [register(registry, number).index for number in (1, 2)] == [3, 4]
     with pytest.raises(Refusal, match="all 2 slots"):
@@ -103,7 +103,7 @@ def test_the_place_of_a_lost_client_is_taken_by_one_that_comes():
     assert code_of(hear, registry, 1, now=41.0) is ErrorCode.NOT_FOUND
 
 
-def test_a_second_program_with_the_same_secret_takes_over_for_good():
+def test_a_second_process_with_the_same_secret_takes_over_permanently():
     registry = a_registry()
     register(registry, 1)
     assert register(registry, 1, boot="second").index == 0
@@ -121,7 +121,7 @@ def test_the_boot_id_of_another_client_is_refused():
     assert registry.index_of("boot-1") == 0
 
 
-def test_each_group_wants_its_own_token():
+def test_each_group_requires_its_own_token():
     registry = a_registry(("a", 0, 1, "secret-a"), ("b", 1, 1, "secret-b"))
     assert register(registry, 1, shown="secret-b").index == 1
     assert register(registry, 2, shown="secret-a", group="a").index == 0
@@ -145,13 +145,13 @@ def test_a_flood_from_one_host_leaves_room_for_the_others():
     assert register(registry, 2).index == 3
 
 
-def test_those_who_know_the_token_may_share_a_host_such_as_a_proxy():
+def test_clients_with_the_token_may_share_a_host_such_as_a_proxy():
     registry = a_registry(("outside", 0, 9, "let-me-in"), per_host=3)
     for number in range(9):
         assert register(registry, number, peer="10.0.0.1", shown="let-me-in").index == number
 
 
-def test_all_together_are_bounded_and_lost_ones_make_room():
+def test_the_total_is_bounded_and_lost_clients_are_evicted():
     registry = a_registry(most=2)
     register(registry, 1)
     register(registry, 2)
@@ -162,14 +162,14 @@ def test_all_together_are_bounded_and_lost_ones_make_room():
     assert [entry.boot_id for entry in registry.entries()] == ["boot-2", "boot-3"]
 
 
-def test_tokens_are_of_one_client_and_no_way_to_the_jobs_own():
+def test_tokens_are_per_client_and_do_not_reveal_the_job_token():
     registry = a_registry()
     tokens = {registry.token_of(register(registry, number).boot_id) for number in range(3)}
     assert len(tokens) == 3
     assert KEY not in str(tokens)
 
 
-def test_a_client_by_hand_is_listed_and_never_given_an_index():
+def test_a_manually_registered_client_is_listed_but_gets_no_index():
     registry = a_registry()
     entry = registry.accept(RegisterRequest(client_url="http://a/"), peer="me")
     assert (entry.url, entry.index, registry.token_of(entry.boot_id), registry.at(0.0).members()) == (
@@ -184,7 +184,7 @@ def test_a_client_by_hand_is_listed_and_never_given_an_index():
 
 @pytest.fixture
 def registry(tmp_path):
-    """Four clients, of which only 1 and 3 are connected after 35 seconds."""
+    """Return a registry of four clients, of which only 1 and 3 are connected after 35 seconds."""
     registry = a_registry(folder=tmp_path)
     for number in range(4):
         register(registry, number)
@@ -198,12 +198,12 @@ async def test_a_session_numbers_the_connected_clients_and_changes_only_indices_
     assert [registry.index_of(f"boot-{number}") for number in range(4)] == [None, 1, None, 0]
 
 
-async def test_in_a_session_with_more_places_clients_keep_their_indices(registry):
+async def test_clients_keep_their_indices_in_a_session_with_more_slots(registry):
     assert await registry.compact(places=4) == 2
     assert [registry.index_of(f"boot-{number}") for number in range(4)] == [None, 1, None, 3]
 
 
-async def test_in_a_session_that_waits_new_clients_take_the_places_of_lost_ones(registry):
+async def test_new_clients_replace_lost_ones_in_a_waiting_session(registry):
     for _ in range(2):
         await registry.replace_lost(3)
         assert [registry.index_of(f"boot-{number}") for number in range(4)] == [None, 1, 2, 0]
@@ -212,7 +212,7 @@ async def test_in_a_session_that_waits_new_clients_take_the_places_of_lost_ones(
 
 
 @given(st.lists(st.tuples(st.sampled_from("rh"), st.integers(0, 6), st.integers(0, 2), st.floats(0, 20)), max_size=60))
-def test_no_index_is_ever_held_by_two_and_limits_hold(events):
+def test_indices_are_unique_and_limits_hold(events):
     registry = a_registry(("a", 0, 2, None), ("b", 2, 1, None), most=5, per_host=2)
     now = 0.0
     for kind, number, boot, later in events:

@@ -10,15 +10,15 @@ async def replaced(api, generation=0):
     return (await api.call("DELETE", f"/v1/clients/3?generation={generation}"))[1]["generation"]
 
 
-async def test_the_replacement_is_replaced_when_its_generation_is_named(api):
+async def test_the_replacement_is_replaced_when_its_generation_is_reported(api):
     assert [await replaced(api), await replaced(api, 1), await replaced(api, 0)] == [1, 2, 2]
 
 
-async def test_requests_at_the_same_time_replace_once(api):
+async def test_concurrent_requests_replace_once(api):
     assert set(await asyncio.gather(*(replaced(api) for _ in range(20)))) == {1}
 
 
-async def test_what_was_answered_survives_a_restart(tmp_path):
+async def test_acknowledged_requests_survive_a_restart(tmp_path):
     async with running(tmp_path) as api:
         await replaced(api)
     async with running(tmp_path) as api:

@@ -1,4 +1,4 @@
-"""Robust rules against their papers, written down here once more in plain NumPy; their spool and their evidence."""
+"""Robust rules against NumPy reference implementations of their papers, and their spool and evidence."""
 
 from contextlib import suppress
 from importlib.metadata import EntryPoint
@@ -34,7 +34,7 @@ STRATEGIES = {
 
 
 def deltas(round_number=1, *, clients=CLIENTS, flipped=FLIPPED, scale=0.1):
-    """Updates that agree but for some noise; those of some clients have the other sign."""
+    """Return updates that differ only by noise, with the sign flipped for some clients."""
     source = np.random.default_rng(round_number)
     common = {name: source.normal(0.0, 1.0, value.shape) for name, value in MODEL.items()}
     return [
@@ -53,7 +53,7 @@ def flat(update):
 
 
 def reference(name, given, updates):
-    """What is added to the model: Yin et al. 2018, Definitions 1 and 2; Blanchard et al. 2017."""
+    """Return the reference delta: Yin et al. 2018, Definitions 1 and 2; Blanchard et al. 2017."""
     rows = np.array([flat(update) for update in updates])
     n = len(rows)
     if name == "Median":
@@ -73,13 +73,13 @@ def reference(name, given, updates):
 
 
 async def commit(api, updates, **options):
-    """Do round 1 with all of these updates, whose numbers of examples differ."""
+    """Run round 1 with these updates, using different example counts."""
     counts = [10**client for client in range(len(updates))]
     return await api.commit(1, updates, examples=counts, minReports=len(updates), **options)
 
 
 async def train(folder, strategy, updates, *, settings=None, **options):
-    """Run one round; return its record and what it changed."""
+    """Run one round; return its record and the model delta."""
     async with running(folder, **(settings or {})) as api:
         await api.initialise(MODEL)
         record = (await commit(api, updates, strategy=strategy, **options))["record"]
@@ -89,7 +89,7 @@ async def train(folder, strategy, updates, *, settings=None, **options):
 
 
 async def unlinked_files(api):
-    """Files without a name that an aggregator has open in its folder, once its writer has done everything before."""
+    """Return the unlinked files that the aggregator has open in its folder, once its writer is idle."""
 
     def listed():
         found, folder = [], str(api.service.store.folder)
@@ -107,7 +107,7 @@ def strategy(name):
 
 @pytest.mark.parametrize("clients", [CLIENTS, 8])
 @pytest.mark.parametrize("name", STRATEGIES)
-async def test_the_model_is_that_of_the_paper_and_the_rejected_are_named(name, clients, tmp_path):
+async def test_the_model_matches_the_paper_and_rejected_clients_are_listed(name, clients, tmp_path):
     updates = deltas(clients=clients)
     record, change = await train(tmp_path, strategy(name), updates)
     expected, rejected = reference(name.partition(",")[0], STRATEGIES[name], updates)
@@ -130,12 +130,12 @@ async def test_the_order_of_arrival_does_not_matter(name, tmp_path):
     assert (again["digest"], again["judgements"]) == (calm["digest"], calm["judgements"])
 
 
-async def test_equal_updates_go_by_the_index_of_the_client(tmp_path):
+async def test_ties_are_broken_by_client_index(tmp_path):
     record, _ = await train(tmp_path, strategy("Krum"), [deltas(clients=1, flipped=())[0]] * CLIENTS)
     assert [item["client"] for item in record["judgements"]] == [1, 2, 3, 4, 5, 6]
 
 
-async def test_an_aggregator_that_was_killed_begins_the_round_again_with_the_same_result(tmp_path):
+async def test_a_killed_aggregator_repeats_the_round_with_the_same_result(tmp_path):
     updates = deltas()
     calm, _ = await train(tmp_path / "calm", strategy("MultiKrum"), updates)
     folder = tmp_path / "killed"
@@ -151,7 +151,7 @@ async def test_an_aggregator_that_was_killed_begins_the_round_again_with_the_sam
     assert again["digest"] == calm["digest"]
 
 
-async def test_an_attempt_that_is_given_up_gives_its_disk_space_back(api, tmp_path):
+async def test_an_abandoned_attempt_frees_its_disk_space(api, tmp_path):
     await api.initialise(MODEL)
     await api.open(1, strategy=strategy("Median"), clients=2, minReports=2)
     await api.upload(1, 0, encode(deltas()[0]))
@@ -162,7 +162,7 @@ async def test_an_attempt_that_is_given_up_gives_its_disk_space_back(api, tmp_pa
     assert await unlinked_files(api) == []
 
 
-async def test_a_disk_without_room_for_the_spool_ends_the_attempt_and_says_so(api, monkeypatch):
+async def test_a_full_spool_disk_ends_the_attempt_with_a_reason(api, monkeypatch):
     await api.initialise(MODEL)
     await api.open(1, strategy=strategy("Median"), clients=2)
     with monkeypatch.context() as patched:
@@ -185,7 +185,7 @@ async def test_little_memory_gives_the_same_model(name, tmp_path, monkeypatch):
     assert [item["client"] for item in again["judgements"]] == [item["client"] for item in calm["judgements"]]
 
 
-def test_the_values_that_are_worked_on_at_a_time_are_bounded_whatever_the_number_of_updates(tmp_path):
+def test_the_working_set_is_bounded_for_any_number_of_updates(tmp_path):
     updates = Spooling(SimpleNamespace(staging_folder=tmp_path), TensorSchema.of_arrays(MODEL), None)
     for updates.clients in (range(1), range(10), range(1000), range(10_000)):
         assert 0 < updates.block_elements * len(updates.clients) <= 1 << 21
@@ -197,7 +197,7 @@ def test_the_values_that_are_worked_on_at_a_time_are_bounded_whatever_the_number
     st.sampled_from([Median(), TrimmedMean(trim_fraction=0.0), TrimmedMean(trim_fraction=0.3)]),
     st.randoms(use_true_random=False),
 )
-def test_rules_on_single_elements_do_not_know_whose_values_they_are(values, rule, random):
+def test_elementwise_rules_ignore_which_client_sent_a_value(values, rule, random):
     shuffled = values[random.sample(range(len(values)), len(values))]
     combined = rule.combine(values)
     assert rule.combine(shuffled).tobytes() == combined.tobytes()
@@ -206,8 +206,8 @@ def test_rules_on_single_elements_do_not_know_whose_values_they_are(values, rule
 
 
 @given(st.integers(1, 4), st.lists(st.floats(-(2.0**100), 2.0**100, width=32), min_size=1, max_size=4), st.data())
-def test_so_few_wrong_values_as_are_trimmed_cannot_move_the_result_out_of_the_right_ones(cut, wrong, data):
-    """Yin et al. 2018: each value that is left lies between two right ones."""
+def test_outliers_within_the_trim_count_keep_the_result_in_the_honest_range(cut, wrong, data):
+    """Yin et al. 2018: each remaining value lies between two honest values."""
     wrong = wrong[:cut]
     count = data.draw(st.integers(2 * cut + 1, 12))
     right = data.draw(st.lists(st.floats(-1, 1, width=32), min_size=count - len(wrong), max_size=count - len(wrong)))
@@ -240,7 +240,7 @@ async def test_a_long_update_is_scaled_down_to_the_limit_and_named(tmp_path):
 
 
 async def test_the_norm_has_the_same_bits_in_any_order_of_tensors_and_wherever_it_is_staged(tmp_path, monkeypatch):
-    """Else the same updates could give another digest."""
+    """Otherwise the same updates could produce a different digest."""
     monkeypatch.setattr("fedjob_aggregator.uploads.SMALL_BODY_BYTES", 0)
     monkeypatch.setattr("fedjob_aggregator.http.server.SMALL_BODY_BYTES", 0)
     updates = deltas(clients=3, flipped=())
@@ -250,7 +250,7 @@ async def test_the_norm_has_the_same_bits_in_any_order_of_tensors_and_wherever_i
     assert len(calm["judgements"]) == 3
 
 
-async def test_clipping_goes_with_an_optimizer_on_the_aggregator(tmp_path):
+async def test_clipping_works_with_a_server_optimizer(tmp_path):
     record, _ = await train(tmp_path, {"name": "FedAdam", "parameters": {"clipNorm": 0.25}}, deltas(clients=3))
     assert [item["verdict"] for item in record["judgements"]] == ["Clipped"] * 3
 
@@ -259,7 +259,7 @@ async def test_clipping_goes_with_an_optimizer_on_the_aggregator(tmp_path):
 
 
 class Broken(RobustStrategy):
-    """Does something wrong in one of its methods."""
+    """A strategy with one faulty method."""
 
     def __init__(self, parameters):
         self.how = parameters.get("how")
@@ -284,14 +284,14 @@ class Broken(RobustStrategy):
 
 
 class Nothing:
-    """Is no strategy."""
+    """A class that is not a strategy."""
 
     def __init__(self, parameters):
         pass
 
 
 class Hoarder(MeanStrategy):
-    """Wants to remember too much, or under a name that is none."""
+    """A strategy whose state is too large or has an invalid name."""
 
     def __init__(self, parameters):
         self._slots = dict.fromkeys(parameters["slots"], 0.0)
@@ -308,7 +308,7 @@ class Hoarder(MeanStrategy):
 
 
 class Unfinished(RobustStrategy):
-    """Lacks methods."""
+    """A strategy with missing methods."""
 
     def __init__(self, parameters):
         pass
@@ -337,13 +337,13 @@ def _offered(monkeypatch):
         ("Missing", {}, "strategy 'Missing' is not known here: Broken, FedAdagrad"),
     ],
 )
-def test_a_strategy_that_cannot_be_made_is_refused_with_its_name(name, parameters, told):
+def test_a_strategy_that_cannot_be_created_is_rejected_by_name(name, parameters, told):
     with pytest.raises(Refusal) as caught:
         load(StrategySettings(name=name, parameters=parameters))
     assert told in caught.value.detail
 
 
-def test_a_package_cannot_take_the_place_of_a_built_in_strategy(monkeypatch):
+def test_a_package_cannot_override_a_built_in_strategy(monkeypatch):
     monkeypatch.setitem(OFFERED, "Krum", OFFERED["Broken"])
     assert type(load(StrategySettings(name="Krum", parameters={"byzantine": 0}))) is Krum
 
@@ -358,7 +358,7 @@ def test_a_package_cannot_take_the_place_of_a_built_in_strategy(monkeypatch):
         ("is narrow", "Broken returned float32 of shape (2,), not 2 float64 values"),
     ],
 )
-async def test_a_strategy_that_breaks_its_contract_harms_no_model_and_is_named(how, told, tmp_path):
+async def test_a_strategy_that_breaks_its_contract_harms_no_model_and_is_reported(how, told, tmp_path):
     async with running(tmp_path) as api:
         await api.initialise(MODEL)
         await api.open(1, strategy={"name": "Broken", "parameters": {"how": how}}, clients=2, minReports=2)
@@ -388,7 +388,7 @@ async def test_remarks_on_updates_that_do_not_exist_end_the_attempt(tmp_path, mo
     assert "strategy Odd raised IndexError" in view["failed"][0]["message"]
 
 
-async def test_evidence_that_is_no_finite_number_is_left_out(tmp_path, monkeypatch):
+async def test_non_finite_evidence_is_omitted(tmp_path, monkeypatch):
     class Odd(Broken):
         def select(self, updates):
             finding = Finding(verdict=Verdict.REJECTED, evidence={"score": float("nan"), "limit": 1.0})

@@ -1,4 +1,4 @@
-"""Server optimizers against their papers, written down here once more in plain NumPy; and their state on disk."""
+"""Server optimizers against NumPy reference implementations of their papers, and their state on disk."""
 
 import json
 import shutil
@@ -32,7 +32,7 @@ STRATEGIES = {
 
 
 def deltas(round_number, model=MODEL):
-    """The updates of three clients in a round."""
+    """Return the updates of three clients for a round."""
     source = np.random.default_rng(round_number)
     return [
         {name: source.normal(0.02, 0.1, value.shape).astype(np.float32) for name, value in model.items()}
@@ -41,7 +41,7 @@ def deltas(round_number, model=MODEL):
 
 
 def reference(name, given, model, rounds):
-    """The final model by the papers: Reddi et al. 2021, Algorithm 2; Hsu et al. 2019, FedAvgM."""
+    """Return the reference final model: Reddi et al. 2021, Algorithm 2; Hsu et al. 2019, FedAvgM."""
     x = {key: np.asarray(value, np.float64) for key, value in model.items()}
     m = {key: np.zeros_like(value) for key, value in x.items()}
     v = {key: np.full_like(value, given.get("tau", 0) ** 2) for key, value in x.items()}
@@ -70,7 +70,7 @@ def reference(name, given, model, rounds):
 
 
 async def do_round(api, number, strategy, *, updates=None, **options):
-    """Do a round and return its record."""
+    """Run a round and return its record."""
     updates = updates or deltas(number)
     return (await api.commit(number, updates, examples=EXAMPLES, strategy=strategy, **options))["record"]
 
@@ -86,7 +86,7 @@ async def train(folder, strategy, rounds, *, first=1, boot_id="boot", order=(0, 
 
 
 @pytest.mark.parametrize("name", STRATEGIES)
-async def test_the_model_is_that_of_the_paper(name, tmp_path):
+async def test_the_model_matches_the_paper(name, tmp_path):
     records, model = await train(tmp_path, {"name": name, "parameters": STRATEGIES[name]}, ROUNDS)
     expected = reference(name, STRATEGIES[name], MODEL, ROUNDS)
     for key, value in expected.items():
@@ -96,7 +96,7 @@ async def test_the_model_is_that_of_the_paper(name, tmp_path):
 
 
 @pytest.mark.parametrize("name", STRATEGIES)
-async def test_after_a_restart_the_optimizer_goes_on_where_it_was_in_any_order_of_arrival(name, tmp_path):
+async def test_the_optimizer_resumes_after_a_restart_in_any_arrival_order(name, tmp_path):
     strategy = {"name": name, "parameters": STRATEGIES[name]}
     calm, _ = await train(tmp_path / "calm", strategy, ROUNDS)
     await train(tmp_path / "stopped", strategy, 2, order=(2, 0, 1))
@@ -133,7 +133,7 @@ async def test_a_state_that_is_damaged_is_never_used(damage, tmp_path):
     assert caught.value.reason is Reason.CHECKPOINT_LOST
 
 
-async def test_a_damaged_state_of_the_model_before_lets_go_of_that_model_alone(tmp_path):
+async def test_a_damaged_state_of_the_previous_model_drops_only_that_model(tmp_path):
     await train(tmp_path, {"name": "FedAdam"}, 2)
     (tmp_path / "checkpoints/round-000001.state.safetensors").unlink()
     store = CheckpointStore(tmp_path)
@@ -161,7 +161,7 @@ async def test_a_round_that_starts_from_the_best_model_starts_from_its_state_and
     assert (after["parent"], after["base"]) == (records[4]["digest"], None)
 
 
-async def test_large_models_are_worked_on_block_by_block_with_the_same_result(api):
+async def test_blockwise_processing_of_large_models_gives_the_same_result(api):
     model = {"w": np.zeros(2 * BLOCK_ELEMENTS + 17, np.float32), "x": np.zeros(3)}
     given = STRATEGIES["FedAdam"]
     await api.initialise(model)
@@ -180,7 +180,7 @@ async def test_large_models_are_worked_on_block_by_block_with_the_same_result(ap
         ({"name": "Krum", "parameters": {"byzantine": 1}}, "needs at least 5 updates, minReports is 1"),
     ],
 )
-async def test_what_a_strategy_cannot_be_is_refused_when_the_round_is_opened(strategy, told, api):
+async def test_an_invalid_strategy_is_rejected_when_the_round_opens(strategy, told, api):
     await api.initialise(MODEL)
     status, answer, _ = await api.open(1, strategy=strategy)
     assert (status, answer["code"]) == (422, "bad-request")
@@ -188,7 +188,7 @@ async def test_what_a_strategy_cannot_be_is_refused_when_the_round_is_opened(str
 
 
 async def test_an_attempt_that_was_killed_after_its_state_was_written_leaves_nothing(tmp_path):
-    """A state without its checkpoint does not count, and is gone after the start."""
+    """A state without its checkpoint is ignored and removed at startup."""
     await train(tmp_path, {"name": "FedAdam"}, 2)
     checkpoints = tmp_path / "checkpoints"
     shutil.copy(checkpoints / "round-000002.state.safetensors", checkpoints / "round-000003.state.safetensors")

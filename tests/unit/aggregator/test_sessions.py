@@ -27,7 +27,7 @@ async def refused(desk):
     return caught.value
 
 
-async def test_an_order_is_handed_to_the_driver_and_the_asker_hears_once_it_is_taken(desk):
+async def test_a_request_is_acknowledged_once_the_driver_accepts_it(desk):
     await desk.exchange(IDLE, 0)
     waiting = asyncio.create_task(desk.exchange(IDLE, 20))
     asking = asyncio.create_task(desk.ask(TrainingRequest(rounds=2)))
@@ -40,7 +40,7 @@ async def test_an_order_is_handed_to_the_driver_and_the_asker_hears_once_it_is_t
     assert (await asking).session == 5
 
 
-async def test_without_a_driver_nothing_is_promised(desk, monkeypatch):
+async def test_no_request_is_accepted_without_a_driver(desk, monkeypatch):
     monkeypatch.setattr("fedjob_aggregator.sessions.FIRST_SECONDS", 0.01)
     monkeypatch.setattr("fedjob_aggregator.sessions.TAKE_SECONDS", 0.01)
     assert "this server cannot train" in (await refused(desk)).detail

@@ -84,13 +84,13 @@ async def test_clients_register_once_and_are_listed(api):
 
 @pytest.fixture
 async def server(tmp_path, monkeypatch):
-    """An aggregator of a server of training sessions, which has a page."""
+    """Run the aggregator of a session server, which serves a page."""
     monkeypatch.setattr("fedjob_aggregator.sessions.FIRST_SECONDS", 0.001)
     async with running(tmp_path / "server", sessions=True) as api:
         yield api
 
 
-async def test_an_aggregator_says_its_state_in_one_line(api):
+async def test_an_aggregator_reports_its_state_in_one_line(api):
     await api.initialise()
     line = await api.get("/", headers={"Accept": "text/html"})
     assert line.startswith(b"fedjob-aggregator ")
@@ -99,7 +99,7 @@ async def test_an_aggregator_says_its_state_in_one_line(api):
     assert b"round 1 Open, 0 reports, attempt 1" in await api.get("/")
 
 
-async def test_the_page_shows_rounds_and_escapes_what_peers_say(server):
+async def test_the_page_shows_rounds_and_escapes_text_from_peers(server):
     api = server
     status, page, headers = await api.call("GET", "/")
     assert (status, b"No round is committed yet" in page) == (200, True)
@@ -128,7 +128,7 @@ async def test_no_round_is_missing_from_the_page_while_it_is_appended_to_the_log
     api = server
     await api.initialise()
     await logged(api, 0)
-    lengths = itertools.chain([-1], itertools.repeat(0))  # the writer's thread appends after the first look
+    lengths = itertools.chain([-1], itertools.repeat(0))  # the writer's thread appends after the first read
     monkeypatch.setattr(RoundLogFile, "last_round", property(lambda _: next(lengths)))
     assert (await api.get("/")).count(b"<td>1/1</td>") == 1
 

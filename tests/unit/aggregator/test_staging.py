@@ -1,4 +1,4 @@
-"""Where uploads wait: memory within the budget, a nameless file beyond; nothing lost, nothing left behind."""
+"""Upload staging: in memory within the budget, in an unlinked file beyond it, without data loss or leaks."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
@@ -32,7 +32,7 @@ def is_on_disk(sink):
 
 
 def pump(sink, body, step):
-    """Fill a sink and empty it in turn; return what was taken."""
+    """Alternately fill and drain a sink; return the drained data."""
     taken, position = [], 0
     while position < len(body):
         space = sink.space()
@@ -53,7 +53,7 @@ def pump(sink, body, step):
     st.booleans(),
     st.integers(0, 100),
 )
-def test_what_goes_in_comes_out(tmp_path_factory, length, step, on_disk, begin):
+def test_staged_data_round_trips(tmp_path_factory, length, step, on_disk, begin):
     folder = tmp_path_factory.mktemp("staging")
     body = body_of(length)
     sink = StagingArea(folder, 0 if on_disk else length).open(length)
@@ -69,8 +69,8 @@ def test_what_goes_in_comes_out(tmp_path_factory, length, step, on_disk, begin):
 
 
 def test_a_large_update_has_the_same_norm_in_memory_and_on_disk(tmp_path):
-    """Else the same updates could give another digest."""
-    values = np.random.default_rng(19).lognormal(0, 4, 1_100_000).astype(np.float32)  # other pieces give other bits
+    """Otherwise the same updates could produce a different digest."""
+    values = np.random.default_rng(19).lognormal(0, 4, 1_100_000).astype(np.float32)  # chunking changes the bits
     body = encode({"a": np.ones(17, np.float32), "b": values})
     header, sums = read_header(body), []
     for budget in (0, len(body)):
@@ -82,7 +82,7 @@ def test_a_large_update_has_the_same_norm_in_memory_and_on_disk(tmp_path):
     assert sums[0] == sums[1]
 
 
-def test_memory_is_worked_on_in_large_blocks_only():
+def test_memory_is_processed_in_large_blocks_only():
     sink = StagingArea(None, 10 * MIB).open(10 * MIB)
     sink.advance(MEMORY_BLOCK_BYTES - 1)
     assert sink.take() is None
@@ -104,7 +104,7 @@ def test_a_sink_on_disk_takes_two_blocks_and_then_waits(tmp_path):
     sink.close()
 
 
-def test_what_exceeds_the_budget_goes_to_disk_and_freed_memory_is_used_again(tmp_path):
+def test_uploads_over_budget_spill_to_disk_and_freed_memory_is_reused(tmp_path):
     area = StagingArea(tmp_path, 10 * MIB)
     first, second, third = (area.open(size * MIB) for size in (6, 5, 4))
     assert [is_on_disk(sink) for sink in (first, second, third)] == [False, True, False]
@@ -136,7 +136,7 @@ def test_reading_past_the_end_of_a_file_is_an_error(tmp_path):
 
 
 class Recorder:
-    """A verifier that keeps what it sees, and fails when it is told to."""
+    """A verifier that records its input and fails on request."""
 
     def __init__(self, error=None):
         self.seen = b""
@@ -176,7 +176,7 @@ async def test_a_reception_shows_every_byte_to_the_verifier_in_order(tmp_path, b
     sink.close()
 
 
-async def test_a_full_disk_is_said_to_the_sender(tmp_path, monkeypatch):
+async def test_a_full_disk_is_reported_to_the_sender(tmp_path, monkeypatch):
     monkeypatch.setattr("fedjob_aggregator.storage.disk.write_all", full)
     sink = StagingArea(tmp_path, 0).open(5 * MIB)
     with pytest.raises(Refusal) as caught:
@@ -185,7 +185,7 @@ async def test_a_full_disk_is_said_to_the_sender(tmp_path, monkeypatch):
     sink.close()
 
 
-async def test_a_bug_in_the_verifier_is_not_taken_for_a_good_upload(tmp_path):
+async def test_a_verifier_bug_does_not_accept_the_upload(tmp_path):
     sink = StagingArea(tmp_path, 8 * MIB).open(2 * MIB)
     with pytest.raises(ZeroDivisionError):
         await receive(sink, Recorder(ZeroDivisionError()), body_of(2 * MIB))

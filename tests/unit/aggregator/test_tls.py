@@ -1,4 +1,4 @@
-"""The certificate of a server: read again when its files change, and kept while they are wrong."""
+"""The server certificate is reloaded when its files change, unless they are invalid."""
 
 import asyncio
 import shutil

@@ -42,7 +42,7 @@ def refusal(body, check=None, **arguments):
 
 @settings(max_examples=60)
 @given(st.lists(st.integers(0, 30).map(lambda word: 8 * word), max_size=4).map(sorted))
-def test_a_good_update_passes_however_it_is_cut(cuts):
+def test_a_valid_update_passes_with_any_chunking(cuts):
     body = encode(update())
     check = delta_check(9.0)
     assert verify(body, check, cuts=[cut for cut in cuts if cut <= len(body)]) == read_header(body)
@@ -51,7 +51,7 @@ def test_a_good_update_passes_however_it_is_cut(cuts):
 
 @settings(max_examples=60)
 @given(st.integers(0, 9), st.sampled_from([np.nan, np.inf, -np.inf]), st.integers(0, 30).map(lambda word: 8 * word))
-def test_a_value_that_is_not_finite_is_named_however_the_body_is_cut(element, value, cut):
+def test_a_non_finite_value_is_reported_with_any_chunking(element, value, cut):
     weight = np.zeros((2, 5), np.float32)
     weight[divmod(element, 5)] = value
     body = encode(update(weight=weight))
@@ -76,7 +76,7 @@ def test_a_value_that_is_not_finite_is_named_however_the_body_is_cut(element, va
     ],
 )
 @pytest.mark.parametrize("cuts", [(), (8,), (16,), (8, 16, 24)])
-def test_a_body_that_is_something_else_is_refused(body, code, cuts):
+def test_an_unexpected_body_is_rejected(body, code, cuts):
     assert refusal(body, cuts=[cut for cut in cuts if cut < len(body)]).code is code
 
 
@@ -86,7 +86,7 @@ def test_a_header_that_is_longer_than_any_canonical_one_is_refused():
     assert verify(encode(update(), {"comment": "x" * 1000}))
 
 
-def test_a_header_without_padding_is_refused_with_what_to_do():
+def test_a_header_without_padding_is_rejected_with_a_remedy():
     text = encode(update())[8:].split(b"}}", 1)[0].rstrip() + b"}}"
     text += b" " * (4 - len(text) % 8)
     body = len(text).to_bytes(8, "little") + text + encode(update())[-52:]

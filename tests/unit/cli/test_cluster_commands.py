@@ -21,7 +21,7 @@ from fedjob_protocol.reasons import Reason
 from tests.support.builders import EPOCH, a_job, chain_digest, decided, seen
 
 
-def test_the_namespace_and_the_context_are_kubectls(monkeypatch):
+def test_namespace_and_context_come_from_kubectl(monkeypatch):
     monkeypatch.setattr("shutil.which", lambda name: f"/bin/{name}")
     command = Kubectl(namespace="lab", context="far").command("get", "pods")
     assert command == ["/bin/kubectl", "--namespace", "lab", "--context", "far", "get", "pods"]
@@ -37,7 +37,7 @@ def test_the_namespace_and_the_context_are_kubectls(monkeypatch):
         (PLUGIN, [], True),
     ],
 )
-def test_a_folder_is_meant_unless_a_cluster_is_named_or_kubectl_calls(
+def test_the_target_is_a_folder_unless_a_cluster_is_given_or_kubectl_is_the_caller(
     monkeypatch, tmp_path, program, arguments, is_cluster
 ):
     monkeypatch.chdir(tmp_path)
@@ -50,7 +50,7 @@ def test_a_folder_is_meant_unless_a_cluster_is_named_or_kubectl_calls(
     assert asked == [(is_cluster, "j")]
 
 
-def test_the_plugin_lists_what_concerns_a_cluster():
+def test_the_plugin_lists_cluster_commands():
     commands = {"run": False, "lab": False, "submit": True, "model": True}
     for program, has_local in (("fedjob", True), (PLUGIN, False)):
         shown = CliRunner().invoke(cli, ["--help"], prog_name=program).stdout
@@ -58,7 +58,7 @@ def test_the_plugin_lists_what_concerns_a_cluster():
         assert found == {name: is_cluster or has_local for name, is_cluster in commands.items()}
 
 
-def test_where_there_is_no_such_folder_a_job_on_the_cluster_is_meant(monkeypatch):
+def test_a_missing_folder_falls_back_to_a_cluster_job(monkeypatch):
     monkeypatch.setenv("PATH", "/nowhere")
     done = CliRunner().invoke(cli, ["rounds", "j"])
     assert done.stderr == (
@@ -76,7 +76,7 @@ def test_where_there_is_no_such_folder_a_job_on_the_cluster_is_meant(monkeypatch
         (["--num-clients"], "spec.clientGroups[0].replicas=VALUE"),
     ],
 )
-def test_an_option_of_another_tool_is_answered_with_the_field_of_the_manifest(arguments, field):
+def test_an_option_of_another_tool_suggests_the_manifest_field(arguments, field):
     done = CliRunner().invoke(cli, ["run", "job.yaml", *arguments])
     assert done.exit_code == 2
     assert f"--set {field}\n" in done.output
@@ -100,7 +100,7 @@ else:
 
 @pytest.fixture
 def kubectl(monkeypatch, tmp_path):
-    """A folder with a kubectl that answers with the files in it."""
+    """Create a folder with a fake kubectl that responds with the files in it."""
     program = tmp_path / "kubectl"
     program.write_text(KUBECTL.format(python=sys.executable))
     program.chmod(0o755)
@@ -121,7 +121,7 @@ def kubectl(monkeypatch, tmp_path):
         ),
     ],
 )
-def test_a_change_on_a_cluster_is_told_in_text_or_json(kubectl, monkeypatch, command, text, document):
+def test_a_cluster_change_is_reported_as_text_or_json(kubectl, monkeypatch, command, text, document):
     monkeypatch.chdir(kubectl)
     job = a_job().build()
     (kubectl / "job.yaml").write_text(json.dumps(dump(job)))
@@ -133,7 +133,7 @@ def test_a_change_on_a_cluster_is_told_in_text_or_json(kubectl, monkeypatch, com
     assert (done.exit_code, json.loads(done.stdout)) == (0, document)
 
 
-def test_logs_that_are_followed_begin_with_the_pod_and_go_on_with_its_successor(monkeypatch, kubectl, capfd):
+def test_followed_logs_continue_with_the_replacement_pod(monkeypatch, kubectl, capfd):
     monkeypatch.setattr("fedjob.logs.LOOK_SECONDS", 0.0)
 
     def pod(name, state):

@@ -51,13 +51,13 @@ def test_a_client_that_hangs_is_noticed_by_comparison_with_the_earlier_rounds():
     assert "`fedjob logs j -n lab --role client" in found.remedy
 
 
-def test_a_job_that_no_operator_reads_sends_to_the_doctor():
+def test_a_job_without_an_operator_suggests_the_doctor():
     new = FederatedJobStatus()
     assert "doctor" not in described(new, 10).remedy
     assert "`fedjob doctor`" in described(new, 30).remedy
 
 
-def test_a_run_that_nothing_executes_is_interrupted():
+def test_a_run_without_a_process_is_interrupted():
     status = FederatedJobStatus(observed_generation=1, phase=Phase.RUNNING, reason=Reason.ROUND_IN_PROGRESS)
     found = described(status, is_running=False, continuation="fedjob run a.yaml --resume")
     assert (found.state, found.reason, found.seconds_left) == ("Interrupted", None, None)

@@ -1,4 +1,4 @@
-"""The checks of `fedjob doctor`, on what a cluster answers."""
+"""The checks of `fedjob doctor`, given a cluster's responses."""
 
 import json
 from datetime import timedelta
@@ -28,7 +28,7 @@ def test_an_operator_runs_if_it_renews_its_lease(leases, found, is_wrong):
     assert (finding.found, bool(finding.remedy)) == (found, is_wrong)
 
 
-def test_the_images_are_those_of_the_chart():
+def test_the_images_match_the_chart():
     jobs = {"client": {"image": "r/client:1"}, "aggregator": {"image": "r/aggregator:1"}, "template": {"a": "$$(B)"}}
     container = {"image": "r/operator:1", "args": ["--log-level=info", f"--jobs={json.dumps(jobs)}"]}
     operator = {"spec": {"template": {"spec": {"containers": [container]}}}}

@@ -13,7 +13,7 @@ from fedjob.init import app_document
         (["pyproject.toml"], "No module named 'flwr'; install the app with fedjob: pip install -e {}"),
     ],
 )
-def test_what_is_missing_is_named(tmp_path, files, message):
+def test_missing_requirements_are_reported(tmp_path, files, message):
     for name in files:
         (tmp_path / name).touch()
     with pytest.raises(CommandError, match=message.format(tmp_path)):

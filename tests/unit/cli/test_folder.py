@@ -1,4 +1,4 @@
-"""Which folder a run uses, and who may use it."""
+"""Selection and locking of a run's folder."""
 
 from pathlib import Path
 
@@ -28,7 +28,7 @@ def test_a_folder_below_a_file_is_an_error_in_one_line():
         RunFolder(Path("file/run")).prepare()
 
 
-def test_preparing_removes_what_an_earlier_run_left_for_its_processes():
+def test_preparing_removes_process_files_of_an_earlier_run():
     folder = RunFolder(Path("here"))
     folder.prepare()
     stale = Path("here/run/client-0-0.termination")

@@ -13,5 +13,5 @@ def test_the_command_line_imports_no_large_library():
     assert done.stderr == "[]\n"
 
 
-def test_the_variable_for_insecure_addresses_is_that_of_the_programs():
+def test_the_insecure_address_variable_matches_the_programs():
     assert INSECURE_VARIABLE == process.INSECURE_VARIABLE

@@ -1,4 +1,4 @@
-"""Inputs of predictions from files: JSON, npz, csv, images; and what is wrong with those that cannot be read."""
+"""Prediction inputs from JSON, npz, CSV and image files, and errors for unreadable files."""
 
 import json
 
@@ -34,7 +34,7 @@ def test_json_npz_and_csv_give_the_same_rows(tmp_path):
         ("absent.json", None, "No such file"),
     ],
 )
-def test_what_cannot_be_read_is_named(tmp_path, name, content, complaint):
+def test_unreadable_input_is_reported(tmp_path, name, content, complaint):
     if content is not None:
         (tmp_path / name).write_bytes(content)
     with pytest.raises(CommandError) as caught:

@@ -39,14 +39,14 @@ def test_an_invalid_manifest_is_refused_for_its_one_reason(path):
 
 
 def test_every_field_is_in_some_valid_manifest():
-    """Else a field could be lost, or get another type, without a test that notices."""
+    """Otherwise a field could be dropped or change type without failing a test."""
     given = {field for path in VALID for field in given_fields(load_manifest(path).spec)}
     all_fields = {(model, name) for model in {model for model, _ in given} for name in model.model_fields}
     assert {f"{model.__name__}.{name}" for model, name in all_fields - given} == {"InitFrom.file"}  # not for a cluster
 
 
 def given_fields(model):
-    """The (model, field) pairs that a document gave a value."""
+    """Collect the (model, field) pairs that a document sets."""
     for name in model.model_fields_set:
         yield type(model), name
         value = getattr(model, name)
@@ -60,7 +60,7 @@ def test_empty_fields_have_their_defaults():
     assert empty == load_manifest(CORPUS / "valid/smallest.yaml").spec
 
 
-def test_what_is_in_a_free_form_map_stays_even_nulls():
+def test_free_form_maps_are_preserved_including_nulls():
     spec = load_manifest(CORPUS / "valid/free-form.yaml").spec
     assert spec.model.parameters == {
         "a": 1,

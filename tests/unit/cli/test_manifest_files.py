@@ -24,7 +24,7 @@ GOOD = f"""\
 
 @pytest.fixture
 def refused(tmp_path):
-    """Write a file and return what is wrong with it, without the folder's name."""
+    """Write a file and return its errors, without the folder name."""
 
     def check(content, overrides=()):
         path = tmp_path / "job.yaml"
@@ -56,12 +56,12 @@ def refused(tmp_path):
         ),
     ],
 )
-def test_what_is_no_manifest_is_refused_with_one_line_each(refused, content, message):
+def test_invalid_manifests_are_rejected_with_one_line_each(refused, content, message):
     assert refused(content) == message
 
 
 @pytest.mark.parametrize(("name", "problem"), [("nothing.yaml", "No such file or directory"), (".", "Is a directory")])
-def test_what_cannot_be_read_is_named(tmp_path, name, problem):
+def test_unreadable_files_are_reported(tmp_path, name, problem):
     with pytest.raises(ManifestError, match=f"{name}: cannot be read: {problem}$"):
         load_manifest(tmp_path / name)
 
@@ -112,7 +112,7 @@ def test_a_value_is_shown_shortened_and_in_one_line(refused, value, shown):
         ({}, ["spec.data.path: missing; npz needs the path of a file or folder"]),
     ],
 )
-def test_the_data_of_a_job_need_a_path_unless_all_that_read_them_have_their_own(tmp_path, evaluation, problems):
+def test_job_data_need_a_path_unless_every_reader_has_its_own(tmp_path, evaluation, problems):
     (tmp_path / "a.npz").touch()
     group = {"name": "a", "replicas": 1, "data": {"path": "a.npz"}}
     found = missing_paths(job(data={"name": "npz"}, clientGroups=[group], evaluation=evaluation), tmp_path)
@@ -125,7 +125,7 @@ def offered_lines():
 
 
 NEEDS = {"overSelect": ["spec.roundPolicy.clientsPerRound=3"], "modes": ["spec.objective=null"]}
-"""What else has to change with an offered field, as its comment says."""
+"""Additional changes that a template field requires, according to its comment."""
 
 
 @pytest.mark.parametrize("index", offered_lines())

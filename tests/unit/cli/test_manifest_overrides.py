@@ -36,12 +36,12 @@ def test_an_item_of_a_list_is_reached_by_its_index(load):
     assert [(group.name, group.replicas) for group in groups] == [("a", 2), ("b", 5), ("z", 1)]
 
 
-def test_what_an_alias_shares_does_not_change_together(load):
+def test_an_override_does_not_affect_other_uses_of_an_alias(load):
     groups = load("spec.clientGroups[1].data.path=/b").spec.client_groups
     assert [group.data and group.data.path for group in groups] == [None, "/b", "/a"]
 
 
-def test_mappings_on_the_way_are_made_and_later_values_win(load):
+def test_intermediate_mappings_are_created_and_later_values_win(load):
     job = load("spec.training.optimizer.parameters.momentum=0.8", "spec.training.optimizer.parameters.momentum=0.9")
     assert job.spec.training.optimizer.parameters == {"momentum": 0.9}
 
@@ -61,7 +61,7 @@ def test_lists_and_mappings_can_be_given_whole(load):
 
 
 @pytest.mark.parametrize("override", ["spec.data.partition=null", "spec.data.partition=", "spec.data.partition=~"])
-def test_null_takes_a_field_out(load, override):
+def test_null_removes_a_field(load, override):
     assert load(override).spec.data.partition is None
 
 

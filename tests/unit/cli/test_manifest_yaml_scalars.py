@@ -1,4 +1,4 @@
-"""The YAML reader against what kubectl reads, and its limits."""
+"""The YAML reader's compatibility with kubectl, and its limits."""
 
 import json
 import re
@@ -46,7 +46,7 @@ def disagreements(cases):
     return found
 
 
-def test_scalars_and_keys_and_documents_mean_what_they_mean_to_kubectl():
+def test_scalars_keys_and_documents_are_parsed_as_in_kubectl():
     scalars = GOLDEN["scalars"]
     cases = [(f"k: {case['text']}\n", case["value"]) for case in scalars]
     cases += [(f"{case['text']}: v\n", case["key"]) for case in scalars if "key" in case]
@@ -62,7 +62,7 @@ def test_numbers_without_a_fraction_are_integers(text):
     assert type(value) is int
 
 
-def test_thousands_of_digits_are_read_in_no_time():
+def test_thousands_of_digits_are_parsed_quickly():
     for digits in ("9" * 100_000, "0x" + "f" * 100_000):
         with pytest.raises(YamlError, match="is not a number that JSON can hold"):
             read(digits)
@@ -105,7 +105,7 @@ FRAGMENTS += [
 
 @settings(max_examples=300)
 @given(st.lists(st.sampled_from(FRAGMENTS), max_size=12).map("".join))
-def test_any_text_gives_json_or_a_line(text):
+def test_any_text_gives_json_or_a_one_line_error(text):
     try:
         answer = [json.dumps(document, allow_nan=False) for document in read_documents(text)]
     except YamlError as error:
@@ -132,7 +132,7 @@ def test_any_text_gives_json_or_a_line(text):
         ("[" * 101, "line 1: nested more than 100 levels deep"),
     ],
 )
-def test_an_error_is_one_line_that_says_where(text, line):
+def test_an_error_is_one_line_with_its_location(text, line):
     with pytest.raises(YamlError) as caught:
         read_documents(text)
     assert str(caught.value) == line

@@ -1,4 +1,4 @@
-"""The page of a job: its data, and who may read it."""
+"""A job's page: its data and access control."""
 
 import json
 import socket
@@ -33,7 +33,7 @@ def test_rows_have_the_range_over_clients_and_clients_their_last_report():
 
 @pytest.fixture
 def page(tmp_path):
-    """The page of a run that has rounds 0 and 1."""
+    """Serve the page of a run with rounds 0 and 1."""
     model = b"a model"
     job = a_job().committed(1).build()
     status = job.status.model_copy(
@@ -58,7 +58,7 @@ def read(url, **headers):
             return error.code, error.read(), error.headers
 
 
-def test_a_job_is_shown_at_once_and_its_rounds_bit_by_bit(page, monkeypatch):
+def test_a_job_is_shown_immediately_and_its_rounds_incrementally(page, monkeypatch):
     monkeypatch.setattr("fedjob.page.data.ROUNDS_AT_ONCE", 1)
     monkeypatch.setattr("fedjob.page.data.READ_SECONDS", 1e-9)
     pieces = [json.loads(read(f"{page.url}jobs/0")[1])]
@@ -140,7 +140,7 @@ def test_deleting_a_run_keeps_files_of_the_user(page, tmp_path):
     assert [path.name for path in folder.path.iterdir()] == ["thesis.txt"]
 
 
-def test_a_process_is_never_stopped_by_what_a_file_says(page, tmp_path):
+def test_file_contents_never_cause_a_process_to_be_stopped(page, tmp_path):
     folder = RunFolder(tmp_path / "run")
     with folder.prepare():  # another process holds it
         folder.page_file.write_text("http://127.0.0.1:1/x/")

@@ -1,4 +1,4 @@
-"""The table and the picture of how data are divided."""
+"""The table and plot of a data partition."""
 
 import pytest
 from PIL import Image
@@ -14,7 +14,7 @@ def a_share(index: int, *labels: int) -> ClientShare:
     return ClientShare(index=index, name=f"clients-{index}", examples=sum(labels), labels=labels)
 
 
-def test_every_client_is_asked_for_with_its_part_and_trainers_of_ones_own_are_left_out(tmp_path):
+def test_every_client_is_surveyed_with_its_part_except_for_custom_trainers(tmp_path):
     document = manifest(
         "job",
         rounds=1,
@@ -67,7 +67,7 @@ def test_the_picture_has_a_bar_for_each_client_with_its_classes_in_proportion(tm
     assert blue / orange == pytest.approx(300 / (100 + 50), rel=0.02)
 
 
-def test_a_picture_that_cannot_be_drawn_is_one_line(tmp_path):
+def test_a_plot_failure_is_a_one_line_error(tmp_path):
     survey = Survey(clients=(a_share(0, 1),))
     with pytest.raises(CommandError, match="No such file or directory"):
         draw(survey, tmp_path / "nosuch" / "out.png", title="job")

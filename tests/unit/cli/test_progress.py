@@ -20,7 +20,7 @@ def said(status, before):
     return notices(a_job().build().model_copy(update={"status": status}), before)
 
 
-def test_a_reason_is_told_once():
+def test_a_reason_is_reported_once():
     assert said(a_status(WAITING), a_status("", reason=Reason.STARTING)) == [f"Starting: {WAITING}"]
     assert said(a_status(WAITING), a_status(WAITING)) == []
 

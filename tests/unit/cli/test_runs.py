@@ -19,7 +19,7 @@ from tests.unit.controller.api_samples import document
 
 @pytest.fixture
 def runs(tmp_path, monkeypatch):
-    """Two runs of one job with other learning rates, and one of another job."""
+    """Create two runs of one job with different learning rates, and one run of another job."""
     monkeypatch.chdir(tmp_path)
     for name, job, rate in (("a", "a", 0.1), ("a-2", "a", 0.2), ("b", "b", 0.3)):
         built = a_job().having(training={"learningRate": rate}).committed(2).build()
@@ -39,7 +39,7 @@ def fedjob(*arguments):
     return done.output
 
 
-def test_runs_are_listed_with_what_differs_between_those_of_one_job(runs):
+def test_the_list_shows_differences_between_runs_of_one_job(runs):
     rows = json.loads(fedjob("list", "--output=json"))
     assert [(row["run"], row["differs"]) for row in rows] == [
         ("runs/a", {"training.learningRate": 0.1}),
@@ -70,7 +70,7 @@ def test_logs_in_json_are_one_list_or_a_document_for_each_line_if_more_may_follo
     assert [json.loads(line) for line in fedjob("logs", "runs/a", "-f", "-o", "json").splitlines()] == lines
 
 
-def test_a_job_is_watched_in_json_and_what_is_wrong_stays_text(runs):
+def test_watch_prints_json_and_errors_stay_text(runs):
     done = CliRunner().invoke(cli, ["watch", "runs/a", "--output=json"])
     assert (done.exit_code, json.loads(done.stdout)["metadata"]["name"]) == (1, "a")
     assert done.stderr == "fedjob: job a is not finished, but nothing runs it; see fedjob describe runs/a\n"

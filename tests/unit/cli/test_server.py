@@ -1,4 +1,4 @@
-"""Sessions of `fedjob server` as jobs: what they take from the request, and from the session before."""
+"""Sessions of `fedjob server` as jobs, built from the request and the previous session."""
 
 from pathlib import Path
 
@@ -32,7 +32,7 @@ def test_the_first_session_begins_with_nothing_and_the_next_with_a_model():
     assert (second.spec.rounds, second.spec.model.init_from.file) == (2, "/served/model")
 
 
-def test_what_is_asked_for_goes_into_the_spec_and_the_rest_stays():
+def test_a_request_overrides_only_the_given_spec_fields():
     request = TrainingRequest(learning_rate=0.01, epochs=5, num_train_samples=100, num_validation_samples=20)
     spec = session(request).spec
     assert (spec.training.learning_rate, spec.training.epochs, spec.training.batch_size) == (0.01, 5, 32)
@@ -51,12 +51,12 @@ def test_what_is_asked_for_goes_into_the_spec_and_the_rest_stays():
         ({"clientsPerRound": 2, "minReports": 3}, 5, (2, 0)),
     ],
 )
-def test_a_session_asks_for_no_more_than_it_has_places(policy, places, chosen):
+def test_a_session_requires_no_more_clients_than_it_has_slots(policy, places, chosen):
     made = session(job=SERVED.policy(**policy), places=places).spec.round_policy
     assert (made.clients_per_round, made.over_select) == chosen
 
 
-def test_the_history_says_what_a_session_changed():
+def test_the_history_lists_the_changes_of_a_session():
     job = session(job=SERVED.evaluated().objective(), model=Path("/served/model"))
     begun = session_record(2, job, 0.5)
     assert (begun.rounds, begun.state, begun.metric, begun.ended) == (0, "Running", "accuracy", None)

@@ -8,7 +8,7 @@ from tests.support.builders import chain_digest, record
 
 
 def chain(*numbers, **changes):
-    """Return records that follow each other, with changes of the last one."""
+    """Return a chain of records, with overrides for the last one."""
     found = [
         record(number, 0, digest=chain_digest(number), parent=chain_digest(number - 1) if number else None)
         for number in numbers
@@ -34,5 +34,5 @@ def test_a_chain_without_gaps_is_correct():
         ),
     ],
 )
-def test_a_lost_repeated_or_replaced_round_is_named(records, problem):
+def test_a_lost_repeated_or_replaced_round_is_reported(records, problem):
     assert list(broken_links(records)) == [problem]

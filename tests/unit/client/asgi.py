@@ -15,7 +15,7 @@ from fedjob_client.worker import Loaded
 
 @dataclass
 class Answer:
-    """Status, headers and JSON of an answer."""
+    """Status, headers and JSON body of a response."""
 
     status: int = 0
     headers: dict[str, str] = field(default_factory=dict)
@@ -68,7 +68,7 @@ class Caller:
 
 @asynccontextmanager
 async def serving(settings: Settings | None = None, loaded: Loaded | None = None) -> AsyncIterator[Caller]:
-    """The application of one process, started."""
+    """Start the application of one process."""
     app = create_app(settings or Settings(), loaded)
     async with app.router.lifespan_context(app):
         yield Caller(app)

@@ -1,4 +1,4 @@
-"""Things that the client's tests are made of."""
+"""Builders for client tests."""
 
 import math
 from functools import partial
@@ -12,7 +12,7 @@ from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig, Partit
 
 
 def a_config(**values: Any) -> ClientConfig:
-    """A client of a job; by default it trains softmax regression on digits."""
+    """Build a client config; the default trains softmax regression on digits."""
     plain = {
         "job_uid": "job-1",
         "job_name": "digits",
@@ -52,7 +52,7 @@ def a_context(
 def a_classification(
     *, examples: int = 40, features: int = 5, classes: int = 3, image: tuple[int, int, int] | None = None
 ) -> Dataset:
-    """Random features, or the pixels of random images as rows, with random labels."""
+    """Build random features, or flattened random images, with random labels."""
     generator = np.random.default_rng(1)
 
     def split(count: int) -> Split:
@@ -67,7 +67,7 @@ some_images = partial(a_classification, image=(6, 5, 2))
 
 
 def a_regression(*, examples: int = 40, features: int = 3) -> Dataset:
-    """Random features with values that depend on them."""
+    """Build random features and targets that depend on them."""
     generator = np.random.default_rng(1)
 
     def split(count: int) -> Split:

@@ -45,10 +45,10 @@ TOKEN = "geheim"
 HEADERS = {"Fedjob_Token": TOKEN}
 
 
-# Border
+# Request checks
 
 
-async def test_a_pod_answers_its_health_to_anybody_and_nothing_else():
+async def test_a_pod_serves_only_health_without_a_credential():
     async with serving(Settings(token=TOKEN), a_job()) as call:
         for headers in ({}, {"Fedjob_Token": "x"}, {"Fedjob_Token": ""}):
             answer = await call("GET", "/v1/info", **headers)
@@ -65,13 +65,13 @@ async def test_a_pod_answers_its_health_to_anybody_and_nothing_else():
         assert [(await call("GET", path)).status for path in ("/health", "/ready")] == [200, 200]
 
 
-async def test_a_web_page_of_another_site_commands_no_client():
+async def test_cross_site_commands_are_rejected():
     async with serving(Settings(), a_job()) as call:
         answer = await call("POST", "/v1/turned-away", "{}", content_type="text/plain", sec_fetch_site="cross-site")
         assert (answer.status, answer.json["code"]) == (403, "forbidden")
 
 
-async def test_a_server_of_a_model_predicts_for_anybody():
+async def test_a_model_server_predicts_without_a_credential():
     async with serving(Settings(token=TOKEN), a_job(role=Role.SERVER)) as call:
         assert (await call("POST", "/predict", '{"inputs": [[5, 0, 0, 0, 0]]}')).status == 200
         assert (await call("POST", "/predict", '{"samples": 1}')).status == 401
@@ -126,7 +126,7 @@ def test_an_evaluator_needs_held_out_examples_only(tmp_path):
     [("softmax", "digits", "Shards"), ("softmax", "digits", None), ("linear", "synthetic-linear", "IID")],
     ids=["divided", "not divided", "without labels"],
 )
-async def test_a_client_says_what_labels_it_has_only_where_one_data_set_is_divided(model, data, scheme):
+async def test_a_client_reports_its_labels_only_for_a_partitioned_data_set(model, data, scheme):
     partition = {"partition": {"scheme": scheme, "index": 1, "count": 4}} if scheme else {}
     loaded = load_job(a_config(model={"name": model}, data={"name": data, **partition}), Settings())
     async with serving(Settings(), loaded) as call:
@@ -162,7 +162,7 @@ def a_destination():
 # Predictions for a job
 
 
-async def test_held_out_examples_come_with_their_labels_and_want_the_token():
+async def test_held_out_examples_include_labels_and_require_the_token():
     job = a_job()
     async with serving(Settings(token=TOKEN), job) as call:
         refused = await call("POST", "/predict", '{"samples": 3}')
@@ -172,7 +172,7 @@ async def test_held_out_examples_come_with_their_labels_and_want_the_token():
     assert all(isinstance(output, int) for output in answer.json["outputs"])
 
 
-async def test_a_regression_answers_values():
+async def test_a_regression_returns_values():
     params = {"w": np.array([1.0, 2.0, 3.0]), "b": np.array([-2.0])}
     async with serving(Settings(), a_job(a_regression(), model=LinearRegression(), params=params)) as call:
         answer = await call("POST", "/predict", '{"inputs": [[1, 0, 0], [0, 1, 0]]}')
@@ -189,7 +189,7 @@ async def test_inputs_are_divided_by_the_scale_of_the_data():
         assert (await call("POST", "/predict", '{"inputs": [[100, 0, 200]]}')).json["outputs"] == [5.0]
 
 
-async def test_without_held_out_examples_the_answer_says_what_to_send():
+async def test_without_held_out_examples_the_response_describes_the_expected_input():
     job = a_job(data="own")
     job.trainer.dataset = None
     async with serving(Settings(), job) as call:
@@ -198,10 +198,10 @@ async def test_without_held_out_examples_the_answer_says_what_to_send():
     assert answer.json["detail"].endswith("; send inputs, with `fedjob predict` as --inputs FILE")
 
 
-# Around the trainer
+# Trainer integration
 
 
-def test_a_server_reads_no_data_before_it_is_asked_for_some(tmp_path):
+def test_a_server_loads_data_lazily(tmp_path):
     data = encode({"w": np.zeros((64, 10), dtype=np.float32), "b": np.zeros(10, dtype=np.float32)})
     path = tmp_path / "m.safetensors"
     path.write_bytes(data)
@@ -212,7 +212,7 @@ def test_a_server_reads_no_data_before_it_is_asked_for_some(tmp_path):
         loaded.held_out()
 
 
-def test_a_server_without_a_model_says_what_it_needs():
+def test_a_server_without_a_model_reports_its_requirements():
     with pytest.raises(SettingsError, match="a server needs modelUrl and modelDigest, or modelFile"):
         load_job(a_config(role="Server"), Settings())
 
@@ -229,7 +229,7 @@ def test_a_model_file_that_is_not_the_model_is_refused(tmp_path, content, digest
         read_model_file(str(path), digest)
 
 
-def test_the_identity_of_work_is_all_of_its_config_and_nothing_else():
+def test_work_identity_depends_on_exactly_its_config():
     destination = a_destination()
     base = {"round": 1, "digest": f"sha256:{'0' * 64}"}
 
@@ -254,7 +254,7 @@ def test_progress_keeps_the_metrics_of_every_epoch_by_its_number():
 
 
 @pytest.mark.parametrize(("count", "kept"), [(0, 0), (1, 1), (7, 7), (50, 50), (51, 50), (1000, 50)])
-def test_of_many_epochs_some_are_told_evenly_and_always_the_first_and_the_last(count, kept):
+def test_many_epochs_are_sampled_evenly_including_the_first_and_last(count, kept):
     epochs = [{"epoch": number, "accuracy": 1 / number} for number in range(1, count + 1)]
     told = [entry["epoch"] for entry in evenly_spaced(epochs, 50)]
     assert len(told) == kept
@@ -270,7 +270,7 @@ def test_metrics_of_epochs_fit_into_their_header():
     assert json.loads(header)["metrics"] == {"loss": 0.5}
 
 
-def test_lines_about_epochs_are_at_most_a_hundred(caplog):
+def test_at_most_a_hundred_epoch_lines_are_logged(caplog):
     caplog.set_level("INFO")
     progress = TrainingProgress(round=3, epochs=1010)
     for epoch in range(1, 1011):
@@ -344,7 +344,7 @@ async def test_callers_are_refused_when_the_client_stops_while_a_function_runs()
         ({"server_urls": ("http://a",), "client_url": "http://me@b"}, "client_url"),
     ],
 )
-def test_settings_that_contradict_themselves_are_refused(values, complaint):
+def test_contradictory_settings_are_rejected(values, complaint):
     with pytest.raises(SettingsError, match=complaint):
         Settings(**values)
 

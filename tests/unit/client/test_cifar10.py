@@ -1,4 +1,4 @@
-"""CIFAR-10 in both published versions; what is damaged, or would run code, is refused by name."""
+"""CIFAR-10 in both published formats; damaged or malicious files are rejected by name."""
 
 import os
 import pickle
@@ -37,7 +37,7 @@ def places(tmp_path, version):
 
 
 @pytest.mark.parametrize("version", ["binary", "python"])
-def test_both_versions_are_read_wherever_they_lie_and_are_the_same(tmp_path, version):
+def test_both_versions_load_the_same_data_from_any_location(tmp_path, version):
     pixels, labels = some_records(RECORDS, 0)
     for place in places(tmp_path, version):
         dataset = load(place)
@@ -99,14 +99,14 @@ def test_no_other_name_is_allowed_not_even_of_numpy(name):
         b"\x80\x02r\xff\xff\xff\x7f.",
     ],
 )
-def test_what_is_no_batch_is_refused(content):
+def test_an_invalid_batch_is_rejected(content):
     with pytest.raises(ValueError, match=r"Error|Warning|not an array of 20 x 3072 bytes"):
         read_pickle(content)
 
 
 @settings(max_examples=300, deadline=None)
 @given(data=st.data())
-def test_no_bytes_do_anything_but_be_refused(data):
+def test_arbitrary_bytes_raise_only_value_errors(data):
     """Any damage gives arrays of the right shape or a `ValueError`, nothing else."""
     content = bytearray(pickled(RECORDS, 1, data=bytes(RECORDS * PIXELS)))
     for _ in range(data.draw(st.integers(1, 6))):
@@ -126,7 +126,7 @@ def test_no_bytes_do_anything_but_be_refused(data):
         (b"\x0a" + binary(RECORDS, 1)[1:], "has labels from 0 to 10, expected 0 to 9"),
     ],
 )
-def test_a_damaged_file_is_named(tmp_path, content, complaint):
+def test_a_damaged_file_is_reported(tmp_path, content, complaint):
     write_folder(tmp_path, RECORDS)
     (tmp_path / "data_batch_2.bin").write_bytes(content)
     with pytest.raises(DataError, match=complaint) as raised:
@@ -142,7 +142,7 @@ def test_a_damaged_batch_of_the_python_version_points_to_the_binary_one(tmp_path
     assert not (tmp_path / "x").exists()
 
 
-def test_missing_files_and_archives_that_are_cut_off_are_named(tmp_path):
+def test_missing_files_and_truncated_archives_are_reported(tmp_path):
     with pytest.raises(DataError, match=r"there is none of cifar-10-batches-bin, .*fedjob data fetch cifar10"):
         load(tmp_path)
     folder = write_folder(tmp_path / "cifar-10-batches-bin", RECORDS)
@@ -162,7 +162,7 @@ def test_missing_files_and_archives_that_are_cut_off_are_named(tmp_path):
         load(archive)
 
 
-def test_names_in_an_archive_lead_nowhere(tmp_path):
+def test_archive_names_cannot_traverse_paths(tmp_path):
     folder = write_folder(tmp_path / "f", RECORDS)
     archive = write_archive(tmp_path / "cifar-10-binary.tar.gz", folder, "../cifar-10-batches-bin")
     with pytest.raises(DataError, match=r"has no cifar-10-batches-bin/data_batch_1.bin"):

@@ -1,4 +1,4 @@
-"""The convolutional network: blocks, shapes that do not fit. Its gradient is tested with all others."""
+"""The convolutional network: blocks and shape mismatches. Its gradient is tested with the other models."""
 
 import numpy as np
 import pytest
@@ -42,7 +42,7 @@ def test_the_compiled_network_agrees_with_the_definition(count, height, width, c
     image = (height, width, channels)
     params = some_params(definition, image, 4, seed)
     generator = np.random.default_rng(seed)
-    # Few different pixels, so that poolings meet ties.
+    # Few distinct pixel values, so that pooling encounters ties.
     x = generator.integers(0, 3, size=(count, *image)).astype(np.float32)
     y = generator.integers(0, 4, size=count)
     expected, sums = gradient_of(definition, params, x, y)
@@ -54,7 +54,7 @@ def test_the_compiled_network_agrees_with_the_definition(count, height, width, c
         assert np.abs(found[name] - array).max() <= 1e-5 * max(1.0, float(np.abs(array).max())), name
 
 
-def test_the_bits_do_not_depend_on_the_number_of_threads_nor_on_what_was_computed_before():
+def test_the_bits_are_independent_of_thread_count_and_earlier_computations():
     parameters = CnnParameters(channels=(8, 16), kernel_size=5, hidden_size=32)
     model = Cnn(parameters)
     params = some_params(model, (28, 28, 1), 10, 1)
@@ -98,7 +98,7 @@ def test_large_trainings_and_evaluations_use_the_compiled_network_and_small_ones
     )
 
 
-def test_the_default_network_is_the_one_of_the_paper():
+def test_the_default_network_matches_the_paper():
     model = Cnn(CnnParameters())
     params = model.init(np.random.default_rng(0), (28, 28, 1), 10)
     assert sum(array.size for array in params.values()) == 1_663_370
@@ -108,7 +108,7 @@ def test_the_default_network_is_the_one_of_the_paper():
     }  # fmt: skip
 
 
-def test_the_digits_are_images_that_it_learns():
+def test_the_network_learns_the_digits():
     trainer = BuiltinTrainer.from_context(a_context(model="cnn", channels=[4, 8], kernelSize=3, hiddenSize=32))
     config = TrainConfig(round=1, epochs=8, batch_size=16, learning_rate=0.2)
     trained = trainer.train(trainer.init(3), config).params
@@ -118,7 +118,7 @@ def test_the_digits_are_images_that_it_learns():
     assert np.array_equal(outputs, trainer.predict(trained, trainer.dataset.test.x[:5].reshape(5, 8, 8, 1)))
 
 
-def test_examples_that_are_no_images_are_refused_before_training():
+def test_non_image_examples_are_rejected_before_training():
     trainer = BuiltinTrainer(Cnn(CnnParameters()), a_classification())
     with pytest.raises(DataError, match=r"expected images \(height, width, channels\), .* the shape \(5,\)"):
         trainer.init(0)
@@ -127,7 +127,7 @@ def test_examples_that_are_no_images_are_refused_before_training():
         tiny.init(0)
 
 
-def test_a_model_for_other_images_is_refused_and_both_shapes_are_named():
+def test_a_model_for_other_images_is_refused_and_both_shapes_are_reported():
     parameters = CnnParameters(channels=(2, 3), kernel_size=3, hidden_size=4)
     trainer = BuiltinTrainer(Cnn(parameters), some_images(image=(8, 8, 1)))
     other = BuiltinTrainer(Cnn(parameters), some_images(image=(8, 8, 3))).init(0)
@@ -151,6 +151,6 @@ def test_a_model_for_other_images_is_refused_and_both_shapes_are_named():
         ({"hiddenSizes": [64]}, "hiddenSizes is not known; known: channels, hiddenSize, kernelSize"),
     ],
 )
-def test_parameters_that_make_no_network_are_refused(parameters, complaint):
+def test_invalid_network_parameters_are_rejected(parameters, complaint):
     with pytest.raises(SettingsError, match=complaint):
         BuiltinTrainer.from_context(a_context(model="cnn", **parameters))

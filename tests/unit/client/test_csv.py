@@ -1,4 +1,4 @@
-"""Tables of one's own."""
+"""User-provided CSV tables."""
 
 import numpy as np
 import pytest
@@ -39,7 +39,7 @@ def test_the_columns_of_a_job_are_found_by_name_in_any_order(tmp_path):
         load(tmp_path, "kind,a,c\nred,1,9\nblue,3,9\n", **names).train  # noqa: B018
 
 
-def test_a_job_cannot_multiply_a_column(tmp_path):
+def test_a_job_cannot_duplicate_a_column(tmp_path):
     with pytest.raises(DataError, match="a column is named twice"):
         load(tmp_path, IRIS, features=["a"] * 10_000, classes=["red", "blue"]).train  # noqa: B018
 
@@ -59,7 +59,7 @@ def test_the_label_may_be_any_column_by_name_or_number(tmp_path, label):
     assert dataset.train.x[:, 0].tolist() == [0.5, 1.5]
 
 
-def test_numbers_with_a_point_are_values(tmp_path):
+def test_decimal_numbers_are_regression_targets(tmp_path):
     dataset = load(tmp_path, "10;1.5\n20;2\n", delimiter=";", scale=10, test="30;3.5\n")
     assert dataset.num_classes is None
     assert dataset.train.x.dtype == dataset.train.y.dtype == np.float64
@@ -108,7 +108,7 @@ def test_an_invalid_table_is_rejected_with_details(tmp_path, content, parameters
         load(tmp_path, content, **parameters)
 
 
-def test_bytes_that_are_no_text_and_missing_files_are_refused(tmp_path):
+def test_binary_and_missing_files_are_rejected(tmp_path):
     path = tmp_path / "table.csv"
     path.write_bytes(b"\x80\x04\x95pickle\xff,\xfe\n")
     for config, complaint in (

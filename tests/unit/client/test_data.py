@@ -27,12 +27,12 @@ def thirds(index):
     return PartitionConfig(scheme=PartitionScheme.IID, index=index, count=3)
 
 
-def test_an_unknown_data_set_is_named_with_the_known_ones():
+def test_an_unknown_data_set_error_lists_the_known_ones():
     with pytest.raises(DataError, match=f"'cifar' is not known; known: {', '.join(DATA_SETS)}"):
         load("cifar")
 
 
-def test_an_unknown_parameter_is_named_with_the_known_ones():
+def test_an_unknown_parameter_error_lists_the_known_ones():
     with pytest.raises(
         DataError, match=r"data.parameters: samples is not known; known: b, features, noise, numSamples"
     ):
@@ -42,7 +42,7 @@ def test_an_unknown_parameter_is_named_with_the_known_ones():
 # Synthetic
 
 
-def test_linear_data_follow_their_truth():
+def test_linear_data_follow_the_true_parameters():
     train = load("synthetic-linear", parameters={"numSamples": 4000}).train
     w, b = np.polyfit(train.x[:, 0], train.y, 1)
     assert w == pytest.approx(3.5, abs=0.02)
@@ -77,7 +77,7 @@ def test_with_a_partition_one_data_set_is_divided():
 # Digits
 
 
-def test_digits_are_those_of_scikit_learn():
+def test_digits_match_scikit_learn():
     pixels, labels = read_digits()
     theirs = load_digits()
     assert np.array_equal(pixels, theirs.data)
@@ -112,7 +112,7 @@ def idx_labels(labels=(0, 1, 2, 0, 1, 2), *, magic=0x801, count=None):
 
 
 def gzipped(content):
-    # The time of packing is left out: it would make the same case another one in each process.
+    # Omit the gzip timestamp, which would make the test case differ between processes.
     return gzip.compress(content, mtime=0)
 
 
@@ -163,7 +163,7 @@ def test_images_that_do_not_match_the_labels_are_refused(mnist_folder, images):
         ("npz", "none.npz", "none.npz: there is no such file"),
     ],
 )
-def test_missing_files_are_named(tmp_path, name, file, complaint):
+def test_missing_files_are_reported(tmp_path, name, file, complaint):
     with pytest.raises(DataError, match=complaint):
         load(name, path=file and str(tmp_path / file))
 
@@ -256,7 +256,7 @@ def test_unusable_arrays_are_refused_by_name(tmp_path, arrays, name, array, comp
         load("npz", path=path)
 
 
-def test_the_number_of_classes_can_be_given_and_is_kept_to(tmp_path, arrays):
+def test_an_explicit_number_of_classes_is_enforced(tmp_path, arrays):
     path = write(tmp_path / "a.npz", arrays)
     assert load("npz", path=path, parameters={"classes": 10}).num_classes == 10
     with pytest.raises(DataError, match="labels from 0 to 2, expected integers from 0 to 1"):
@@ -286,7 +286,7 @@ def test_an_archive_with_something_else_is_refused_and_takes_no_memory(tmp_path,
 
 
 @pytest.mark.parametrize("content", [b"", b"PK\x03\x04 no archive", b"\x93NUMPY" + bytes(100), bytes(5000)])
-def test_a_file_that_is_no_npz_is_refused(tmp_path, content):
+def test_a_file_that_is_not_npz_is_rejected(tmp_path, content):
     path = tmp_path / "a.npz"
     path.write_bytes(content)
     with pytest.raises(DataError, match="cannot be read"):

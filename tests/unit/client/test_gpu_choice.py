@@ -30,21 +30,21 @@ def on(device, **changes):
 
 
 @pytest.mark.parametrize("device", [Device.AUTO, Device.CPU])
-def test_without_one_auto_goes_on_and_reports_the_cpu(device, caplog):
+def test_auto_falls_back_to_the_cpu_without_a_gpu(device, caplog):
     caplog.set_level(logging.INFO)
     trainer = BuiltinTrainer.from_context(on(device, model="softmax"))
     assert trainer.backend == "cpu"
     assert ("device: Auto: computing on the CPU: there is no NVIDIA driver" in caplog.text) == (device is Device.AUTO)
 
 
-def test_cpu_never_looks_for_one(monkeypatch):
+def test_cpu_never_probes_for_a_gpu(monkeypatch):
     monkeypatch.setattr(choice, "ask_driver", lambda: pytest.fail("it looked"))
     assert BuiltinTrainer.from_context(on(Device.CPU, model="softmax")).backend == "cpu"
     assert choice.simple_backend(Device.CPU) == "cpu"
 
 
 @pytest.mark.parametrize("model", ["mlp", "cnn"])
-def test_a_network_without_pytorch_says_what_to_install(monkeypatch, caplog, model):
+def test_a_network_without_pytorch_gives_an_install_hint(monkeypatch, caplog, model):
     monkeypatch.setattr(choice, "ask_driver", lambda: None)
     monkeypatch.setattr(choice, "cuda_available", lambda: True)
     monkeypatch.setattr(choice, "NETWORKS_PACKAGE", "no_such_package")
@@ -52,7 +52,7 @@ def test_a_network_without_pytorch_says_what_to_install(monkeypatch, caplog, mod
     with pytest.raises(GpuUnavailableError, match=r"there is a GPU, but PyTorch, .* is not installed: install torch"):
         BuiltinTrainer.from_context(on(Device.GPU, **data))
     assert BuiltinTrainer.from_context(on(Device.AUTO, **data)).backend == "cpu"
-    assert [record.levelname for record in caplog.records] == ["WARNING"]  # somebody pays for that GPU
+    assert [record.levelname for record in caplog.records] == ["WARNING"]  # an idle GPU still costs money
 
 
 def test_more_classes_than_the_kernels_take_are_refused(monkeypatch):
@@ -62,7 +62,7 @@ def test_more_classes_than_the_kernels_take_are_refused(monkeypatch):
         choice.gpu_training(Device.GPU, SoftmaxRegression(), many.train, many.num_classes)
 
 
-def test_an_evaluator_computes_on_the_cpu_whatever_its_job_says():
+def test_an_evaluator_always_uses_the_cpu():
     trainer = BuiltinTrainer.from_context(on(Device.GPU, model="softmax", role=Role.EVALUATOR))
     assert trainer.backend == "cpu"
 
@@ -80,14 +80,14 @@ def test_kernels_that_do_not_run_are_named_before_the_job_starts(monkeypatch):
     assert choice.gpu_training(Device.AUTO, SoftmaxRegression(), data.train, data.num_classes) is None
 
 
-def test_a_gpu_without_the_package_for_it_says_what_to_install(monkeypatch):
+def test_a_missing_gpu_package_gives_an_install_hint(monkeypatch):
     monkeypatch.setattr(choice, "ask_driver", lambda: None)
     monkeypatch.setattr(choice, "PACKAGE", "no_such_package")
     with pytest.raises(GpuUnavailableError, match=r"install fedjob-client\[cuda\], or use the image client-cuda"):
         choice.check_gpu()
 
 
-async def test_the_simple_training_says_why_it_cannot_use_a_gpu():
+async def test_simple_training_reports_why_it_cannot_use_a_gpu():
     async with serving(Settings(device=Device.GPU)) as call:
         refused = await call("POST", "/train")
     assert (refused.status, refused.json["code"]) == (503, "unavailable")

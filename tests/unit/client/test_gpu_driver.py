@@ -11,7 +11,7 @@ from fedjob_protocol.reasons import Reason
 
 
 class Library:
-    """libcuda as far as it is asked."""
+    """A fake of the libcuda functions in use."""
 
     def __init__(self, *, version=12080, devices=1, start=0, count=0):
         self.version, self.devices, self.start, self.count = version, devices, start, count
@@ -65,7 +65,7 @@ def test_a_missing_component_is_reported_with_a_remedy(library, message):
 
 
 class CudaAPIError(Exception):
-    """As Numba raises it."""
+    """A stand-in for Numba's exception."""
 
     def __init__(self, code, message="Call to cuLaunchKernel results in CUDA_ERROR"):
         super().__init__(f"[{code}] {message}")
@@ -73,11 +73,11 @@ class CudaAPIError(Exception):
 
 
 class OutOfMemoryError(RuntimeError):
-    """Named as PyTorch's, which has no code."""
+    """A stand-in for PyTorch's exception, which has no error code."""
 
 
 class AcceleratorError(RuntimeError):
-    """As PyTorch raises it."""
+    """A stand-in for PyTorch's exception."""
 
     error_code = 700
 

@@ -52,7 +52,7 @@ class Run:
 
     @property
     def begun(self):
-        """The state whose step the last event began, if any."""
+        """Return the state whose step the last event started, if any."""
         return None if self.pause is None else self.task.state
 
     def done(self):
@@ -75,7 +75,7 @@ def reporting():
     return Run()(a_post()).done().trained()
 
 
-def test_the_same_task_again_changes_nothing():
+def test_a_repeated_task_is_idempotent():
     run = Run()(a_post())
     before = run.task
     assert run(a_post()).task == before
@@ -118,7 +118,7 @@ def test_a_new_destination_while_fetching_fetches_from_the_new_place():
 
 
 def test_a_training_that_failed_is_repeated_in_a_new_attempt_and_only_then():
-    """Its report to an operator that took over is the same; the operator decides when it is tried again."""
+    """A new operator gets the same report; the operator decides when to retry."""
     run = Run()(a_post()).done().failed()
     assert run.begun is TaskState.FAILED
     assert run.task.reason is Reason.TRAINER_ERROR
@@ -157,7 +157,7 @@ def test_newer_work_replaces_the_older(newer):
     assert run.task == newer
 
 
-def test_transfers_are_repeated_with_growing_pauses_until_the_deadline_and_counted():
+def test_transfers_are_retried_with_backoff_until_the_deadline_and_counted():
     run = reporting()
     pauses, now = [], 0.0
     while run.task.state is TaskState.UPLOADING:
@@ -180,7 +180,7 @@ def test_an_upload_after_the_deadline_is_tried_once():
     assert run.lost().task.state is TaskState.FAILED
 
 
-def test_a_model_that_is_not_there_is_reported():
+def test_a_missing_model_is_reported():
     run = Run()(a_post()).refused(ErrorCode.NOT_FOUND)
     assert run.begun is TaskState.FAILED
     assert run.task.reason is Reason.TRANSFER_FAILED
@@ -198,7 +198,7 @@ def test_a_model_that_is_not_there_is_reported():
     ],
     ids=["sent again", "not wanted any more", "wrong in itself", "not finite"],
 )
-def test_what_follows_a_refusal_depends_on_its_code(codes, then, reason):
+def test_rejection_handling_depends_on_the_code(codes, then, reason):
     for code in map(ErrorCode, codes.split()):
         run = reporting().refused(code)
         assert run.begun is then
@@ -215,7 +215,7 @@ def test_a_failure_report_is_repeated_until_the_deadline_and_then_dropped():
     assert Run()(a_post()).done().failed().refused(ErrorCode.ROUND_CLOSED).begun is None
 
 
-def test_clients_do_not_come_back_together():
+def test_client_retries_are_jittered():
     pauses = {pause_seconds(4, f"job/5/{client}") for client in range(50)}
     assert len(pauses) == 50
     assert all(0.2 <= pause <= 0.4 for pause in pauses)
@@ -230,7 +230,7 @@ class Histories(RuleBasedStateMachine):
         self.task = None
         self.is_under_way = False
         self.trainings = 0
-        """Of the current work. Other work in between makes the client forget it."""
+        """Number of trainings of the current work; the client forgets that work when other work arrives."""
         self.now = 0.0
 
     def follow(self, following):

@@ -32,7 +32,7 @@ def shape_of(model, dataset):
 
 
 def start(model, dataset, seed=3):
-    """Random parameters, biases too: at zero a gradient can be right by accident."""
+    """Return random parameters, including biases: at zero a gradient can be correct by accident."""
     generator = np.random.default_rng(seed)
     params = model.init(generator, shape_of(model, dataset), dataset.num_classes)
     return {
@@ -41,7 +41,7 @@ def start(model, dataset, seed=3):
 
 
 @each_model
-def test_the_gradient_is_that_of_finite_differences(case):
+def test_the_gradient_matches_finite_differences(case):
     model, dataset = CASES[case]
     # In float64, so that differences are exact enough; the formulas do not depend on the type.
     params = {name: array.astype(np.float64) for name, array in start(model, dataset).items()}
@@ -180,7 +180,7 @@ def test_classification_metrics_are_loss_and_accuracy():
     assert outputs.sum(axis=1) == pytest.approx(np.ones(20))
 
 
-def test_regression_metrics_are_those_of_the_textbook():
+def test_regression_metrics_match_their_definitions():
     dataset = a_regression()
     params = {"w": np.arange(1.0, 4.0), "b": np.array([-2.0])}
     metrics = BuiltinTrainer(LinearRegression(), dataset).evaluate(params, EvalConfig(round=1))
@@ -239,7 +239,7 @@ def test_data_that_do_not_fit_the_model_are_refused(model, dataset, complaint):
 
 
 @pytest.mark.parametrize(("scales", "is_told"), [((1, 5000), True), ((0.001, 1), False), ((500, 5000), True)])
-def test_features_that_outweigh_others_are_warned_of(tmp_path, caplog, scales, is_told):
+def test_dominant_features_cause_a_warning(tmp_path, caplog, scales, is_told):
     generator = np.random.default_rng(1)
     x, y = generator.normal(size=(50, 2)) * scales, generator.integers(0, 2, 50)
     np.savez(tmp_path / "own.npz", x_train=x, y_train=y, x_test=x, y_test=y)

@@ -13,7 +13,7 @@ BATCH = 8
 
 
 def batches_of(dataset, batch_size, *, seed=5, epochs=3):
-    """Yield batches in the order in which the client takes them: shuffled anew in each epoch by the seed alone."""
+    """Yield batches in the client's order: reshuffled each epoch, based only on the seed."""
     generator = np.random.Generator(np.random.PCG64(np.random.SeedSequence(seed)))
     for _ in range(epochs):
         order = generator.permutation(len(dataset.train))

@@ -26,9 +26,7 @@ def some_labels(examples: int = 600, classes: int = 10) -> np.ndarray:
     alpha=st.sampled_from([0.01, 0.5, 10.0, 1e6]),
     seed=st.integers(0, 2**63 - 1),
 )
-def test_parts_are_disjoint_never_empty_and_together_everything_or_the_data_are_refused(
-    scheme, labels, count, alpha, seed
-):
+def test_parts_are_disjoint_non_empty_and_complete_or_the_data_are_rejected(scheme, labels, count, alpha, seed):
     y = np.array(labels)
     configs = [
         PartitionConfig(scheme=scheme, index=index, count=count, alpha=alpha, seed=seed) for index in range(count)
@@ -46,7 +44,7 @@ def test_parts_are_disjoint_never_empty_and_together_everything_or_the_data_are_
 
 
 @pytest.mark.parametrize("scheme", SCHEMES)
-def test_the_same_seed_divides_the_same_way_whoever_asks_and_in_whatever_order(scheme):
+def test_the_same_seed_gives_the_same_partition_for_any_caller_and_order(scheme):
     labels = some_labels()
     forwards = [partition(labels, a_config(scheme, index=index)) for index in range(5)]
     backwards = [partition(labels.copy(), a_config(scheme, index=index)) for index in reversed(range(5))]
@@ -54,7 +52,7 @@ def test_the_same_seed_divides_the_same_way_whoever_asks_and_in_whatever_order(s
 
 
 @pytest.mark.parametrize("scheme", [scheme for scheme in SCHEMES if scheme is not PartitionScheme.BY_LABEL])
-def test_another_seed_divides_another_way(scheme):
+def test_a_different_seed_gives_a_different_partition(scheme):
     labels = some_labels()
     assert not np.array_equal(owners(labels, a_config(scheme)), owners(labels, a_config(scheme, seed=4)))
 
@@ -133,6 +131,6 @@ NOTHING = np.zeros(100, dtype=np.int64)
         (np.linspace(0, 1, 100), a_config(PartitionScheme.DIRICHLET), "needs class labels"),
     ],
 )
-def test_what_cannot_be_divided_is_refused(labels, config, complaint):
+def test_an_impossible_partition_is_rejected(labels, config, complaint):
     with pytest.raises(DataError, match=complaint):
         partition(labels, config)

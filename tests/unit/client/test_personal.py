@@ -1,4 +1,4 @@
-"""Layers that stay at the client: they never leave it, and a training that is done again ends the same."""
+"""Personal layers never leave the client, and repeated training gives the same result."""
 
 import os
 
@@ -23,7 +23,7 @@ def test_only_the_last_jobs_keep_their_layers(tmp_path):
 
 
 class Adder:
-    """Adds one to everything; a head begins with the seed."""
+    """A trainer that adds one to every parameter and initializes its head from the seed."""
 
     num_examples = 5
 
@@ -68,7 +68,7 @@ def head(trainer):
 
 
 @pytest.mark.parametrize("as_delta", [False, True], ids=["params", "delta"])
-def test_an_update_has_only_what_is_shared(store, as_delta):
+def test_an_update_contains_only_shared_layers(store, as_delta):
     update = train(personal(store, Adder(as_delta=as_delta)), 1)
     arrays = update.delta if as_delta else update.params
     assert list(arrays) == ["body"]
@@ -76,7 +76,7 @@ def test_an_update_has_only_what_is_shared(store, as_delta):
 
 
 @pytest.mark.parametrize("as_delta", [False, True], ids=["params", "delta"])
-def test_excluded_layers_begin_with_the_jobs_seed_and_go_on_from_training_to_training(store, as_delta):
+def test_excluded_layers_start_from_the_job_seed_and_persist_between_rounds(store, as_delta):
     trainer = personal(store, Adder(as_delta=as_delta))
     assert head(trainer) == 7
     train(trainer, 1)
@@ -84,7 +84,7 @@ def test_excluded_layers_begin_with_the_jobs_seed_and_go_on_from_training_to_tra
     assert head(trainer) == 9
 
 
-def test_a_round_that_is_trained_again_begins_where_it_began(store):
+def test_a_retrained_round_starts_from_the_same_state(store):
     trainer = personal(store)
     train(trainer, 1)
     train(trainer, 2)
@@ -92,7 +92,7 @@ def test_a_round_that_is_trained_again_begins_where_it_began(store):
     assert head(trainer) == 9
 
 
-def test_a_model_of_an_earlier_round_forgets_what_came_after(store):
+def test_a_model_of_an_earlier_round_discards_later_state(store):
     trainer = personal(store)
     for number in (1, 2, 3):
         train(trainer, number)
@@ -111,20 +111,20 @@ def test_types_and_scalars_survive_the_folder(tmp_path):
     }
 
 
-def test_a_damaged_file_is_named(tmp_path):
+def test_a_damaged_file_is_reported(tmp_path):
     train(personal(Folder(tmp_path)), 1)
     (tmp_path / "1.safetensors").write_bytes(b"something else")
     with pytest.raises(DataError, match=r"1\.safetensors.*delete it"):
         train(personal(Folder(tmp_path)), 2)
 
 
-def test_a_folder_that_cannot_be_made_is_named(tmp_path):
+def test_a_folder_that_cannot_be_created_is_reported(tmp_path):
     (tmp_path / "state").write_text("a file")
     with pytest.raises(DataError, match=r"cannot write the personal layers to .*state"):
         train(personal(Folder(tmp_path / "state")), 1)
 
 
-def test_a_pattern_that_matches_nothing_is_named(store):
+def test_a_pattern_that_matches_nothing_is_reported(store):
     with pytest.raises(TrainerError, match=r"'haed\.\*' matches none of the tensors \['body', 'head\.w', 'head\.b'\]"):
         personal(store, exclude=["head.w", "haed.*"]).init(7)
 
@@ -134,7 +134,7 @@ def test_not_everything_can_be_excluded(store):
         personal(store, exclude=["*"]).init(7)
 
 
-def test_a_trainer_that_loses_an_excluded_layer_is_named(store):
+def test_a_trainer_that_loses_an_excluded_layer_is_reported(store):
     class Loser(Adder):
         def train(self, params, config):
             return Update(params={"body": params["body"]}, num_examples=5)

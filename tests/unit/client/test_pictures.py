@@ -1,4 +1,4 @@
-"""Pictures become inputs of a model."""
+"""Conversion of images to model inputs."""
 
 import io
 
@@ -40,7 +40,7 @@ def test_colours_of_a_pixel_are_side_by_side(tmp_path):
 
 
 @pytest.mark.parametrize("content", [b"", b"GIF89a", b"\x89PNG\r\n\x1a\n cut"])
-def test_what_is_no_image_is_named(content):
+def test_an_invalid_image_is_reported(content):
     with pytest.raises(ValueError, match=r"a.png: is not a readable PNG or JPEG"):
         read_pictures({"a.png": content}, (8, 8, 1), is_inverted=False)
 
@@ -51,7 +51,7 @@ def test_files_of_a_form_are_read_byte_by_byte(content):
     assert uploaded_files("multipart/form-data; boundary=b", head + content + b"\r\n--b--\r\n") == {"a.png": content}
 
 
-def test_the_size_is_that_of_the_data_set_unless_it_is_given():
+def test_the_size_defaults_to_the_data_set_size():
     assert parse_size(None, "mnist") == (28, 28, 1)
     assert parse_size("32x16", "mnist") == (32, 16, 1)
     assert parse_size("32x32x3", None) == (32, 32, 3)
@@ -60,6 +60,6 @@ def test_the_size_is_that_of_the_data_set_unless_it_is_given():
 
 
 @pytest.mark.parametrize("text", ["", "28", "28x", "0x8", "8x8x2", "8x8x8x8", "-1x8", "ax8", "8 x 8"])
-def test_what_is_no_size_is_refused(text):
+def test_an_invalid_size_is_rejected(text):
     with pytest.raises(ValueError, match="is not HEIGHTxWIDTH"):
         parse_size(text, None)

@@ -35,7 +35,7 @@ CONFIG = a_config(
 
 @pytest.fixture
 def outside(tmp_path):
-    """Settings of a client whose server does not answer."""
+    """Return settings for a client whose server does not respond."""
     return Settings(server_urls=("http://127.0.0.1:1",), client_url="http://site.example:2", state_dir=str(tmp_path))
 
 
@@ -51,7 +51,7 @@ async def test_its_api_for_jobs_is_not_served_over_the_network(outside):
         assert (await ask("GET", "/health")).status == 200
 
 
-async def test_no_web_page_may_use_it_under_a_name_of_its_own(outside):
+async def test_dns_rebinding_is_rejected(outside):
     async with serving(outside) as ask:
         assert (await ask("GET", "/health", Host="site.example:2")).status == 200
         assert (await ask("POST", "/train", "{}", Host="page.example:2")).status == 403
@@ -138,13 +138,13 @@ def test_a_request_is_small():
         MemberRequest(id="1", method="PUT", path="/v1/job", body="x" * (MAX_REQUEST_CHARACTERS + 1))
 
 
-async def test_a_client_that_was_not_asked_to_register_is_told_no_job():
+async def test_a_client_without_registration_accepts_no_job_assignment():
     async with serving(Settings(token="the-jobs")) as ask:
         answer = await ask("PUT", "/v1/job", body(), Content_Type="application/json", Fedjob_Token="the-jobs")
         assert (answer.status, answer.json["code"]) == (403, "forbidden")
 
 
-def test_its_secret_outlives_a_restart_and_is_its_own(tmp_path):
+def test_the_secret_is_private_and_survives_a_restart(tmp_path):
     folder = state_folder({"XDG_STATE_HOME": str(tmp_path)}, 8001)
     assert folder == str(tmp_path / "fedjob" / "client-8001")
     secret = kept_secret(tmp_path / "fedjob" / "client-8001")
@@ -162,7 +162,7 @@ def test_a_job_cannot_choose_a_folder_of_the_client():
             ClientConfig.model_validate({**CONFIG.model_dump(by_alias=True), "jobUid": uid})
 
 
-def test_without_a_place_for_it_each_start_is_a_new_client(tmp_path):
+def test_without_secret_storage_each_start_is_a_new_client(tmp_path):
     (tmp_path / "file").touch()
     assert state_folder({"XDG_STATE_HOME": str(tmp_path / "file")}, 8001) is None
     assert state_folder({"XDG_STATE_HOME": str(tmp_path)}, 0) is None

@@ -16,7 +16,7 @@ def trained(index=0, **values):
 
 
 @pytest.mark.parametrize("index", range(12))
-def test_the_figures_that_the_lab_shows_hold_for_every_client(index):
+def test_the_figures_that_the_lab_shows_hold_forevery_client(index):
     default = trained(index)
     assert default.w == pytest.approx(3.5, abs=0.05)
     assert default.b == pytest.approx(2.00, abs=0.05)
@@ -26,7 +26,7 @@ def test_the_figures_that_the_lab_shows_hold_for_every_client(index):
     assert trained(index, epochs=500).b == pytest.approx(2.00, abs=0.05)
 
 
-def test_training_goes_on_from_w_and_b_and_both_names_of_epochs_work():
+def test_training_resumes_from_w_and_b_and_accepts_both_names_for_epochs():
     first = trained(epochs=50)
     assert trained(num_epochs=50) == first
     second = trained(num_epochs=50, w=first.w, b=first.b)
@@ -41,7 +41,7 @@ def test_each_client_has_data_of_its_own_and_a_seed_replaces_them():
     assert trained(1) == trained(1)
 
 
-def test_the_logistic_model_finds_its_truth_and_says_how_accurate_it_is():
+def test_the_logistic_model_finds_the_true_parameters_and_reports_accuracy():
     answer = trained(model="logistic", num_samples=20_000)
     assert answer.w == pytest.approx(1.5, abs=0.1)
     assert answer.b == pytest.approx(-0.75, abs=0.1)
@@ -58,7 +58,7 @@ def test_the_logistic_model_finds_its_truth_and_says_how_accurate_it_is():
         ({"epochs": 1_000_000, "num_samples": 1_000_000}, "reduce one of them"),
     ],
 )
-def test_too_much_is_refused(values, complaint):
+def test_excessive_requests_are_rejected(values, complaint):
     with pytest.raises(Refusal, match=complaint):
         trained(**values)
 
@@ -72,7 +72,7 @@ def test_predictions_of_a_simple_training():
         predict_simple(linear, np.zeros((2, 2)))
 
 
-async def test_the_page_of_another_site_starts_no_training():
+async def test_cross_site_training_requests_are_rejected():
     async with serving(Settings(index=1)) as call:
         for headers in ({"sec_fetch_site": "cross-site"}, {"origin": "http://evil.example"}):
             refused = await call("POST", "/train", "{}", content_type="text/plain", **headers)
@@ -130,7 +130,7 @@ async def test_any_json_is_answered(body):
             assert isinstance(answer.json, dict)
 
 
-async def test_predicting_before_training_says_what_to_do():
+async def test_predicting_before_training_gives_a_hint():
     async with serving() as call:
         answer = await call("POST", "/predict", '{"inputs": [1]}')
     assert answer.status == 503

@@ -1,4 +1,4 @@
-"""A site's policy: what jobs it lets through, and what a server learns."""
+"""Site policies: allowed jobs and the information disclosed to a server."""
 
 import json
 import random
@@ -58,7 +58,7 @@ def test_a_job_gets_the_file_and_the_label_that_the_site_chose(policy, tmp_path)
         ({"data": {"name": "patients", "path": "/etc/passwd"}}, "data: a job cannot name files"),
     ],
 )
-def test_what_the_policy_does_not_list_is_refused_with_the_rule(policy, changes, rule):
+def test_unlisted_values_are_rejected_with_the_rule(policy, changes, rule):
     with pytest.raises(RefusedError, match=f"^{rule}"):
         permitted(read_site(policy), wanted(**changes))
 
@@ -94,7 +94,7 @@ WORDS = ("patients", "digits", "csv", "mnist", "own", "mlp", "softmax", "builtin
 
 
 def hostile(draw: random.Random) -> dict:
-    """A job as a server could send it: known fields with values that mostly make no sense together."""
+    """Generate a job that a server could send: known fields with mostly inconsistent values."""
 
     def anything(depth: int = 0) -> object:
         kind = draw.randrange(6 if depth < 2 else 4)
@@ -122,7 +122,7 @@ def hostile(draw: random.Random) -> dict:
     }
 
 
-def test_nothing_in_10_000_generated_jobs_leads_beyond_the_policy(policy, tmp_path):
+def test_none_of_10_000_generated_jobs_bypasses_the_policy(policy, tmp_path):
     site, draw, accepted = read_site(policy), random.Random(17), []
     for _ in range(10_000):
         with suppress(ClientError, ValueError):

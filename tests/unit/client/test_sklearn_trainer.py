@@ -52,7 +52,7 @@ def learn(trainer, *, rounds=5, **config):
     ],
     ids=["linear", "perceptron", "layers"],
 )
-def test_what_an_estimator_learns_is_the_model(make, names):
+def test_the_model_is_the_estimators_learned_parameters(make, names):
     params = trainer_of(make, a_classification()).init(7)
     assert {name: array.shape for name, array in params.items()} == names
 
@@ -101,7 +101,7 @@ def test_the_same_seed_gives_the_same_bits(make):
     assert all(np.array_equal(first[name], again[name]) for name in first)
 
 
-def test_progress_is_told_after_each_epoch():
+def test_progress_is_reported_after_each_epoch():
     told = []
     config = TrainConfig(round=1, epochs=3, on_epoch=lambda epoch, metrics: told.append((epoch, sorted(metrics))))
     trainer = trainer_of(classifier, a_classification())
@@ -121,17 +121,17 @@ def test_a_strategy_that_needs_gradients_is_refused():
         trainer.train(trainer.init(7), TrainConfig(round=1, proximal_mu=0.1))
 
 
-def test_an_estimator_that_cannot_be_trained_on_is_named():
+def test_an_estimator_without_incremental_training_is_reported():
     with pytest.raises(TrainerError, match="LogisticRegression has no partial_fit"):
         trainer_of(lambda _: LogisticRegression(), a_classification()).init(7)
 
 
-def test_an_estimator_that_keeps_something_else_is_named():
+def test_an_estimator_with_unsupported_state_is_reported():
     with pytest.raises(TrainerError, match="GaussianNB has its parameters neither in coef_ and intercept_"):
         trainer_of(lambda _: GaussianNB(), a_classification()).init(7)
 
 
-def test_a_model_of_other_shapes_is_named():
+def test_a_model_of_other_shapes_is_reported():
     params = trainer_of(classifier, a_classification(features=4)).init(7)
     with pytest.raises(TrainerError, match=r"SGDClassifier: 'coef_' has shape \(3, 4\), expected \(3, 5\)"):
         trainer_of(classifier, a_classification()).train(params, TrainConfig(round=1))

@@ -1,4 +1,4 @@
-"""What ``fedjob partition`` counts is what clients then train on."""
+"""``fedjob partition`` counts the same examples that clients train on."""
 
 import numpy as np
 
@@ -19,7 +19,7 @@ def part(index: int, count: int, **values) -> dict:
     return {"scheme": "Dirichlet", "alpha": 0.3, "index": index, "count": count, "seed": 7} | values
 
 
-def test_shares_are_those_that_clients_load():
+def test_shares_match_the_data_that_clients_load():
     request = asked(*({"name": "digits", "maxTrainSamples": 500, "partition": part(i, 4)} for i in range(4)))
     shares = survey(request).clients
     for client, share in zip(request.clients, shares, strict=True):

@@ -50,12 +50,12 @@ def test_constructors_get_the_context_if_they_take_it():
     assert make_trainer(WithOptionalContext, context).context is context  # type: ignore[attr-defined]
 
 
-def test_what_is_no_trainer_is_refused():
+def test_a_non_trainer_is_rejected():
     with pytest.raises(TrainerError, match="no method train"):
         make_trainer(NoTrain, a_context())
 
 
-def test_the_data_error_of_a_constructor_stays_one():
+def test_a_data_error_from_a_constructor_is_preserved():
     def factory(context):
         context.load_data()
 
@@ -63,12 +63,12 @@ def test_the_data_error_of_a_constructor_stays_one():
         make_trainer(factory, a_context(data="nothing"))
 
 
-class Speechless(Exception):  # noqa: N818 - what it is
+class Speechless(Exception):  # noqa: N818 - named for its behaviour
     def __str__(self):
         raise RuntimeError("no words")
 
 
-def test_an_exception_of_several_lines_is_told_whole_in_one():
+def test_a_multiline_exception_is_reported_in_full_on_one_line():
     assert one_line(RuntimeError("the disk\nwas eaten\n")) == "RuntimeError: the disk was eaten"
     assert one_line(KeyError()) == "KeyError"
     assert one_line(OSError("no file \udcff")) == "OSError: no file ?"
@@ -140,7 +140,7 @@ def test_the_delta_of_a_float32_model_is_taken_in_float32_and_is_the_clients_own
         (Update(params=a_base(), num_examples=True), "num_examples is True"),
     ],
 )
-def test_output_that_is_no_update_of_the_model_is_refused(update, complaint):
+def test_output_that_does_not_match_the_model_is_rejected(update, complaint):
     with pytest.raises(TrainerError, match=complaint):
         delta_of(update, a_base())
 
@@ -162,7 +162,7 @@ def test_a_difference_beyond_float32_is_refused():
         delta_of(Update(params={"w": np.array([1e300])}, num_examples=1), {"w": np.zeros(1)})
 
 
-def test_a_tensor_of_another_library_is_refused_with_the_way_out():
+def test_a_tensor_of_another_library_is_rejected_with_a_remedy():
     class Tensor:
         def detach(self):
             raise AssertionError
@@ -179,7 +179,7 @@ def test_scalars_and_transposed_arrays_are_models_too():
 
 @settings(max_examples=40, deadline=None)
 @given(shapes=st.lists(st.lists(st.integers(0, 4), max_size=3), min_size=1, max_size=4), seed=st.integers(0, 99))
-def test_the_body_is_what_safetensors_reads(shapes, seed):
+def test_the_body_is_valid_safetensors(shapes, seed):
     generator = np.random.default_rng(seed)
     arrays = {f"t{place}": generator.normal(size=shape).astype(np.float32) for place, shape in enumerate(shapes)}
     body = encode_update(checked_params(arrays), 1, TrainingReport())
@@ -190,7 +190,7 @@ def test_the_body_is_what_safetensors_reads(shapes, seed):
     assert all(np.array_equal(read[name], array) for name, array in arrays.items())
 
 
-def test_metrics_that_are_not_finite_are_left_out_by_name():
+def test_metrics_that_are_not_finite_are_omitted_by_name():
     assert finite_metrics({"loss": np.float32(0.5), "auc": float("nan")}) == ({"loss": 0.5}, ["auc"])
 
 
@@ -203,6 +203,6 @@ def test_metrics_that_are_not_finite_are_left_out_by_name():
         ({"loss": "low"}, "the metric loss = str, expected a number"),
     ],
 )
-def test_metrics_that_are_no_numbers_are_refused(metrics, complaint):
+def test_non_numeric_metrics_are_rejected(metrics, complaint):
     with pytest.raises(TrainerError, match=complaint):
         finite_metrics(metrics)

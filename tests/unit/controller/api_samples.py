@@ -1,4 +1,4 @@
-"""Specs to test rules on: the smallest one, changed where a test says."""
+"""Sample specs for rule tests: a minimal spec with overrides."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ SMALLEST: dict[str, Any] = {
 
 
 def document(**fields: Any) -> dict[str, Any]:
-    """A job whose spec is the smallest one with other fields; None takes a field out."""
+    """Build a job from the minimal spec with overrides; None removes a field."""
     spec = {name: value for name, value in {**SMALLEST, **fields}.items() if value is not None}
     return {
         "apiVersion": "fedjob.dev/v1alpha1",

@@ -15,7 +15,7 @@ GONE = [{"name": "others", "replicas": 3}]
 
 
 def edited(job, *, generation=2, **fields):
-    """The job as it was written, with another spec."""
+    """Return the stored job with a different spec."""
     built = JobBuilder(spec={**JobBuilder().spec, **fields}, generation=generation).build()
     return built.model_copy(update={"status": job.status})
 
@@ -24,14 +24,14 @@ def accepted_condition(job):
     return job.status.condition(ConditionType.ACCEPTED)
 
 
-def test_a_cluster_is_asked_about_the_pods_before_anything_is_fixed():
+def test_pods_are_checked_on_the_cluster_before_acceptance():
     decision = decided(a_job(), seen(), platform=CLUSTER)
     assert decision.actions == (CheckPods(generation=1),)
     assert decision.status.layout == ()
     assert decision.status.phase is Phase.PENDING
 
 
-def test_pods_that_the_cluster_would_refuse_keep_the_job_pending_in_the_clusters_words():
+def test_rejected_pods_keep_the_job_pending_with_the_cluster_message():
     words = "spec.clientGroups[0].template: Pod is invalid: spec.containers[0].image: Required value"
     job, decision = settled(a_job(), seen().checked(words), platform=CLUSTER)
     assert (job.status.phase, job.status.reason) == (Phase.PENDING, Reason.INVALID_POD_TEMPLATE)
@@ -40,7 +40,7 @@ def test_pods_that_the_cluster_would_refuse_keep_the_job_pending_in_the_clusters
     assert only(decision, CheckPods)  # rechecked periodically, because the fix may be in the namespace
 
 
-def test_a_mended_template_is_looked_at_again():
+def test_a_fixed_template_is_rechecked():
     refused, _ = settled(a_job(), seen().checked("no"), platform=CLUSTER)
     mended = edited(refused)
     assert only(decided(mended, seen().checked("no"), platform=CLUSTER), CheckPods) == CheckPods(generation=2)
@@ -49,7 +49,7 @@ def test_a_mended_template_is_looked_at_again():
     assert accepted_condition(job).observed_generation == 2
 
 
-def test_a_check_without_an_answer_is_said_to_be_missing():
+def test_an_unanswered_check_is_reported_as_missing():
     check = CheckPods(generation=1)
     what = seen().failing(check, Reason.QUOTA_EXCEEDED, "pods is forbidden: exceeded quota")
     job, decision = settled(a_job(), what, platform=CLUSTER)
@@ -75,7 +75,7 @@ def test_images_are_pinned_for_the_life_of_the_job():
         ),
     ],
 )
-def test_what_a_cluster_cannot_do_waits_to_be_mended(fields, words):
+def test_a_spec_unsupported_on_a_cluster_waits_for_a_fix(fields, words):
     job, decision = settled(a_job().having(**fields), FINE, platform=CLUSTER)
     assert (job.status.phase, job.status.reason) == (Phase.PENDING, Reason.INVALID_SPEC)
     assert words in job.status.message
@@ -120,7 +120,7 @@ def test_more_rounds_on_a_complete_job_change_nothing():
     assert decision.status.phase is Phase.COMPLETE
 
 
-def test_a_client_that_the_job_was_scaled_down_by_is_not_waited_for():
+def test_a_client_removed_by_scaling_down_is_not_awaited():
     job = edited(running(), clientGroups=[{"name": "clients", "replicas": 2}])
     what = seen().aggregator(committed=0).ready(0, 1).round(1)
     _, decision = settled(job, what)
@@ -139,8 +139,8 @@ def test_a_client_that_the_job_was_scaled_down_by_is_not_waited_for():
         ),
     ],
 )
-def test_an_edit_that_does_not_fit_holds_the_job_until_it_is_taken_back(fields, words):
-    """The API server refuses these; its rules may have been off."""
+def test_an_invalid_edit_blocks_the_job_until_reverted(fields, words):
+    """The API server rejects these edits, but its validation rules may have been disabled."""
     held, decision = settled(edited(running(), **fields), THERE.round(1))
     condition = accepted_condition(held)
     assert (condition.status, condition.reason) == (ConditionStatus.FALSE, Reason.INVALID_SPEC)
@@ -159,7 +159,7 @@ def test_a_job_that_is_being_deleted_is_left_alone():
     assert (decision.status, decision.actions) == (job.status, ())
 
 
-def test_wrong_parameters_of_a_model_are_named_before_a_pod_is_made_unless_the_image_may_know_them():
+def test_wrong_parameters_of_a_model_are_named_before_a_pod_is_created_unless_the_image_may_know_them():
     wrong = {"name": "mlp", "parameters": {"hiddenSize": [8]}}
     job, decision = settled(edited(a_job().build(), model=wrong), FINE, platform=CLUSTER)
     assert job.status.reason == Reason.INVALID_SPEC

@@ -15,12 +15,12 @@ def changes(before, after, **state):
 
 
 @pytest.mark.parametrize("change", ALLOWED, ids=str)
-def test_what_may_be_changed(change):
+def test_mutable_fields_can_be_changed(change):
     assert changes(change.old, change.new) == []
 
 
 @pytest.mark.parametrize("change", REFUSED, ids=str)
-def test_what_may_not_be_changed(change):
+def test_immutable_fields_cannot_be_changed(change):
     assert changes(change.old, change.new) == [change.refused]
 
 
@@ -30,7 +30,7 @@ def test_pod_settings_are_mutable_only_while_suspended(change):
     assert changes(running, {**running, **change.after}) != []
 
 
-def test_rounds_are_not_lowered_below_what_is_committed():
+def test_rounds_cannot_drop_below_the_committed_count():
     assert changes({}, {"rounds": 2}, committed=2) == []
     assert changes({}, {"rounds": 1}, committed=2) == ["spec.rounds: 1 is less than the number of committed rounds (2)"]
 
@@ -41,7 +41,7 @@ def test_a_complete_job_gets_no_more_rounds():
     assert changes({}, {"rounds": 3}, complete=True) == []
 
 
-def test_replicas_stay_within_what_data_were_divided_for():
+def test_replicas_cannot_exceed_the_partition_size():
     five, six, four = ({"clientGroups": [{"name": "a", "replicas": count}]} for count in (5, 6, 4))
     fixed = layout(spec(**five))
     line = "spec.clientGroups[0].replicas: 6 is more than maxReplicas (5)"

@@ -1,4 +1,4 @@
-"""The resource as typed data: what is read, what is refused, what comes out again."""
+"""The resource's typed models: parsing, validation and serialization."""
 
 import json
 from datetime import UTC, datetime, timedelta, timezone
@@ -26,7 +26,7 @@ def refused(**fields):
 
 
 def all_models(model, seen=None):
-    """Every model that a document of this one may hold."""
+    """Collect every model that can be nested in this one."""
     seen = {} if seen is None else seen
     seen[model.__name__] = model
     for field in model.model_fields.values():
@@ -75,7 +75,7 @@ def test_times_are_in_utc(value):
 
 
 @pytest.mark.parametrize("value", ["2026-01-31T12:00:00", "noon", 1769860800, "1769860800", True])
-def test_what_is_no_time_is_refused(value):
+def test_an_invalid_time_is_rejected(value):
     with pytest.raises(ValidationError):
         CurrentRound.model_validate({"number": 1, "deadline": value})
 
@@ -108,7 +108,7 @@ specs = st.fixed_dictionaries(
 
 
 @given(specs)
-def test_a_spec_comes_back_as_it_was_written(fields):
+def test_a_spec_round_trips(fields):
     sample = job(**fields)
     assert FederatedJob.from_document(json.loads(json.dumps(dump(sample)))) == sample
 
@@ -119,7 +119,7 @@ def test_every_field_is_described_and_bounded_for_a_crd(model):
     schema = model.model_json_schema()
     for name, field in schema["properties"].items():
         where = f"{model.__name__}.{name}"
-        assert field.get("description") or "$ref" in field, where  # what is referred to has one
+        assert field.get("description") or "$ref" in field, where  # the referenced model has one
         choices = [choice for choice in field.get("anyOf", [field]) if choice.get("type") != "null"]
         if "x-kubernetes-int-or-string" in json.dumps(field):
             assert '"pattern"' in json.dumps(field), where
@@ -148,8 +148,8 @@ def assert_bounded(choice, where):
             assert {"minimum", "maximum"} <= set(choice), where
 
 
-def test_optional_fields_say_their_default():
-    """Whoever reads the reference learns what happens without a field."""
+def test_optional_fields_document_their_default():
+    """The reference must explain the effect of omitting a field."""
     unsaid = [
         f"{model.__name__}.{name}"
         for model in MODELS.values()

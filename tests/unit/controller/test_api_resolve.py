@@ -1,4 +1,4 @@
-"""What absent counts, percentages and quantities mean."""
+"""Resolution of omitted counts, percentages and quantities."""
 
 import pytest
 from hypothesis import given
@@ -39,7 +39,7 @@ def test_counts_that_are_absent_or_percentages(groups, policy, counts):
     assert (clients_per_round(sample), over_select(sample), min_reports(sample), min_clients(sample)) == counts
 
 
-def test_fewer_replicas_do_not_move_anybody():
+def test_scaling_down_keeps_client_indices():
     fewer = [{**THREE_GROUPS[0], "replicas": 1}, *THREE_GROUPS[1:]]
     assert layout(spec(clientGroups=fewer)) == layout(spec(clientGroups=THREE_GROUPS))
 
@@ -80,14 +80,14 @@ def test_a_percentage_is_rounded_up_and_a_count_is_taken_as_it_is(value, whole, 
 
 
 @given(st.integers(1, 100), st.integers(1, 10_000))
-def test_a_percentage_is_never_none_and_never_more_than_all(percent, whole):
+def test_a_percentage_resolves_to_between_one_and_all(percent, whole):
     count = count_of(f"{percent}%", whole)
     assert 1 <= count <= whole
     assert (count - 1) * 100 < percent * whole <= max(count * 100, whole)
 
 
 @pytest.mark.parametrize("text", ["0%", "101%", "1000%", "5", "%", "-5%", "5.5%", "05%", " 5%", "5%\n", "\u0665%"])
-def test_what_is_no_percentage_is_refused(text):
+def test_an_invalid_percentage_is_rejected(text):
     with pytest.raises(ValueError, match="percentage"):
         RoundPolicy(clients_per_round=text)
 
@@ -100,6 +100,6 @@ def test_a_size_is_a_quantity(text):
 @pytest.mark.parametrize(
     "text", ["", "Gi", "1 Gi", "1GB", "1gi", "-1", "+1", "1K", "1e", "1e+", ".", "1Gi\n", "1m", "0x1"]
 )
-def test_what_is_no_quantity_is_refused(text):
+def test_an_invalid_quantity_is_rejected(text):
     with pytest.raises(ValidationError):
         Storage(size=text)

@@ -1,4 +1,4 @@
-"""What is wrong with a spec; the corpus in tests/data/manifests has a file for each rule between fields."""
+"""Spec validation; the corpus in tests/data/manifests has a file for each cross-field rule."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def lines(**fields):
     return [str(problem) for problem in spec_problems(spec(**fields))]
 
 
-def test_groups_without_numbers_do_not_make_up_other_problems():
+def test_groups_without_counts_cause_no_spurious_problems():
     assert lines(clientGroups=[{"name": "a"}], roundPolicy={"clientsPerRound": 3}, minClients=2) == [
         "spec.clientGroups[0].replicas: missing; a group needs replicas, unless it is external"
     ]
@@ -31,7 +31,7 @@ def test_clients_of_external_groups_count():
     ]
 
 
-def test_an_external_group_has_nothing_of_a_pod():
+def test_an_external_group_has_no_pod_settings():
     pods = {"replicas": 1, "maxReplicas": 2, "image": "x", "gpus": 1, "volumeClaimTemplates": [{}], "template": {}}
     found = lines(clientGroups=[{"name": "a", "external": {}, **pods}])
     assert found == [f"spec.clientGroups[0].{name}: is not allowed for external groups" for name in pods]
@@ -56,7 +56,7 @@ def a_group(**data):
     return {**CLIENTS, "data": data}
 
 
-def test_a_sound_job_has_none():
+def test_a_valid_job_has_no_problems():
     assert problems() == []
     assert problems(model={"name": "cnn", "parameters": {"channels": [8, 16], "kernelSize": 3}}) == []
     assert problems(data={"name": "csv", "path": "a.csv", "parameters": {"image": [8, 8, 1], "scale": 255}}) == []
@@ -104,7 +104,7 @@ def test_parameters_that_no_client_reads_may_be_anything():
     assert problem.startswith("spec.data.parameters.x: unknown field"), "the evaluator reads them"
 
 
-def test_clients_outside_have_data_under_any_name():
+def test_external_clients_may_use_any_data_set_name():
     outside = {"name": "outside", "external": {"minClients": 2}}
     patients, by_clients = {"name": "patients"}, {"modes": ["Clients"]}
     assert problems(data=patients, clientGroups=[outside], evaluation=by_clients) == []
@@ -114,27 +114,27 @@ def test_clients_outside_have_data_under_any_name():
     assert problems(data={"name": "digits", "parameters": {"x": 1}}, clientGroups=[a_group(path="there")]) != []
 
 
-# What the operator of this release refuses before it makes a pod
+# Specs that this operator release rejects before creating a pod
 
 
 def refused_on_cluster(**fields):
     return [problem.path for problem in unsupported_on_cluster(spec(**fields))]
 
 
-def test_pods_claims_and_suspension_are_what_a_cluster_is_for():
+def test_a_cluster_supports_pods_claims_and_suspension():
     claim = {"claim": {"name": "models", "path": "a.safetensors"}}
     group = {"name": "clients", "replicas": 2, "gpus": 1, "image": "mine:1", "template": {"spec": {}}}
     assert refused_on_cluster(suspend=True, clientGroups=[group], model={"name": "mlp", "initFrom": claim}) == []
 
 
-def test_an_image_of_ones_own_may_have_other_models_and_data_sets():
+def test_a_custom_image_may_have_other_models_and_data_sets():
     own = {"model": {"name": "resnet"}, "data": {"name": "scans"}}
     group = {"name": "clients", "replicas": 2}
     assert refused_on_cluster(**own, clientGroups=[{**group, "image": "mine:1"}]) == []
     assert refused_on_cluster(**own, clientGroups=[group]) == ["spec.model.name", "spec.data.name"]
 
 
-def test_a_strategy_of_ones_own_comes_with_an_image_of_the_aggregator_that_the_manifest_names():
+def test_a_custom_strategy_requires_an_aggregator_image_in_the_manifest():
     own = {"strategy": {"name": "GeometricMedian", "parameters": {"anything": [1]}}}
     image = {"spec": {"containers": [{"name": "aggregator", "image": "mine:1"}]}}
     other = {"spec": {"containers": [{"name": "sidecar", "image": "mine:1"}, {"name": "aggregator"}]}}
@@ -143,7 +143,7 @@ def test_a_strategy_of_ones_own_comes_with_an_image_of_the_aggregator_that_the_m
         assert refused_on_cluster(**own, aggregator={"template": template}) == ["spec.strategy.name"]
 
 
-# What `fedjob run` refuses and what it leaves aside
+# Settings that `fedjob run` rejects or ignores
 
 NO_DATA_SET = f'"x" is not built in; built in are {", ".join(sorted(DATA_SETS))}'
 
@@ -195,7 +195,7 @@ def group(**fields):
         ({"evaluation": {"data": {"name": "x"}}}, f"spec.evaluation.data.name: {NO_DATA_SET}"),
     ],
 )
-def test_what_cannot_be_done_here_is_refused_in_one_line(fields, line):
+def test_unsupported_local_settings_are_rejected_in_one_line(fields, line):
     assert refused(**fields) == [line]
 
 
@@ -218,11 +218,11 @@ def test_what_cannot_be_done_here_is_refused_in_one_line(fields, line):
         {"data": {"name": "not-used"}, "evaluation": {"modes": []}, **group(data={"name": "npz"})},
     ],
 )
-def test_what_can_be_done_is_not_refused(fields):
+def test_supported_local_settings_are_accepted(fields):
     assert refused(**fields) == []
 
 
-def test_with_a_trainer_of_ones_own_names_are_free():
+def test_a_custom_trainer_allows_any_names():
     fields = {"model": {"name": "resnet"}, "data": {"name": "scans"}, "training": {"optimizer": {"name": "Lion"}}}
     assert refused(**fields, **group(trainer="a:B")) == []
     mixed = {"clientGroups": [{"name": "a", "replicas": 1, "trainer": "a:B"}, {"name": "b", "replicas": 1}]}

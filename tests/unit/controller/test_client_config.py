@@ -33,7 +33,7 @@ def test_a_client_is_named_after_its_group_and_has_its_part_of_the_data(groups, 
     assert (partition.scheme, (partition.index, partition.count)) == (PartitionScheme.DIRICHLET, part)
 
 
-def test_a_groups_override_keeps_what_it_does_not_name():
+def test_a_group_override_keeps_unspecified_fields():
     groups = [{"name": "a", "replicas": 2, "data": {"maxTrainSamples": 10}}]
 
     config = client_config(accepted(clientGroups=groups), role=PodRole.CLIENT, index=0)
@@ -48,7 +48,7 @@ def test_the_evaluator_holds_all_held_out_data():
     assert (config.role, config.name, config.data.partition) == (Role.EVALUATOR, "evaluator", None)
 
 
-def test_a_trainer_of_the_users_own_is_imported_from_the_manifests_folder():
+def test_a_custom_trainer_is_imported_from_the_manifest_folder():
     groups = [{"name": "a", "replicas": 1, "trainer": "mine:Trainer"}]
 
     config = client_config(accepted(clientGroups=groups), role=PodRole.CLIENT, index=0, trainer_path="here")

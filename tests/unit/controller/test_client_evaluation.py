@@ -22,7 +22,7 @@ def committed(*ready):
 
 
 def answering(what, **by_client):
-    """Answers by client: metrics and examples, or a problem."""
+    """Build responses by client: metrics and example counts, or a problem."""
     answers = {}
     for name, said in by_client.items():
         index = int(name.removeprefix("c"))
@@ -35,7 +35,7 @@ def accuracy(value, examples):
     return {"metrics": {"accuracy": value}, "examples": examples}
 
 
-def test_only_those_that_have_not_answered_are_asked_again():
+def test_only_clients_without_a_response_are_queried_again():
     running = {"state": EvaluationState.RUNNING}
     what = answering(committed(), c0=accuracy(0.5, 10), c1=running)
     _, decision = settled(IN_ROUND, what)
@@ -63,7 +63,7 @@ def test_held_out_examples_count_up_to_the_same_multiple_of_the_median_as_traini
 
 
 @pytest.mark.parametrize("lie", [1e6, -1e6, 1e200])
-def test_with_a_robust_strategy_one_client_that_lies_does_not_decide_what_is_measured(lie):
+def test_with_a_robust_strategy_one_dishonest_client_cannot_control_the_metrics(lie):
     job = BY_CLIENTS.having(strategy={"name": "Median"}, stop={"target": 0.9}).in_round(1, 0, 1, 2)
     what = answering(committed(), c0=accuracy(0.5, 10), c1=accuracy(0.6, 10), c2=accuracy(lie, 2**53))
     metric = only(settled(job, what)[1], RecordEvaluation).evaluation.metrics["accuracy"]
@@ -78,14 +78,14 @@ def test_a_client_that_fails_is_named_and_not_waited_for():
     assert evaluation.problem == "client 1: TrainerError: ValueError: no"
 
 
-def test_who_is_lost_or_has_no_pod_holds_nothing_up():
+def test_lost_clients_and_clients_without_pods_do_not_block():
     what = seen().aggregator(committed=0).ready(0).lost(1).starting(2)
     what = what.round(1, RoundState.COMMITTED, record=record(1, 0, 1, expects_evaluation=True))
     _, decision = settled(IN_ROUND, answering(what, c0=accuracy(0.5, 10)))
     assert only(decision, RecordEvaluation).evaluation.metrics == {"accuracy": 0.5}
 
 
-def test_a_contributor_that_is_being_replaced_is_waited_for_until_the_time_is_over():
+def test_a_contributor_being_replaced_is_awaited_until_the_timeout():
     what = seen().aggregator(committed=0).ready(0, 1).starting(2)
     what = what.round(1, RoundState.COMMITTED, record=record(1, 0, 1, 2, expects_evaluation=True))
     what = answering(what, c0=accuracy(0.5, 10), c1=accuracy(0.5, 10))
@@ -95,7 +95,7 @@ def test_a_contributor_that_is_being_replaced_is_waited_for_until_the_time_is_ov
     assert evaluation.problem == "client 2 did not answer in time"
 
 
-def test_beside_an_evaluator_the_clients_metrics_have_names_of_their_own():
+def test_client_metrics_have_separate_names_if_there_is_an_evaluator():
     job = BY_CLIENTS.having(evaluation={"modes": ["Evaluator", "Clients"]}).in_round(1, 0, 1, 2)
     what = answering(committed().evaluator(), c0=accuracy(0.5, 1), c1=accuracy(0.5, 1), c2=accuracy(0.8, 1))
     assert of_type(settled(job, what)[1], RecordEvaluation) == []
@@ -129,7 +129,7 @@ def test_a_client_with_a_number_near_infinity_does_not_spoil_the_metric_of_the_o
     assert evaluation.metrics == {"accuracy": 0.5}
 
 
-def test_names_and_numbers_that_no_record_can_hold_are_left_out():
+def test_names_and_numbers_that_no_record_can_hold_are_omitted():
     wild = {"metrics": {"x" * 65: 1.0, "": 1.0, "loss": 1e300, "accuracy": 0.5}, "examples": -3}
     odd = {"metrics": {"loss": -1e300, "accuracy": 1.0}, "examples": 2**60}
     what = answering(committed(), c0=wild, c1=odd, c2=accuracy(0.75, None))

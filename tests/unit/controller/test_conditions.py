@@ -1,4 +1,4 @@
-"""Conditions, what is derived from them for people, and which of their changes may wait."""
+"""Conditions, the display fields derived from them, and deferrable status changes."""
 
 import pytest
 
@@ -52,7 +52,7 @@ ACCEPTED = a_job().accepted().status
 RUNNING = a_job().committed(1).status
 
 
-def test_the_reason_shown_is_the_one_that_matters_now():
+def test_the_most_relevant_reason_is_shown():
     job = a_job().accepted().build()
     starting = holding(ACCEPTED, ConditionType.CLIENTS_READY, holds=False, reason=Reason.WAITING_FOR_CLIENTS)
     assert describe(job, starting).reason == Reason.WAITING_FOR_CLIENTS
@@ -75,7 +75,7 @@ def test_the_reason_shown_is_the_one_that_matters_now():
         (a_job().objective("zeal"), {"accuracy": 0.9, "zeal": 1.0}, "zeal 1.0000"),
     ],
 )
-def test_the_columns_show_the_objective_or_the_accuracy_or_whatever_there_is(job, metrics, text):
+def test_the_columns_show_the_objective_then_accuracy_then_any_metric(job, metrics, text):
     built = job.committed(1).build()
     status = built.status.model_copy(
         update={"metrics": tuple(Metric(name=name, value=value) for name, value in sorted(metrics.items()))}
@@ -92,7 +92,7 @@ def test_before_the_initial_model_zero_rounds_are_shown():
 # The table of phases
 
 
-def test_what_is_terminal_leads_nowhere():
+def test_terminal_phases_have_no_transitions():
     assert {phase for phase, following in TRANSITIONS.items() if not following} == TERMINAL
 
 
@@ -103,7 +103,7 @@ def test_every_phase_can_be_reached():
     assert reached == set(Phase)
 
 
-# Which statuses may wait a moment to be written
+# Deferrable status writes
 
 TRAINING, _ = settled(a_job().evaluated().in_round(1, 0, 1, 2), seen().aggregator(committed=0).ready(0, 1, 2).round(1))
 BEFORE = TRAINING.status
@@ -128,7 +128,7 @@ def in_round(**fields):
         ),
     ],
 )
-def test_what_only_counts_on_may_wait(after):
+def test_counter_updates_can_be_deferred(after):
     assert after != BEFORE
     assert is_progress_only(BEFORE, after)
 
@@ -149,5 +149,5 @@ def test_what_only_counts_on_may_wait(after):
         pytest.param(BEFORE.model_copy(update={"completion_time": at(1)}), id="the end"),
     ],
 )
-def test_what_decisions_build_on_may_not(after):
+def test_changes_that_decisions_depend_on_cannot_be_deferred(after):
     assert not is_progress_only(BEFORE, after)

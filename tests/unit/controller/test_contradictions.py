@@ -1,4 +1,4 @@
-"""The aggregator's folder against the status: another job's, behind, ahead, or another history."""
+"""Mismatches between the aggregator's folder and the status: wrong job, behind, ahead or diverged."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def test_no_round_is_repeated_or_skipped_silently(job, committed, why):
     assert why in written.status.message
 
 
-def test_another_history_is_noticed():
+def test_a_diverged_history_is_detected():
     written, _ = settled(a_job().rounds(3).committed(1), ready(1, digest=digest_of("another")))
     assert written.status.reason == Reason.CHECKPOINT_LOST
     assert chain_digest(1) in written.status.message
@@ -41,14 +41,14 @@ def test_the_folder_of_another_job_is_refused():
     assert "another-uid" in written.status.message
 
 
-def test_what_the_status_says_and_one_round_more_are_no_contradiction():
+def test_the_folder_may_match_the_status_or_be_one_round_ahead():
     for committed in (1, 2):
         written, _ = settled(a_job().rounds(3).in_round(2, 0, 1, 2), ready(committed))
         assert written.status.phase is Phase.RUNNING
 
 
 @pytest.mark.parametrize("reason", [Reason.FOREIGN_VOLUME, Reason.CHECKPOINT_LOST])
-def test_an_aggregator_that_ends_because_of_its_folder_fails_the_job_also_where_it_is_started_again(reason):
+def test_an_aggregator_folder_error_fails_the_job_even_after_a_restart(reason):
     end = Cause(reason=reason, message="the folder is another's")
     for phase in (PodPhase.EXITED, PodPhase.STARTING):
         written, _ = settled(a_job().accepted(), seen().pod(pod(PodRole.AGGREGATOR, phase=phase, exit=end)))
@@ -58,7 +58,7 @@ def test_an_aggregator_that_ends_because_of_its_folder_fails_the_job_also_where_
     assert settled(a_job().accepted(), ready)[0].status.phase is Phase.STARTING
 
 
-def test_an_aggregator_that_crashed_does_not():
+def test_an_aggregator_crash_does_not_fail_the_job():
     written, _ = settled(a_job().accepted(), seen().exited(PodRole.AGGREGATOR))
     assert written.status.phase is Phase.STARTING
 

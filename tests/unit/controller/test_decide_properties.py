@@ -1,6 +1,6 @@
 """Properties of every decision, for any status and any observations.
 
-FEDJOB_DECIDE_EXAMPLES sets how many scenes there are.
+FEDJOB_DECIDE_EXAMPLES sets the number of examples.
 """
 
 import os
@@ -20,9 +20,9 @@ EXAMPLES = int(os.environ.get("FEDJOB_DECIDE_EXAMPLES", "300"))
 
 
 @given(seed=st.integers(0, 2**64 - 1))
-@example(seed=11_914_387_301_862_158)  # a round in progress that selected nobody
+@example(seed=11_914_387_301_862_158)  # a round in progress without participants
 @settings(max_examples=EXAMPLES, deadline=None)
-def test_every_decision_is_total_honest_and_comes_to_rest(seed):
+def test_every_decision_is_total_consistent_and_converges(seed):
     maker = SceneMaker(seed)
     job, now, platform = maker.job, maker.now, maker.platform
     seen = maker.with_failures(decide(job, maker.seen, now, platform=platform).actions)
@@ -51,7 +51,7 @@ def a_suspended_job_only_lets_go(job, decision):
 
 
 def calls_follow_from_what_is_written(job, decision):
-    """Intent before effect: the term, round and attempt of every call are in the status that was read."""
+    """Check that the term, round and attempt of every call are already in the stored status."""
     current, term = job.status.current_round, job.status.term
     for action in decision.actions:
         match action:

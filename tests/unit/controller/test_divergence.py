@@ -27,7 +27,7 @@ def spec_of(builder):
 
 
 def losses(*values, spec=None):
-    """What is known after evaluations with these losses; ``None`` is one that is not finite."""
+    """Return the state after evaluations with these losses; ``None`` stands for a non-finite loss."""
     known = None
     for value in values:
         metrics = {} if value is None else {"loss": value}
@@ -54,7 +54,7 @@ def test_a_loss_over_ten_times_the_lowest_counts_and_one_that_is_not_finite_coun
     assert losses(*values).rounds == rounds
 
 
-def test_with_an_objective_where_more_is_better_the_metric_loss_is_watched_and_without_one_nothing():
+def test_a_maximized_objective_monitors_the_loss_metric_if_present():
     spec = spec_of(a_job().evaluated().objective("accuracy", "Max"))
     assert losses(1.0, 20.0, spec=spec).rounds == 1
     assert watched(spec, None, {"accuracy": 0.1}, None) is None
@@ -104,14 +104,14 @@ def test_where_there_is_no_best_model_yet_the_job_fails():
     assert written.status.message == "loss is not finite"
 
 
-def test_a_job_whose_rounds_are_over_is_complete_all_the_same():
+def test_a_job_with_no_rounds_left_still_completes():
     job = minimising(divergence=Divergence(lowest_loss=0.5, rounds=3)).rounds(5)
     written, _ = settled(job, seen().aggregator(committed=5).ready(0, 1, 2).evaluator())
     assert written.status.phase is Phase.COMPLETE
 
 
 def exploding(**status):
-    """A round all of whose updates are not finite, in its last attempt."""
+    """Build a round in its last attempt with only non-finite updates."""
     lost = [failure(index, Reason.NON_FINITE_UPDATE, "NaN") for index in range(3)]
     ready = seen().aggregator(committed=5).ready(0, 1, 2).evaluator()
     what = ready.round(6, RoundState.ABANDONED, attempt=3, failed=lost)
@@ -128,19 +128,19 @@ def test_updates_that_are_not_finite_are_a_divergence_of_the_same_round():
     assert only(decision, OpenRound).spec.base == ModelReference(round=2, digest=chain_digest(2))
 
 
-def test_updates_that_are_not_finite_even_then_fail_the_job():
+def test_repeated_non_finite_updates_fail_the_job():
     job, what = exploding(divergence=recovered())
     written, _ = settled(job, what)
     assert (written.status.phase, written.status.reason) == (Phase.FAILED, Reason.DIVERGED)
 
 
-def test_before_any_model_is_the_best_they_are_tried_again_from_the_newest():
+def test_without_a_best_model_the_round_is_retried_from_the_newest():
     job, what = exploding()
     written, _ = settled(job.saying(best=None), what)
     assert written.status.divergence.recovery.base.round == 5
 
 
-def test_what_is_adopted_is_watched():
+def test_adopted_rounds_are_checked_for_divergence():
     job = minimising(divergence=Divergence(lowest_loss=0.5, rounds=1)).in_round(6, 0, 1, 2)
     evaluated = record(6, 0, 1, 2, expects_evaluation=True, metrics={"loss": 80.0})
     ready = seen().aggregator(committed=5).ready(0, 1, 2).evaluator()

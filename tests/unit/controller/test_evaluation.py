@@ -41,8 +41,8 @@ def test_an_objective_that_is_not_finite_never_stops_the_rounds():
     assert (job.status.phase, job.status.best, job.status.current_round.number) == (Phase.RUNNING, None, 2)
 
 
-def test_an_aggregator_that_came_back_elsewhere_is_named_to_the_evaluator_at_once():
-    # Under the same key it would wait for the answer to the call before, which waits for an address that is gone.
+def test_the_evaluator_gets_a_new_aggregator_address_immediately():
+    # With the same key it would wait for the previous call, which is stuck on the old address.
     first = only(settled(IN_ROUND, committed())[1], Evaluate)
     moved = committed().pod(replace(pod(PodRole.AGGREGATOR), url="http://elsewhere"))
     again = only(settled(IN_ROUND, moved)[1], Evaluate)
@@ -51,7 +51,7 @@ def test_an_aggregator_that_came_back_elsewhere_is_named_to_the_evaluator_at_onc
     assert again.key != first.key
 
 
-def test_its_answer_is_recorded_before_the_round_is_adopted():
+def test_the_evaluation_is_recorded_before_the_round_is_adopted():
     what = committed().evaluation(1, metrics={"accuracy": 0.9, "loss": 0.3}, examples=50)
     job, decision = settled(IN_ROUND, what)
     evaluation = only(decision, RecordEvaluation).evaluation
@@ -77,12 +77,12 @@ def test_an_answer_about_another_model_does_not_count():
     assert of_type(decision, RecordEvaluation) == []
 
 
-def test_an_evaluation_that_takes_long_is_asked_for_again():
+def test_a_slow_evaluation_is_requested_again():
     _, decision = settled(IN_ROUND, committed().evaluation(1, EvaluationState.RUNNING))
     assert only(decision, Evaluate)
 
 
-def test_metrics_that_no_status_can_hold_are_left_out():
+def test_metrics_that_no_status_can_hold_are_omitted():
     metrics = {f"metric {index:03}": 1.0 for index in range(70)} | {"zeal": 0.5, "": 1.0, "x" * 65: 1.0}
     _, decision = settled(JOB.objective("zeal").in_round(1, 0, 1, 2), committed().evaluation(1, metrics=metrics))
     kept = only(decision, RecordEvaluation).evaluation.metrics
@@ -90,7 +90,7 @@ def test_metrics_that_no_status_can_hold_are_left_out():
     assert all(1 <= len(name) <= 64 for name in kept)
 
 
-def test_metrics_of_a_record_are_held_to_the_same():
+def test_record_metrics_have_the_same_limits():
     metrics = {f"metric {index:03}": 1.0 for index in range(70)} | {"": 1.0, "x" * 65: 1.0}
     done = record(1, 0, 1, 2, expects_evaluation=True, metrics=metrics)
     job, _ = settled(IN_ROUND, committed().round(1, RoundState.EVALUATED, record=done))
@@ -132,7 +132,7 @@ LOST = committed(evaluator=False).exited(PodRole.EVALUATOR, ordinal=3, reason=Re
         pytest.param(LOST, 1, "the evaluator is lost: DataError: no file", id="lost"),
     ],
 )
-def test_without_an_evaluation_training_goes_on_unless_stopping_depends_on_it(what, seconds, problem):
+def test_training_continues_without_an_evaluation_unless_stopping_depends_on_it(what, seconds, problem):
     evaluation = only(settled(IN_ROUND, what, now=at(seconds))[1], RecordEvaluation).evaluation
     assert (evaluation.metrics, evaluation.best, evaluation.problem) == ({}, False, problem)
     job, decision = settled(JOB.having(stop={"patienceRounds": 3}).in_round(1, 0, 1, 2), what, now=at(seconds))
@@ -142,8 +142,8 @@ def test_without_an_evaluation_training_goes_on_unless_stopping_depends_on_it(wh
     assert "`stop` needs its metrics" in job.status.message
 
 
-def test_a_failed_evaluation_is_not_asked_for_without_pause():
-    """Its answer is the same again, at once; only another evaluator may do better."""
+def test_a_failed_evaluation_is_not_retried_immediately():
+    """The same evaluator would fail again immediately; only a new one may succeed."""
     _, decision = settled(JOB.having(stop={"patienceRounds": 3}).in_round(1, 0, 1, 2), FAILED)
     assert of_type(decision, Evaluate) == []
 

@@ -18,20 +18,20 @@ GROUPS = [{"name": "here", "replicas": 1}, {"name": "outside", "external": {"min
 JOB = a_job().having(clientGroups=GROUPS, minClients=1, joinWaitSeconds=10).policy(minReports=1)
 
 
-def test_nobody_makes_or_deletes_them():
+def test_external_clients_are_never_created_or_deleted():
     decision = decided(JOB.accepted(), seen())
     assert {action.index for action in of_type(decision, CreatePod)} == {0}
     assert of_type(decided(JOB.accepted(), seen().aggregator().ready(0).configured(1, 2)), DeletePod) == []
 
 
-def test_one_that_registered_is_told_the_job_through_the_aggregator():
+def test_a_registered_client_gets_the_job_through_the_aggregator():
     there = seen().aggregator().ready(0).members(1)
     told = only(decided(JOB.accepted(), there), ConfigureClient)
     assert (told.pod.index, told.pod.url, told.holder) == (1, "http://aggregator-0-0/v1/members/1", "aggregator/0")
     assert of_type(decided(JOB.accepted(), seen().ready(0).members(1)), ConfigureClient) == [], "nobody passes it on"
 
 
-def test_it_evaluates_like_a_pod():
+def test_an_external_client_evaluates_like_a_pod():
     job = JOB.having(evaluation={"modes": ["Clients"]}).objective().in_round(1, 0, 1, 2)
     there = seen().aggregator(committed=0).ready(0).configured(1, 2)
     committed = there.round(1, RoundState.COMMITTED, record=record(1, 0, 1, 2, expects_evaluation=True))
@@ -39,7 +39,7 @@ def test_it_evaluates_like_a_pod():
     assert {call.pod.index: call.holder for call in asked} == {0: "client/0", 1: "aggregator/0", 2: "aggregator/0"}
 
 
-def test_the_job_starts_when_all_are_there_or_the_wait_is_over():
+def test_the_job_starts_when_all_clients_join_or_the_wait_expires():
     everybody = seen().aggregator().ready(0).configured(1, 2)
     assert settled(JOB.accepted(), everybody, now=at(1))[0].status.start_time is not None
     two = seen().aggregator().ready(0).configured(1).members(lost=(2,))
@@ -47,7 +47,7 @@ def test_the_job_starts_when_all_are_there_or_the_wait_is_over():
     assert settled(JOB.accepted(), two, now=at(13))[0].status.start_time is not None
 
 
-def test_the_start_waits_for_those_who_registered_in_time_and_still_load_the_job():
+def test_the_start_waits_for_registered_clients_that_are_still_loading_the_job():
     joining = seen().aggregator().ready(0).configured(1).members(2)
     assert settled(JOB.accepted(), joining, now=at(39))[0].status.start_time is None
     assert settled(JOB.accepted(), joining, now=at(40))[0].status.start_time is not None
@@ -63,7 +63,7 @@ def test_absent_or_unverified_clients_are_not_selected():
     assert (job.status.clients.lost, job.status.clients.lost_indices) == (1, (2,))
 
 
-def test_a_participant_that_is_not_heard_of_any_more_is_reported_and_the_others_go_on():
+def test_a_disconnected_participant_is_reported_and_the_others_continue():
     there = seen().aggregator(committed=0).ready(0).round(1, "Open")
     unknown = decided(JOB.in_round(1, 0, 1, 2), there)
     assert of_type(unknown, ReportFailure) == [], "until the aggregator said who is there"
@@ -76,7 +76,7 @@ def test_a_participant_that_is_not_heard_of_any_more_is_reported_and_the_others_
     assert only(decision, ListReplaced), "who registered is asked for all the time"
 
 
-def test_the_initial_model_is_made_by_a_client_of_ours_where_there_is_one():
+def test_a_managed_client_creates_the_initial_model_if_available():
     groups = list(reversed(GROUPS))
     job = JOB.having(clientGroups=groups).accepted()
     begun = settled(job, seen().aggregator().ready(2).configured(0, 1), now=at(1))[0]
@@ -96,7 +96,7 @@ def test_a_late_joiner_is_notified_when_all_slots_are_taken():
     )
 
 
-def test_one_of_a_group_for_gpus_that_has_none_is_not_ready():
+def test_a_member_of_a_gpu_group_is_not_ready_without_a_gpu():
     groups = [GROUPS[0], {**GROUPS[1], "device": "GPU"}]
     decision = decided(
         JOB.having(clientGroups=groups, minClients=3).accepted(), seen().aggregator().ready(0).configured(1)
@@ -126,7 +126,7 @@ def test_after_a_restart_of_the_operator_a_round_waits_for_members_that_may_retu
 def refusing(
     index, message="DataError: partition: 1 examples cannot be divided among 2 clients (PUT /v1/job)", **state
 ):
-    """A client that is asked to work for the job and says why it cannot."""
+    """Build observations in which the given clients reject the job with a reason."""
     plain, there = (builder.members(0, 1) for builder in (seen().aggregator(), seen().aggregator(**state)))
     told = {action.pod.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
     for each in index:
@@ -137,7 +137,7 @@ def refusing(
 OUTSIDE = a_job().having(clientGroups=[{"name": "outside", "external": {"minClients": 2}}], minClients=2)
 
 
-def test_a_job_that_nobody_can_work_for_fails_with_their_reason_and_waits_for_one_that_can_correct_it():
+def test_a_job_rejected_by_all_clients_fails_with_their_reason_after_a_grace_period():
     assert decided(OUTSIDE.accepted(), refusing((0,)), now=at(60)).status.phase == "Starting"
     assert decided(OUTSIDE.accepted(), refusing((0, 1)), now=at(4)).status.phase == "Starting", "it may yet be mended"
     status = decided(OUTSIDE.accepted(), refusing((0, 1)), now=at(5)).status
@@ -145,7 +145,7 @@ def test_a_job_that_nobody_can_work_for_fails_with_their_reason_and_waits_for_on
     assert "client 0: DataError: partition: 1 examples" in status.message
 
 
-def test_it_goes_on_where_enough_are_left_or_no_reason_of_that_kind_is_given_or_the_job_runs():
+def test_the_job_continues_with_enough_clients_or_other_reasons_or_once_running():
     enough = OUTSIDE.having(minClients=1)
     assert decided(enough.accepted(), refusing((0,)), now=at(9)).status.phase == "Starting"
     for message in ("OOMKilled: x", "nonsense", "LateJoiner: x"):

@@ -24,7 +24,7 @@ def over(job=TRAINED, *, failed=False, reason=Reason.ROUNDS_COMPLETED, **status)
     return replace(job, status=ended.model_copy(update={"phase": Phase.FAILED if failed else Phase.COMPLETE, **status}))
 
 
-def test_clients_and_evaluator_go_and_the_aggregator_serves_the_model():
+def test_clients_and_evaluator_are_released_and_the_aggregator_serves_the_model():
     job, decision = settled(over(), AGGREGATOR.ready(0, 1).evaluator().stopping(2), platform=CLUSTER)
     assert [action.key for action in decision.actions] == [
         "delete/client/0/0",
@@ -36,7 +36,7 @@ def test_clients_and_evaluator_go_and_the_aggregator_serves_the_model():
     assert (job.status.aggregator.leader, job.status.aggregator.replicas) == ("job-aggregator-0-0", 1)
 
 
-def test_its_gpus_are_given_back():
+def test_a_finished_job_releases_its_gpus():
     what = AGGREGATOR.pod(pod(index=0, gpus_held=1)).pod(pod(index=1, gpus_held=1))
     job, _ = settled(over(a_job().clients(2, gpus=1).committed(2)), what, platform=CLUSTER)
     assert job.status.summary.gpus == "2/2"
@@ -46,7 +46,7 @@ def test_its_gpus_are_given_back():
 
 
 @pytest.mark.parametrize("failed", [False, True])
-def test_an_aggregator_that_is_gone_is_made_again_as_long_as_there_is_a_model(failed):
+def test_a_missing_aggregator_is_recreated_while_there_is_a_model(failed):
     job = over(failed=failed, reason=Reason.QUORUM_LOST)
     assert decided(job, seen(), platform=CLUSTER).actions == (CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0),)
     ended = decided(job, seen().exited(PodRole.AGGREGATOR), platform=CLUSTER)
@@ -62,7 +62,7 @@ def test_an_aggregator_that_is_gone_is_made_again_as_long_as_there_is_a_model(fa
         pytest.param(over(failed=True, reason=Reason.FOREIGN_VOLUME), id="another job's volume"),
     ],
 )
-def test_where_there_is_nothing_to_serve_all_pods_go(job):
+def test_all_pods_are_released_if_there_is_nothing_to_serve(job):
     decision = decided(job, AGGREGATOR.ready(0), platform=CLUSTER)
     assert {action.key for action in decision.actions} == {"delete/aggregator/0/0", "delete/client/0/0"}
     assert decided(job, seen(), platform=CLUSTER).actions == ()
@@ -86,7 +86,7 @@ def test_a_job_is_deleted_when_its_time_to_live_is_over(status):
     assert decided(job, AGGREGATOR, now=at(60), platform=CLUSTER).actions == (DeleteJob(),)
 
 
-def test_the_operators_time_to_live_is_for_jobs_without_one():
+def test_the_operator_ttl_is_the_default():
     platform = replace(CLUSTER, jobs=JobSettings(ttl_seconds_after_finished=60))
     assert decided(over(), AGGREGATOR, now=at(60), platform=platform).actions == (DeleteJob(),)
     own = over(TRAINED.having(ttlSecondsAfterFinished=100))
@@ -96,11 +96,11 @@ def test_the_operators_time_to_live_is_for_jobs_without_one():
 RELEASE = (DeletePod(pod=pod(PodRole.AGGREGATOR)),)
 RUN = (CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0),)
 LATER = at(600)
-"""When a job that finished at the epoch releases its aggregator."""
+"""Aggregator release time for a job that finished at the epoch."""
 
 
 @pytest.mark.parametrize("failed", [False, True])
-def test_the_aggregator_is_released_after_a_while_and_not_made_again(failed):
+def test_the_aggregator_is_released_after_a_while_and_not_recreated(failed):
     job = over(failed=failed, reason=Reason.QUORUM_LOST)
     waiting = decided(job, AGGREGATOR, now=at(599), platform=CLUSTER)
     assert (waiting.actions, waiting.wake_at) == ((), LATER)
@@ -112,7 +112,7 @@ def test_the_aggregator_is_released_after_a_while_and_not_made_again(failed):
     assert ready.message == "released; `fedjob model pull job -n default` starts it again"
 
 
-def test_a_finished_job_that_is_suspended_releases_it_at_once_and_one_that_is_resumed_runs_it_again():
+def test_suspending_a_finished_job_releases_the_aggregator_and_resuming_restarts_it():
     suspended = over().edited(suspend=True)
     assert decided(suspended, AGGREGATOR, now=at(1), platform=CLUSTER).actions == RELEASE
     assert decided(suspended.edited(suspend=False), seen(), now=at(2), platform=CLUSTER).actions == RUN
@@ -128,7 +128,7 @@ def test_the_aggregator_makes_room_for_pods_of_other_jobs_and_leaves_it_to_them(
 
 
 @pytest.mark.parametrize("suspend", [False, True])
-def test_it_runs_again_while_somebody_asks_for_it_by_an_annotation(suspend):
+def test_an_annotation_restarts_the_aggregator(suspend):
     job = over().edited(suspend=suspend).annotated(SERVE_UNTIL, "2026-01-01T02:00:00Z")
     decision = decided(job, seen(), now=at(3601), platform=CLUSTER)
     assert (decision.actions, decision.wake_at) == (RUN, at(7200))
@@ -145,13 +145,13 @@ def test_it_runs_again_while_somebody_asks_for_it_by_an_annotation(suspend):
         "",
     ],
 )
-def test_an_annotation_that_is_no_time_within_the_next_hour_does_not_count_and_is_named(value):
+def test_an_annotation_without_a_time_in_the_next_hour_is_ignored_and_reported(value):
     job, decision = settled(over().annotated(SERVE_UNTIL, value), seen(), now=at(3600), platform=CLUSTER)
     assert decision.actions == ()
     assert SERVE_UNTIL in job.status.condition(ConditionType.AGGREGATOR_READY).message
 
 
-def test_it_runs_again_while_another_job_begins_with_its_model():
+def test_the_aggregator_restarts_for_another_jobs_warm_start():
     asked = seen().noting(model_wanted_at=at(5000))
     decision = decided(over(), asked, now=at(5001), platform=CLUSTER)
     assert (decision.actions, decision.wake_at) == (RUN, at(5600))
@@ -159,14 +159,14 @@ def test_it_runs_again_while_another_job_begins_with_its_model():
 
 
 @pytest.mark.parametrize("suspend", [False, True])
-def test_it_runs_as_long_as_servers_of_the_model_are_wanted(suspend):
+def test_the_aggregator_runs_while_model_servers_are_requested(suspend):
     job = over(TRAINED.having(serve={"replicas": 1})).edited(suspend=suspend)
     assert RUN[0] in decided(job, seen(), now=at(10**9), platform=CLUSTER).actions
     failed = over(TRAINED.having(serve={"replicas": 1}), failed=True, reason=Reason.DIVERGED)
     assert decided(failed, seen(), now=at(10**9), platform=CLUSTER).actions == ()
 
 
-def test_of_several_the_one_that_led_is_run_again():
+def test_the_former_leader_is_the_replica_that_restarts():
     several = TRAINED.having(aggregator={"replicas": 3}).saying(
         aggregator=AggregatorStatus(leader="job-aggregator-2-1", uid="u", boot_id="b", replicas=3)
     )
@@ -184,7 +184,7 @@ def test_an_obstacle_to_running_again_is_reported():
     assert (ready.reason, 'persistentvolumeclaim "c" not found' in ready.message) == ("VolumeUnavailable", True)
 
 
-def test_a_time_to_live_that_is_changed_afterwards_holds():
+def test_a_later_ttl_change_takes_effect():
     job = over().edited(ttlSecondsAfterFinished=5)
     decision = decided(job, AGGREGATOR, now=at(1), platform=CLUSTER)
     assert decision.wake_at == at(5)
@@ -192,7 +192,7 @@ def test_a_time_to_live_that_is_changed_afterwards_holds():
     assert decision.status.rounds == job.status.rounds
 
 
-def test_nothing_is_served_or_deleted_where_nobody_looks_after_finished_jobs():
+def test_nothing_is_served_or_deleted_if_finished_jobs_are_unmanaged():
     job = over(TRAINED.having(ttlSecondsAfterFinished=1))
     decision = decided(job, seen().ready(0), now=at(100))
     assert (len(decision.actions), type(decision.actions[0])) == (1, DeletePod)

@@ -1,4 +1,4 @@
-"""GPUs in the status: asked for, held, waited for, and not found."""
+"""GPUs in the status: requested, allocated, pending and not found."""
 
 from fedjob_operator.api.status import Gpus
 from fedjob_operator.api.types import ConditionStatus, ConditionType
@@ -23,7 +23,7 @@ def test_gpus_are_counted_over_groups_and_evaluator():
     assert status.summary.gpus == "3/5"
 
 
-def test_a_pod_that_ended_holds_none():
+def test_a_terminated_pod_holds_no_gpus():
     ended = pod(index=0, phase=PodPhase.EXITED, gpus_held=2)
     assert gpus(MIXED, seen().pod(ended)).gpus.held == 0
 
@@ -49,7 +49,7 @@ def test_an_unused_gpu_is_reported_and_the_job_continues():
     assert "computing on the CPU" in status.message
 
 
-def test_how_many_gpus_are_missing_is_said_with_the_schedulers_words():
+def test_missing_gpus_are_reported_with_the_scheduler_message():
     what = seen().aggregator().ready(2)
     for index in (0, 1):
         what = what.waiting(index, Reason.GPU_UNAVAILABLE, "0/1 nodes are available: 1 Insufficient nvidia.com/gpu.")
@@ -58,7 +58,7 @@ def test_how_many_gpus_are_missing_is_said_with_the_schedulers_words():
     assert condition.message.startswith("1 of 3 are ready; 4 GPUs are missing; client 0: GpuUnavailable: 0/1 nodes")
 
 
-def test_gpus_of_a_template_count_as_those_that_a_group_asks_for():
+def test_template_gpus_count_as_requested_by_the_group():
     limits = {"limits": {"nvidia.com/mig-1g.5gb": 3}}
     template = {"spec": {"containers": [{"name": "client", "resources": limits}]}}
     job = a_job().clients(2, template=template).evaluated(template=template)
@@ -71,7 +71,7 @@ def test_a_gpu_in_use_causes_no_warning():
     assert "CPU" not in status.message
 
 
-def test_a_group_for_gpus_is_not_ready_without():
+def test_a_gpu_group_is_not_ready_without_gpus():
     status = computing("cpu", device="GPU")
     assert status.clients.ready == 0
     assert status.reason == Reason.GPU_UNAVAILABLE

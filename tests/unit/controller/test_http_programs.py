@@ -1,4 +1,4 @@
-"""Calls over HTTP: what is sent, what is understood, and what a peer cannot do to us."""
+"""HTTP calls: requests, response parsing and protection against hostile peers."""
 
 import asyncio
 import gzip
@@ -75,7 +75,7 @@ INFO = info(0)
 
 
 class Peer:
-    """Answers with given bytes, the last ones again and again, and remembers the requests."""
+    """A peer that records requests and sends canned responses, repeating the last one."""
 
     def __init__(self, *answers: bytes | None):
         self.answers = list(answers)
@@ -206,7 +206,7 @@ async def failure_of(answer: bytes | None) -> CallError:
 
 
 @pytest.mark.parametrize("code", [ErrorCode.STALE_TERM, ErrorCode.STORAGE_FULL, ErrorCode.BAD_TOKEN])
-async def test_a_problem_is_its_word_and_its_detail(code):
+async def test_a_problem_has_a_code_and_a_detail(code):
     refusal = Refusal(code, "what happened and what to do")
     body = refusal.problem().model_dump_json().encode()
     error = await failure_of(answering(f"{refusal.code.status} No", body))
@@ -214,13 +214,13 @@ async def test_a_problem_is_its_word_and_its_detail(code):
     assert "what happened and what to do" in str(error)
 
 
-async def test_a_word_of_a_newer_release_is_passed_on():
+async def test_a_code_from_a_newer_release_is_passed_on():
     body = json.dumps({"title": "No", "status": 409, "detail": "new", "code": "too-modern", "extra": 1}).encode()
     assert (await failure_of(answering("409 Conflict", body))).code == "too-modern"
 
 
 @pytest.mark.parametrize("body", [b"", b"<html>Bad gateway</html>", b"{}", b"[1]", b"\xff"])
-async def test_an_error_that_is_no_problem_has_no_word(body):
+async def test_an_error_without_a_problem_body_has_no_code(body):
     error = await failure_of(answering("502 Bad Gateway", body))
     assert error.code is None
     assert "status 502" in str(error)
@@ -252,7 +252,7 @@ async def test_an_unreachable_peer_is_an_error():
                 await HttpPrograms(session, job_key="secret").perform(ReadState(pod=aggregator(url)))
 
 
-async def test_no_answer_in_time_is_an_error(monkeypatch):
+async def test_a_timeout_is_an_error(monkeypatch):
     monkeypatch.setattr(http, "ANSWER_SECONDS", 0.05)
     assert "TimeoutError" in str(await failure_of(None))
 
@@ -260,17 +260,17 @@ async def test_no_answer_in_time_is_an_error(monkeypatch):
 @pytest.mark.parametrize(
     "answer", [document(STATE)[:-10], b"", b"\x00\x01\x02", b"HTTP/1.1 banana\r\n\r\n", b"HTTP/9.9 200 OK\r\n\r\n"]
 )
-async def test_an_answer_that_breaks_off_or_is_no_http_is_an_error(answer):
+async def test_a_truncated_or_non_http_response_is_an_error(answer):
     assert (await failure_of(answer)).code is None
 
 
 @pytest.mark.parametrize("status", [b"200 OK", b"500 No"])
-async def test_an_answer_that_announces_too_much_is_not_read(status):
+async def test_a_response_with_an_excessive_content_length_is_not_read(status):
     error = await failure_of(b"HTTP/1.1 %b\r\nContent-Length: 99999999999\r\n\r\n" % status)
     assert f"the answer has 99999999999 bytes, more than {http.MAX_ANSWER_BYTES}" in str(error)
 
 
-async def test_an_answer_that_does_not_end_is_not_read_to_its_end(monkeypatch):
+async def test_an_endless_response_is_cut_off(monkeypatch):
     monkeypatch.setattr(http, "MAX_ANSWER_BYTES", 1000)
     chunk = b"200\r\n" + b" " * 0x200 + b"\r\n"
     endless = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk * 10
@@ -285,7 +285,7 @@ async def test_a_small_answer_cannot_become_a_large_one(monkeypatch):
     assert "the answer is not a valid AggregatorState" not in str(error)
 
 
-async def test_nobody_sends_us_somewhere_else():
+async def test_redirects_are_not_followed():
     async with meeting(document(STATE)) as (elsewhere, _):
         away = answering("307 Temporary Redirect", b"", f"Location: {elsewhere.url}/v1/state")
         async with meeting(away) as (peer, programs):
@@ -302,7 +302,7 @@ async def test_nobody_sends_us_somewhere_else():
         (lambda pod: TurnAway(pod=pod, notice=NOTICE), INFO),
     ],
 )
-async def test_a_member_is_asked_through_an_aggregator_with_the_credential_for_that(action, answer):
+async def test_a_member_is_called_through_an_aggregator_with_the_matching_credential(action, answer):
     async with meeting(document(answer)) as (peer, programs):
         member = callee(PodRole.CLIENT, f"{peer.url}/v1/members/1", index=1, relay=2)
         assert await programs.perform(action(member)) == answer
@@ -329,12 +329,12 @@ async def test_a_program_that_answers_in_another_version_is_refused_too():
 # Through the API server
 
 
-def test_where_nobody_answers_there_is_no_way():
+def test_there_is_no_proxy_route_without_a_ready_pod():
     with pytest.raises(CallError, match="there is no ready pod at this address"):
         through_api_server("https://api", PodCache(JOB, list, set()), "http://10.0.0.9:1/v1/state")
 
 
-async def test_calls_take_the_detour_with_their_credential():
+async def test_proxied_calls_carry_their_credential():
     cache = PodCache(JOB, list, set())
     cache.replace([ready(index=3)], mark=0)
     async with meeting(document(STATE)) as (peer, programs):

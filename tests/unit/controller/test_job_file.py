@@ -1,4 +1,4 @@
-"""The resource of a local run in its file: replaced as a whole or not at all."""
+"""The job file of a local run, which is replaced atomically."""
 
 import asyncio
 import json
@@ -24,7 +24,7 @@ def write(store, job, **fields):
     return asyncio.run(store.write_status(job, job.status.model_copy(update=fields)))
 
 
-def test_what_is_written_is_read_again(path):
+def test_a_write_can_be_read_back(path):
     written = JobFile(path).create(RICH)
     assert JobFile(path).load() == written
     assert written.spec == RICH.spec
@@ -58,7 +58,7 @@ def test_a_write_that_fails_leaves_the_old_file(path, monkeypatch, broken):
     assert write(store, job, term=1).status.term == 1
 
 
-def test_what_a_crash_left_half_written_is_not_read_and_not_in_the_way(path):
+def test_a_partial_write_from_a_crash_is_ignored(path):
     store = JobFile(path)
     job = store.create(JOB)
     path.with_name("job.json.new").write_bytes(b'{"apiVersion": "fedjob.')
@@ -67,7 +67,7 @@ def test_what_a_crash_left_half_written_is_not_read_and_not_in_the_way(path):
     assert JobFile(path).load().status.term == 1
 
 
-def test_the_new_file_is_durable_before_it_takes_the_place_of_the_old(path, monkeypatch):
+def test_the_new_file_is_durable_before_it_replaces_the_old_one(path, monkeypatch):
     steps = []
     real_sync, real_replace = os.fsync, Path.replace
     monkeypatch.setattr(os, "fsync", lambda file: (steps.append("sync"), real_sync(file)))

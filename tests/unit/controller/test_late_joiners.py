@@ -1,4 +1,4 @@
-"""Clients that become ready only after the start, where a job refuses them."""
+"""Clients that become ready after the start of a job that rejects late joiners."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def begun(job=REFUSING):
     return settled(job, TWO, now=at(10))[0]
 
 
-def test_who_is_not_ready_at_the_start_is_written_down_and_gets_no_pod_any_more():
+def test_a_client_not_ready_at_the_start_is_recorded_and_gets_no_more_pods():
     assert begun(JOB).status.clients.late_indices == ()
     clients = begun().status.clients
     assert (clients.late_indices, clients.desired, clients.ready) == ((0, 2), 4, 2)
@@ -26,19 +26,19 @@ def test_who_is_not_ready_at_the_start_is_written_down_and_gets_no_pod_any_more(
 
 
 @pytest.mark.parametrize("number", range(1, 6))
-def test_the_others_are_chosen_as_without_them_though_they_are_ready_by_then(number):
+def test_selection_ignores_late_joiners_even_once_they_are_ready(number):
     job = REFUSING.rounds(9).committed(number - 1).saying(clients=Clients(late_indices=(2,)))
     there = seen().aggregator(committed=number - 1).ready(0, 1, 2, 3)
     wanted = select(seed=7, round_number=number, redraw=0, candidates=[0, 1, 3], count=2)
     assert settled(job, there)[0].status.current_round.selected == wanted
 
 
-def test_a_client_of_the_start_whose_pod_is_replaced_stays_one():
+def test_an_initial_client_stays_eligible_after_its_pod_is_replaced():
     what = seen().aggregator().ready(3).exited(index=1)
     assert only(decided(begun(), what, now=at(20)), CreatePod).index == 1
 
 
-# Accepted, and never there
+# Accepted clients that never joined
 
 WAITING = JOB.in_round(1, 0, 1, state="Provisioning", deadline=None)
 

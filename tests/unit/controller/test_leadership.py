@@ -1,4 +1,4 @@
-"""Which of several aggregators leads."""
+"""Leader election among aggregator replicas."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -43,7 +43,7 @@ def a_standby_job(replicas=3, ack="Majority"):
 
 
 def running(committed=1, *, leader=0, boot="boot-0"):
-    """A job in the middle of its rounds, led by one of its aggregators."""
+    """Build a running job led by one of its aggregators."""
     known = AggregatorStatus(
         leader=f"job-aggregator-{leader}-0", uid=f"aggregator-{leader}-0", boot_id=boot, replicas=3
     )
@@ -51,7 +51,7 @@ def running(committed=1, *, leader=0, boot="boot-0"):
 
 
 def electing(committed=1, job=None):
-    """A job whose leader was deposed in a term that was claimed for it."""
+    """Build a job whose leader was deposed in a newly claimed term."""
     return (
         (job or a_standby_job())
         .committed(committed)
@@ -97,12 +97,12 @@ def world(*said, clients=(0, 1)):
 
 
 def followers(number=1, leader="aggregator-0"):
-    """A leader and two standbys that know it."""
+    """Build a leader and two standbys that follow it."""
     leading = holding(commit(number), leader=leader, role=ReplicaRole.LEADER)
     return leading, *(holding(commit(number), index=index, leader=leader) for index in (1, 2))
 
 
-def test_every_aggregator_gets_a_pod_and_is_asked_what_it_holds():
+def test_every_aggregator_gets_a_pod_and_is_queried_for_its_state():
     decision = decided(a_standby_job().accepted(), seen())
     made = [action for action in of_type(decision, CreatePod) if action.role is PodRole.AGGREGATOR]
     assert [(action.index, action.ordinal) for action in made] == [(0, 0), (1, 0), (2, 0)]
@@ -110,7 +110,7 @@ def test_every_aggregator_gets_a_pod_and_is_asked_what_it_holds():
     assert [action.pod.incarnation for action in asked] == [f"aggregator-{index}-0" for index in range(3)]
 
 
-def test_a_term_is_claimed_before_anybody_is_asked():
+def test_a_term_is_claimed_before_any_replica_is_queried():
     status = decided(
         a_standby_job().accepted(term=TERM), world(*(holding(None, index=i, told=0) for i in range(3)))
     ).status
@@ -126,7 +126,7 @@ def test_a_leader_is_chosen_once_a_majority_is_bound(replicas, needed):
         assert (chosen is not None) == (bound >= needed), f"{bound} of {replicas}"
 
 
-def test_the_most_advanced_of_those_that_are_bound_is_chosen_and_then_told_to_lead():
+def test_the_most_advanced_bound_replica_is_chosen_and_then_appointed():
     said = (holding(commit(1), index=0), holding(commit(2, term=2), index=1), holding(commit(2, term=1), index=2))
     job, decision = settled(running_round(electing()), world(*said))
     known = job.status.aggregator
@@ -140,8 +140,8 @@ def test_the_most_advanced_of_those_that_are_bound_is_chosen_and_then_told_to_le
 
 
 @pytest.mark.parametrize("stamp", [1, 2], ids=["the same stamp", "an earlier stamp of the same model"])
-def test_of_those_that_hold_the_same_model_one_with_its_complete_record_is_chosen(stamp):
-    """Else the round's metrics, which the status has already, would be missing from the round log."""
+def test_among_replicas_with_the_same_model_one_with_a_complete_record_is_chosen(stamp):
+    """Otherwise the round's metrics would be in the status but missing from the round log."""
     said = (
         holding(commit(1, term=2), index=0, closed=0),
         holding(commit(1, term=stamp), index=1, closed=1),
@@ -151,7 +151,7 @@ def test_of_those_that_hold_the_same_model_one_with_its_complete_record_is_chose
     assert job.status.aggregator.leader == "job-aggregator-1-0"
 
 
-def test_a_complete_record_of_a_model_that_another_replaced_counts_for_nothing():
+def test_a_complete_record_of_a_superseded_model_is_ignored():
     said = (
         holding(commit(2, term=1, digest=chain_digest(9)), index=0, closed=2),
         holding(commit(2, term=2), index=1, closed=1),
@@ -198,7 +198,7 @@ def test_the_status_explains_why_no_replica_is_promoted():
     assert behind.reason == too_few.condition(ConditionType.AGGREGATOR_READY).reason == Reason.WAITING_FOR_STANDBYS
 
 
-def test_without_acknowledgement_one_that_holds_what_is_committed_is_enough():
+def test_without_acknowledgement_one_replica_with_all_commits_is_enough():
     job = electing(job=a_standby_job(ack="None"))
     assert decided(job, world(holding(commit(1), index=0), None, None)).status.aggregator.boot_id == "boot-0"
     assert decided(job, world(holding(commit(0), index=0), None, None)).status.aggregator.boot_id is None
@@ -238,12 +238,12 @@ def test_a_leader_that_refuses_to_lead_is_deposed_unless_its_disk_is_full():
     assert "no space left" in status.message
 
 
-def test_a_higher_term_of_any_aggregator_is_claimed_over():
+def test_a_higher_term_of_any_aggregator_is_superseded():
     said = (*followers()[:2], holding(commit(1), index=2, term=9, told=9))
     assert decided(running(), world(*said)).status.term == 10
 
 
-def test_a_round_that_waits_for_standbys_is_watched_and_the_status_says_so():
+def test_a_round_waiting_for_standbys_is_watched_and_reported():
     view = RoundView(
         round=2,
         state=RoundState.COMMITTING,
@@ -264,7 +264,7 @@ def test_a_round_that_waits_for_standbys_is_watched_and_the_status_says_so():
     assert told.pod.incarnation == "aggregator-1-0", "a silent standby is told again whom it follows"
 
 
-def test_the_folder_of_another_job_fails_the_job_whoever_has_it():
+def test_another_jobs_folder_on_any_replica_fails_the_job():
     foreign = holding(commit(1), index=2)
     foreign = replace(foreign, state=foreign.state.model_copy(update={"job_uid": "another"}))
     status = decided(running(), world(*followers()[:2], foreign)).status

@@ -1,19 +1,17 @@
-"""Model check: the operator's real loop, and aggregator and clients with their real machines, under random faults.
+"""Model check of the real operator loop and the aggregator and client state machines under random faults.
 
-Everything runs on an event loop with virtual time. Each schedule draws from its seed what goes wrong and when: the
-operator is killed between any two effects, doubled (the old one goes on with what it knew), or loses a race for the
-status; the aggregator is killed or restarted in place and keeps only its disk; clients and evaluator are killed; calls
-are lost, doubled, delayed beyond their caller's patience, or lose their answer; the disk is full; somebody suspends the
-job and resumes it, raises its rounds, or edits its deadline. `tests.support.world.invariants` looks at every step. A
-failure names its schedule and the fewest of its faults that do it:
-``World(setting, seed, faults=exactly(faults)).run()`` repeats it.
+Everything runs in virtual time. A schedule's seed determines its faults and their timing: the operator is killed
+between any two effects, is duplicated (the old one continues with stale state), or loses a race for the status; the
+aggregator is killed or restarted in place and keeps only its disk; clients and the evaluator are killed; calls are
+dropped, duplicated, delayed past their timeout, or lose their response; the disk is full; a user suspends and resumes
+the job, adds rounds, or edits the deadline. `tests.support.world.invariants` checks every step. A failure reports its
+schedule and a minimal set of faults. Reproduce it with ``World(setting, seed, faults=exactly(faults)).run()``.
 
-The draws come from seeds and not from Hypothesis, which was tried: driven by it a schedule takes three times as long,
-and as many schedules found less (the missing term fence not at all). What it would give besides, the smallest failing
-schedule, `tests.support.world.simulation` gives.
+Schedules use plain seeds because Hypothesis took three times as long per schedule and found fewer bugs in the same
+number of schedules (it never found the missing term fence). `tests.support.world.simulation` provides shrinking.
 
-FEDJOB_MODEL_CHECK_SCHEDULES sets how many schedules there are at every save; ``make test-slow`` goes through twice as
-many more, and breaks the rules one by one to see each missed within the schedules.
+FEDJOB_MODEL_CHECK_SCHEDULES sets the number of schedules in a regular run. ``make test-slow`` runs twice as many
+additional schedules, and breaks each rule in turn to check that some schedule detects it.
 """
 
 import os
@@ -150,11 +148,11 @@ SETTINGS: Final = (
 
 
 SEEDS: Final = range(-(-SCHEDULES // len(SETTINGS)))
-"""Of each setting."""
+"""Seeds for each setting."""
 
 
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
-def test_whatever_goes_wrong_every_round_is_committed_once(which):
+def test_every_round_is_committed_once_under_any_faults(which):
     calm = undisturbed(which)
     seen = set[str]()
     for seed in SEEDS:
@@ -165,13 +163,13 @@ def test_whatever_goes_wrong_every_round_is_committed_once(which):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
-def test_nor_does_a_schedule_of_those_that_take_longer_to_go_through(which):
+def test_every_round_is_committed_once_in_the_long_run(which):
     calm = undisturbed(which)
     for seed in range(len(SEEDS), (1 + FURTHER) * len(SEEDS)):
         check(which, seed, calm)
 
 
-def test_taking_turns_changes_no_model_and_asks_for_no_more_than_one_round_needs():
+def test_on_demand_pods_give_the_same_model_and_request_only_one_rounds_resources():
     job = unclaimed().rounds(4).clients(8).policy(clientsPerRound=4).evaluated()
     calm = undisturbed(setting("all the time", job))
     turns = setting("in turns", job.having(clientPods="PerRound"), gpus=2)
@@ -181,7 +179,7 @@ def test_taking_turns_changes_no_model_and_asks_for_no_more_than_one_round_needs
         assert (world.pods.max_held, world.pods.max_clients) == (2, 4)
 
 
-def test_a_successor_in_the_middle_of_a_wave_lets_nobody_train_again():
+def test_a_takeover_during_a_wave_causes_no_retraining():
     """Clients that have reported have no pod by then, and their work is in the sums."""
     turns = setting(
         "in turns", unclaimed().rounds(4).clients(6).policy(clientsPerRound=4).having(clientPods="PerRound")
@@ -253,7 +251,7 @@ def failed(which: Setting, seed: int, calm: Outcome, **rules) -> FailedScheduleE
 
 
 def first_failure(**rules) -> FailedScheduleError | None:
-    """The first of the very schedules above that fails when a rule is broken, explained; ``None`` if all pass."""
+    """Explain the first of the schedules above that fails with a broken rule; return ``None`` if all pass."""
     for which in SETTINGS:
         calm = undisturbed(which)
         for seed in SEEDS:
@@ -280,7 +278,7 @@ def without_term_fence(state: State, event: Event) -> Step:
 
 
 class StoreWithoutVersions(Store):
-    """Lets the last writer win, whatever it has read."""
+    """A store in which the last writer wins, regardless of version."""
 
     def is_stale(self, job: FederatedJob) -> bool:
         return False
@@ -296,7 +294,7 @@ class StoreWithoutVersions(Store):
     ],
     ids=["compare-and-set", "term fence", "resource version"],
 )
-def test_each_rule_that_keeps_rounds_in_order_is_missed_within_the_schedules(rules, message):
+def test_breaking_any_ordering_rule_fails_a_schedule(rules, message):
     error = first_failure(**rules)
     assert error is not None, "no schedule came to need it"
     assert re.search(message, str(error))
@@ -304,7 +302,7 @@ def test_each_rule_that_keeps_rounds_in_order_is_missed_within_the_schedules(rul
 
 
 @pytest.mark.slow
-def test_a_client_that_follows_a_lower_term_is_found(monkeypatch):
+def test_a_client_that_follows_a_lower_term_is_detected(monkeypatch):
     real = task_machine._check_admission
 
     def lenient(task, new):
@@ -318,7 +316,7 @@ def test_a_client_that_follows_a_lower_term_is_found(monkeypatch):
 
 
 def test_an_aggregator_without_compare_and_set_is_found_by_late_copies():
-    """A late copy of the request that opened a round meets the updates of those who were too slow for it."""
+    """A delayed duplicate of a round's open request coincides with the updates of that round's stragglers."""
     which = setting("stragglers", unclaimed().clients(4).policy(clientsPerRound=1, overSelect=3), is_fixed=False)
 
     def late_copies(rng: Random) -> Faults:
@@ -328,7 +326,7 @@ def test_an_aggregator_without_compare_and_set_is_found_by_late_copies():
     assert not is_found(which, within=20, faults=late_copies)
 
 
-def test_a_schedule_is_repeated_by_its_faults_alone():
+def test_a_schedule_is_reproducible_from_its_faults():
     which = SETTINGS[1]
     calm = undisturbed(which)
     for seed in range(20):
@@ -336,7 +334,7 @@ def test_a_schedule_is_repeated_by_its_faults_alone():
         assert play(which, seed, calm, faults=exactly(outcome.faults)) == outcome
 
 
-def test_an_operator_that_acts_before_its_intent_is_written_is_found():
+def test_an_operator_that_acts_before_its_intent_is_written_is_detected():
     def hasty(job, seen, now, platform):
         decision = decide(job, seen, now, platform=platform)
         ahead = decide(job.model_copy(update={"status": decision.status}), seen, now, platform=platform)
@@ -345,7 +343,7 @@ def test_an_operator_that_acts_before_its_intent_is_written_is_found():
     assert is_found(SETTINGS[0], within=20, decide_=hasty)
 
 
-def test_an_operator_that_draws_again_after_a_restart_is_found():
+def test_an_operator_that_resamples_after_a_restart_is_detected():
     def fickle(job, seen, now, platform):
         decision = decide(job, seen, now, platform=platform)
         current = decision.status.current_round
@@ -357,7 +355,7 @@ def test_an_operator_that_draws_again_after_a_restart_is_found():
     assert is_found(SETTINGS[1], within=100, decide_=fickle)
 
 
-def test_a_client_that_trains_again_for_every_task_is_found(monkeypatch):
+def test_a_client_that_trains_again_forevery_task_is_detected(monkeypatch):
     real = clients.accept
     monkeypatch.setattr(clients, "accept", lambda _, new: real(None, new))
     assert is_found(SETTINGS[0], within=100)

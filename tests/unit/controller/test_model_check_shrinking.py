@@ -1,4 +1,4 @@
-"""A failing schedule is explained by the fewest of its faults."""
+"""Shrinking a failing schedule to a minimal set of faults."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -15,7 +15,7 @@ def test_shrinking_keeps_the_necessary_faults(needed):
 
 @given(st.lists(st.sets(st.sampled_from(FAULTS), min_size=1), min_size=1, max_size=4))
 def test_the_shrunk_schedule_is_minimal(causes):
-    """Where several causes make it fail, one of them is left."""
+    """If the failure has several causes, only one remains."""
 
     def fails(faults):
         return any(cause <= set(faults) for cause in causes)

@@ -1,7 +1,7 @@
-"""Model check of several aggregators: leaders are killed, frozen, doubled and lose their volumes, and no round is lost.
+"""Model check of replicated aggregators: no round is lost when leaders die, freeze, are duplicated or lose volumes.
 
-As `test_model_check`, with several aggregators of one job. A round counts once a majority holds it, and then stays, as
-long as only one volume is lost at a time. FEDJOB_MODEL_CHECK_STANDBYS sets how many schedules there are in all.
+Like `test_model_check`, with several aggregators per job. A round counts once a majority stores it, and is durable as
+long as only one volume is lost at a time. FEDJOB_MODEL_CHECK_STANDBYS sets the total number of schedules.
 """
 
 import os
@@ -52,7 +52,7 @@ SETTINGS: Final = (
 
 
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
-def test_whatever_becomes_of_the_aggregators_every_round_is_committed_once(which):
+def test_every_round_is_committed_once_under_any_aggregator_faults(which):
     calm = undisturbed(which)
     seen = set[str]()
     for seed in range(-(-SCHEDULES // len(SETTINGS))):
@@ -71,7 +71,7 @@ def led_by(outcome: Outcome) -> set[str]:
 
 
 def leaders_lost(rng: Random) -> Faults:
-    """Leaders are frozen and come back, or lose their volumes."""
+    """Return faults in which leaders freeze and recover, or lose their volumes."""
     rates = {"aggregator frozen": 0.1, "volume lost": 0.1, "request delayed": 0.1, "request lost": 0.1}
     return Faults(rng=rng, rates=rates, budget=30)
 
@@ -83,19 +83,19 @@ def without_term_fence(state: State, event: Event) -> Step:
     return real_step(state, event)
 
 
-def test_aggregators_without_the_term_fence_are_found():
+def test_aggregators_without_the_term_fence_are_detected():
     assert is_found(SETTINGS[0], within=200, faults=late_words, machine=without_term_fence)
     assert not is_found(SETTINGS[0], within=40, faults=late_words)
 
 
-def test_a_leader_that_waits_for_nobody_is_found(monkeypatch):
+def test_a_leader_that_does_not_wait_for_standbys_is_detected(monkeypatch):
     assert not is_found(SETTINGS[0], within=40, faults=leaders_lost)
     monkeypatch.setattr(Replica, "counts", lambda self, state, *, closed=False: self.leads(state))
     assert is_found(SETTINGS[0], within=200, faults=leaders_lost)
 
 
-def test_an_operator_that_promotes_whoever_answers_first_is_found():
-    """It takes an aggregator that has not been asked in its term, or lacks what is committed."""
+def test_an_operator_that_promotes_the_first_responder_is_detected():
+    """It promotes an aggregator that was not queried in its term or lacks committed rounds."""
 
     def hasty(job, seen, now, platform):
         known = job.status.aggregator

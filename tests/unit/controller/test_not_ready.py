@@ -1,4 +1,4 @@
-"""Why a job waits: the reason of a pod that is held up is the reason that the status shows."""
+"""The status of a waiting job shows the reason of its blocked pod."""
 
 import pytest
 
@@ -23,7 +23,7 @@ SCHEDULER = "0/3 nodes are available: 3 Insufficient nvidia.com/gpu."
         (Reason.CONTAINER_CANNOT_RUN, "exec: fedjob-client: not found"),
     ],
 )
-def test_a_client_that_is_held_up_gives_the_job_its_reason(reason, message):
+def test_a_blocked_client_sets_the_job_reason(reason, message):
     job, _ = settled(STARTING, seen().aggregator().ready(0).starting(1).waiting(2, reason, message))
     assert (job.status.phase, job.status.reason) == (Phase.STARTING, reason)
     assert job.status.message == f"1 of 3 are ready; client 2: {reason}: {message}; client 1: starting"
@@ -48,7 +48,7 @@ def test_the_aggregators_reason_comes_first_unless_it_merely_starts():
         (ErrorCode.UNAVAILABLE, Reason.POD_REFUSED),
     ],
 )
-def test_a_pod_that_cannot_be_made_gives_the_job_its_reason(code, reason):
+def test_a_pod_that_cannot_be_created_gives_the_job_its_reason(code, reason):
     what = seen().aggregator().ready(0, 1)
     what = what.failing(CreatePod(role=PodRole.CLIENT, index=2, ordinal=0), code, "exceeded quota: pods=2")
     job, _ = settled(STARTING, what)
@@ -56,7 +56,7 @@ def test_a_pod_that_cannot_be_made_gives_the_job_its_reason(code, reason):
     assert f"client 2: {reason}: exceeded quota: pods=2" in job.status.message
 
 
-def test_a_successor_that_cannot_be_made_counts_more_than_why_the_pod_before_ended():
+def test_a_creation_failure_takes_precedence_over_the_previous_termination_reason():
     what = seen().aggregator().ready(0, 1).exited(index=2)
     what = what.failing(CreatePod(role=PodRole.CLIENT, index=2, ordinal=1), Reason.QUOTA_EXCEEDED, "exceeded quota")
     assert settled(STARTING, what)[0].status.reason == Reason.QUOTA_EXCEEDED
@@ -70,14 +70,14 @@ def test_a_successor_that_cannot_be_made_counts_more_than_why_the_pod_before_end
         (Reason.TRAINER_ERROR, "ValueError: shapes differ"),
     ],
 )
-def test_why_clients_ended_is_shown_while_too_few_are_left(reason, message):
+def test_termination_reasons_are_shown_while_too_few_clients_remain(reason, message):
     what = seen().aggregator(committed=0).ready(0, 1).exited(index=2, ordinal=3, reason=reason, message=message)
     job, _ = settled(a_job().having(minClients=3).policy(clientsPerRound=3).committed(0), what)
     assert job.status.reason == reason
     assert f"client 2: {reason}: {message} (given up)" in job.status.message
 
 
-def test_a_participant_that_is_held_up_is_named_while_its_round_waits():
+def test_a_blocked_participant_is_reported_while_its_round_waits():
     what = seen().aggregator(committed=0).ready(0, 1).waiting(2, Reason.UNSCHEDULABLE, SCHEDULER)
     job, decision = settled(a_job().having(minClients=2).in_round(1, 0, 1, 2, state="Provisioning"), what)
     assert (job.status.phase, job.status.reason) == (Phase.RUNNING, Reason.UNSCHEDULABLE)
@@ -85,7 +85,7 @@ def test_a_participant_that_is_held_up_is_named_while_its_round_waits():
     assert decision.wake_at == at(900)
 
 
-def test_an_evaluator_that_is_held_up_is_named_while_a_model_waits_for_it():
+def test_a_blocked_evaluator_is_reported_while_a_model_waits_for_it():
     what = seen().aggregator(committed=0).ready(0, 1, 2).waiting(0, Reason.UNSCHEDULABLE, SCHEDULER, PodRole.EVALUATOR)
     what = what.round(1, RoundState.COMMITTED, reported=[0, 1, 2])
     job, _ = settled(a_job().evaluated().in_round(1, 0, 1, 2), what)
@@ -93,7 +93,7 @@ def test_an_evaluator_that_is_held_up_is_named_while_a_model_waits_for_it():
     assert "round 1 is committed; its evaluator: Unschedulable" in job.status.message
 
 
-# Programs that are started again in their pod
+# Container restarts
 
 
 def again(phase):
@@ -101,7 +101,7 @@ def again(phase):
     return seen().ready(0, 1, 2).pod(pod(PodRole.AGGREGATOR, phase=phase, exit=end))
 
 
-def test_why_the_aggregator_ended_is_shown_until_it_is_ready_again():
+def test_the_aggregators_termination_reason_is_shown_until_it_is_ready():
     job, _ = settled(STARTING, again(PodPhase.STARTING))
     assert (job.status.reason, job.status.message) == (
         Reason.CRASHED,
@@ -111,13 +111,13 @@ def test_why_the_aggregator_ended_is_shown_until_it_is_ready_again():
     assert ready.status.reason == Reason.AGGREGATOR_STARTING
 
 
-def test_what_holds_an_aggregator_up_now_counts_more_than_why_it_ended():
+def test_an_aggregators_current_blocker_takes_precedence_over_its_termination_reason():
     end, held = Cause(reason=Reason.CRASHED, message="no"), Cause(reason=Reason.VOLUME_UNAVAILABLE, message="gone")
     what = seen().pod(pod(PodRole.AGGREGATOR, phase=PodPhase.STARTING, exit=end, waiting=held))
     assert settled(STARTING, what)[0].status.reason == Reason.VOLUME_UNAVAILABLE
 
 
-# Pods that are on their way out
+# Terminating pods
 
 
 def test_a_pod_that_is_stopping_is_neither_ready_nor_replaced_nor_asked_again():
@@ -144,7 +144,7 @@ def test_a_client_of_another_release_is_named_at_once():
     assert settled(STARTING, silent(ErrorCode.UNSUPPORTED_PROTOCOL))[0].status.reason == Reason.PROTOCOL_MISMATCH
 
 
-def test_a_message_names_three_clients_those_to_be_mended_first():
+def test_a_message_lists_three_clients_and_prioritizes_those_needing_a_fix():
     what = seen().aggregator().starting(0, 1, 2, 3).waiting(4, Reason.UNSCHEDULABLE, SCHEDULER)
     message = decided(a_job().clients(5).accepted(), what).status.message
     assert message == (

@@ -1,4 +1,4 @@
-"""What the loop remembers of the answers that it got."""
+"""Observations that the loop keeps from responses."""
 
 from dataclasses import replace
 
@@ -32,7 +32,7 @@ IN_ROUND = a_job().in_round(1, 0, 1, 2)
 
 
 def asked(kind, *, job=IN_ROUND, what=ROUND):
-    """A call as a decision asks for it."""
+    """Build a call as a decision would request it."""
     return of_type(settled(job, what)[1], kind)[0]
 
 
@@ -51,7 +51,7 @@ def knowing_state():
 
 
 def known(observations):
-    """What the aggregator said."""
+    """Return the observations of the aggregator."""
     return observations.look(PODS).replicas["aggregator-0-0"]
 
 
@@ -62,14 +62,14 @@ def view(number=1, state=RoundState.OPEN, **fields):
 @pytest.mark.parametrize(
     ("relay", "is_forgotten"), [(None, True), (0, False)], ids=["a pod", "a client outside the cluster"]
 )
-def test_a_client_outside_the_cluster_cannot_say_that_another_operator_took_over(relay, is_forgotten):
+def test_an_external_client_cannot_report_an_operator_takeover(relay, is_forgotten):
     observations = knowing_state()
     task = replace(TASK, pod=callee(PodRole.CLIENT, "", "client-0-0", relay=relay))
     observations.fail(task, code=ErrorCode.STALE_TERM, message="", now=at(0))
     assert (observations.look(PODS).replicas == {}) == is_forgotten
 
 
-def test_answers_come_back_with_the_pods_of_now():
+def test_responses_are_returned_with_the_current_pods():
     observations = knowing_state()
     observations.learn(FetchInfo(pod=callee(PodRole.CLIENT, "", "client-0-0")), info(0))
     observations.learn(WATCH, view())
@@ -88,7 +88,7 @@ def test_a_new_aggregator_invalidates_observations_of_the_old_one():
     assert observations.look((pod(PodRole.AGGREGATOR, ordinal=1), CLIENT)).replicas == {}
 
 
-def test_a_state_brings_the_round_that_it_knows():
+def test_a_state_includes_its_round():
     observations = Observations()
     observations.look(PODS)
     current = view(reported=[1])
@@ -96,8 +96,8 @@ def test_a_state_brings_the_round_that_it_knows():
     assert known(observations).round == current
 
 
-def test_the_state_follows_what_is_committed_since_it_was_read():
-    """It is read once per boot; held against the status, an old one would look like lost checkpoints."""
+def test_the_state_tracks_commits_made_after_it_was_read():
+    """The state is read once per boot; compared with the status, a stale one would look like lost checkpoints."""
     observations = knowing_state()
     observations.learn(WATCH, view(1, RoundState.COMMITTED, record=record(1, 0)))
     observations.learn(WATCH, view(2))
@@ -106,7 +106,7 @@ def test_the_state_follows_what_is_committed_since_it_was_read():
     assert newest.round.round == 2
 
 
-def test_a_late_view_takes_nothing_back():
+def test_a_late_view_reverts_nothing():
     observations = knowing_state()
     observations.learn(WATCH, view(2, RoundState.COMMITTED, record=record(2, 0)))
     observations.learn(WATCH, view(1, RoundState.COMMITTED, record=record(1, 0)))
@@ -117,7 +117,7 @@ def test_a_late_view_takes_nothing_back():
     assert known(observations).round.attempt == 2
 
 
-def test_a_view_of_another_boot_makes_the_state_be_read_again():
+def test_a_view_from_another_boot_triggers_a_state_refresh():
     observations = knowing_state()
     observations.learn(WATCH, view(boot_id="boot-b"))
     assert observations.look(PODS).replicas == {}
@@ -136,14 +136,14 @@ def test_a_view_of_another_boot_makes_the_state_be_read_again():
         (StartTask, ErrorCode.STALE_TERM, True),
     ],
 )
-def test_a_refusal_that_shows_that_we_know_too_little_makes_the_state_be_read_again(kind, code, is_forgotten):
+def test_a_rejection_that_reveals_stale_state_triggers_a_refresh(kind, code, is_forgotten):
     refused = {WatchRound: WATCH, StartTask: TASK}.get(kind, OPEN)
     observations = knowing_state()
     observations.fail(refused, code=code, message="no", now=at(0))
     assert (observations.look(PODS).replicas == {}) == is_forgotten
 
 
-def test_an_accepted_task_is_remembered_with_all_that_it_counts_for():
+def test_an_accepted_task_is_recorded_with_its_full_scope():
     observations = knowing_state()
     observations.learn(TASK, TaskView(round=1, state=TaskState.FETCHING, term=1, attempt=1))
     assert observations.look(PODS).accepted == {0: f"task/0/client-0-0/1/1/1/{BOOT}"}
@@ -157,8 +157,8 @@ def test_failures_in_a_row_are_counted_from_the_first():
     assert (failure.since, failure.message) == (at(1), "try 3")
 
 
-def test_whoever_answers_is_not_silent_any_more():
-    """A leader that had been frozen was deposed again and again, for a call that had no answer long ago."""
+def test_a_response_clears_the_silent_state():
+    """Regression: a once-frozen leader was deposed repeatedly because of an old unanswered call."""
     observations = knowing_state()
     observations.fail(WATCH, code=None, message="no answer", now=at(0))
     observations.fail(FetchInfo(pod=callee(PodRole.CLIENT, "", "client-0-0")), code=None, message="no", now=at(0))
@@ -185,7 +185,7 @@ def test_failures_outlive_answers_about_a_round_unless_they_are_of_an_earlier_on
     [(EvaluationState.DONE, True), (EvaluationState.RUNNING, True), (EvaluationState.FAILED, False)],
 )
 def test_a_failed_evaluation_is_forgotten_with_its_evaluator(state, is_kept):
-    """Its successor may do better; what is done is done."""
+    """The replacement may succeed; completed evaluations are kept."""
     observations = knowing_state()
     answer = seen().evaluation(1, state, message="no").observed.evaluation
     observations.learn(EVALUATE, answer)
@@ -194,7 +194,7 @@ def test_a_failed_evaluation_is_forgotten_with_its_evaluator(state, is_kept):
     assert (after.evaluation is not None) == is_kept
 
 
-def test_nothing_is_learned_from_an_answer_that_does_not_fit_the_call():
+def test_a_response_that_does_not_match_the_call_is_ignored():
     observations = knowing_state()
     before = observations.look(PODS)
     observations.learn(READ, info(0))

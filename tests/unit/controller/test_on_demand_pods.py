@@ -1,4 +1,4 @@
-"""``clientPods: PerRound``: who has a pod when, in which order waves run, and what is made ahead."""
+"""``clientPods: PerRound``: pod lifetimes, wave order and prestarted pods."""
 
 from fedjob_operator.api.status import Gpus
 from fedjob_operator.api.types import ConditionStatus, ConditionType, IntentState, Phase
@@ -46,7 +46,7 @@ def test_before_the_first_round_only_the_client_that_makes_the_model_has_a_pod()
     assert made(settled(JOB.accepted(), seen().aggregator().lost(0))[1]) == {1}
 
 
-def test_a_job_that_finds_no_gpu_at_all_gives_up_for_a_while_as_ever():
+def test_a_job_that_gets_no_gpu_backs_off_as_usual():
     what = queued(seen().aggregator(), 0)
     job, _ = settled(JOB.accepted(), what, platform=CLUSTER)
     condition = job.status.condition(ConditionType.CLIENTS_READY)
@@ -61,12 +61,12 @@ def test_a_job_that_finds_no_gpu_at_all_gives_up_for_a_while_as_ever():
 # Waves
 
 
-def test_the_pods_of_those_that_are_selected_are_made_and_no_others():
+def test_pods_are_created_for_selected_clients_only():
     assert made(settled(IN_ROUND, seen().aggregator(committed=0))[1]) == set(ONE)
 
 
 def test_a_round_opens_once_the_others_have_no_room():
-    """Two are ready, two wait for a GPU that the two hold: waiting for them would be waiting for ever."""
+    """Two clients are ready and hold the GPUs that the other two need, so waiting would deadlock."""
     what = queued(seen().aggregator(committed=0).ready(A, B), C, D)
     job, decision = settled(JOB.in_round(1, *ONE, state="Provisioning", deadline=None), what, now=at(20))
     assert (job.status.current_round.state, job.status.current_round.deadline) == (IntentState.OPEN, at(3620))
@@ -87,7 +87,7 @@ def test_no_attempt_is_used_while_no_client_can_be_scheduled():
     assert job.status.reason == Reason.GPU_UNAVAILABLE
 
 
-def test_too_few_that_could_ever_be_ready_end_the_attempt():
+def test_the_attempt_ends_if_too_few_clients_can_become_ready():
     what = queued(seen().aggregator(committed=0).ready(A).starting(B, C), D)
     job = JOB.policy(clientsPerRound=4, minReports=3).in_round(1, *ONE, state="Provisioning", deadline=None)
     late = decided(job, what, now=at(900))
@@ -101,13 +101,13 @@ def test_a_client_releases_its_pod_as_soon_as_it_has_reported():
     assert made(decision) == set()
 
 
-def test_the_operator_watches_for_every_report():
+def test_the_operator_watches_forevery_report():
     what = seen().aggregator(committed=0).ready(C, D).round(1, reported=[A], failed=[failure(B)])
     assert only(settled(IN_ROUND, what)[1], WatchRound).settled == 2
     assert only(settled(a_job().in_round(1, 0), seen().aggregator(committed=0).round(1))[1], WatchRound).settled is None
 
 
-def test_a_successor_hands_over_its_term_although_half_of_the_round_is_home():
+def test_a_successor_propagates_its_term_after_half_of_the_round_has_reported():
     what = queued(seen().aggregator(committed=0).ready(C), D).round(1, reported=[A, B], term=1)
     _, decision = settled(IN_ROUND.saying(term=2), what)
     assert only(decision, OpenRound).spec.term == 2
@@ -122,22 +122,22 @@ def test_a_reopened_attempt_is_the_same_regardless_of_running_pods():
     assert spec(there) == spec(queued(seen().aggregator(committed=0).ready(A), B, C, D))
 
 
-def test_nothing_is_made_or_released_before_the_aggregator_was_heard():
+def test_nothing_is_created_or_released_before_the_aggregator_responds():
     what = seen().pod(pod(PodRole.AGGREGATOR)).ready(A, FOLLOWING[0])
     decision = settled(IN_ROUND, what)[1]
     assert (made(decision), released(decision)) == (set(), set())
 
 
-def test_after_a_restart_of_the_aggregator_everybody_is_needed_again():
+def test_all_participants_are_needed_again_after_an_aggregator_restart():
     what = seen().aggregator(committed=0, boot="boot-b").ready(C, D)
     _, decision = settled(IN_ROUND, what)
     assert made(decision) == {A, B}
 
 
-# Ahead
+# Prestarting
 
 
-def test_for_each_that_reported_one_of_the_next_round_is_made_if_there_is_one():
+def test_each_report_prestarts_a_client_of_the_next_round_if_any():
     there = seen().aggregator(committed=0)
     assert made(settled(IN_ROUND, there.ready(*ONE).round(1))[1]) == set()
     assert made(settled(IN_ROUND, there.ready(*ONE[1:]).round(1, reported=[A]))[1]) == set(FOLLOWING[:1])
@@ -147,7 +147,7 @@ def test_for_each_that_reported_one_of_the_next_round_is_made_if_there_is_one():
     assert made(settled(JOB.in_round(5, *last), what)[1]) == set()
 
 
-def test_one_that_is_selected_again_keeps_its_pod():
+def test_a_reselected_client_keeps_its_pod():
     again = next(number for number in range(1, 40) if set(drawn(number)) & set(drawn(number + 1)))
     this, following = drawn(again), drawn(again + 1)
     stays = next(index for index in this if index in following)
@@ -179,7 +179,7 @@ def test_the_evaluator_has_a_pod_while_its_round_is_evaluated():
     assert made(settled(EVALUATED.in_round(1, *ONE), what)[1], PodRole.EVALUATOR) == {0}
 
 
-def test_the_evaluator_is_the_first_to_get_what_the_round_has_given_back():
+def test_the_evaluator_gets_released_resources_first():
     what = seen().aggregator(committed=0).ready(*ONE[1:]).round(1, reported=[A])
     decision = settled(EVALUATED.in_round(1, *ONE), what)[1]
     assert made(decision, PodRole.EVALUATOR) == {0}
@@ -192,7 +192,7 @@ def test_prestarted_pods_yield_to_a_waiting_evaluator():
     assert released(settled(EVALUATED.in_round(1, *ONE), what)[1]) == set(TWO)
 
 
-def test_between_evaluations_it_has_none():
+def test_the_evaluator_has_no_pod_between_evaluations():
     job = JOB.evaluated(gpus=1, periodRounds=2).in_round(1, *ONE)
     what = seen().aggregator(committed=0).ready(*ONE[1:]).evaluator().round(1, reported=[A])
     assert released(settled(job, what)[1], PodRole.EVALUATOR) == {0}
@@ -225,13 +225,13 @@ def test_failures_of_earlier_turns_do_not_count():
     assert settled(job, now, now=at(60), platform=CLUSTER)[0].status.clients.lost_indices == (A,)
 
 
-def test_a_client_that_no_node_has_a_gpu_for_is_replaced_for_ever():
+def test_a_client_without_an_available_gpu_is_replaced_indefinitely():
     ended = seen().aggregator(committed=0).exited(index=A, ordinal=3, reason=Reason.GPU_UNAVAILABLE, message="none")
     decision = settled(IN_ROUND, ended, now=at(60))[1]
     assert CreatePod(role=PodRole.CLIENT, index=A, ordinal=4) in decision.actions
 
 
-def test_a_round_goes_on_while_fewer_than_enough_are_lost():
+def test_a_round_continues_unless_too_many_clients_are_lost():
     job = JOB.having(minClients=6).committed(0)
     assert settled(job, seen().aggregator(committed=0).lost(0, 1))[0].status.current_round is not None
     waits = settled(job, seen().aggregator(committed=0).lost(0, 1, 2))[0].status
@@ -267,7 +267,7 @@ def test_a_job_that_waits_for_lost_clients_leaves_its_gpus_to_others():
 # Status messages
 
 
-def test_gpus_are_those_of_whose_turn_it_is():
+def test_gpus_are_counted_for_current_participants():
     what = queued(seen().aggregator(committed=0).ready(C), D).round(1, reported=[A, B])
     what = what.pod(pod(index=C, gpus_held=1))
     job, _ = settled(IN_ROUND, what, platform=CLUSTER)
@@ -284,7 +284,7 @@ def test_waiting_clients_are_reported_while_others_train():
     assert (job.status.phase, job.status.reason) == (Phase.RUNNING, Reason.ROUND_IN_PROGRESS)
 
 
-def test_a_quota_that_is_used_up_is_waiting_for_room_too():
+def test_an_exhausted_quota_counts_as_waiting_for_capacity():
     what = seen().aggregator(committed=0).ready(A)
     for index in (B, C, D):
         action = CreatePod(role=PodRole.CLIENT, index=index, ordinal=0)

@@ -1,4 +1,4 @@
-"""Actions in the background: once at a time, held back after failures, cancelled at the end."""
+"""Background actions: deduplication, backoff after failures, and cancellation on close."""
 
 import asyncio
 import logging
@@ -26,7 +26,7 @@ PODS = (pod(PodRole.AGGREGATOR),)
 
 
 class Stage:
-    """A performer among fakes."""
+    """A performer with fake dependencies."""
 
     def __init__(self):
         self.pods, self.programs, self.observations = FakePods(), FakePrograms(), Observations()
@@ -45,7 +45,7 @@ class Stage:
 
 
 @in_virtual_time
-async def test_no_round_that_trains_is_opened_before_its_volumes_are_kept():
+async def test_no_training_round_opens_before_its_volumes_are_retained():
     stage = Stage()
     for number, calls, kept in ((0, 1, 0), (1, 1, 0), (2, 2, 1)):
         job = a_job().in_round(number, 0, 1, 2).build()
@@ -57,7 +57,7 @@ async def test_no_round_that_trains_is_opened_before_its_volumes_are_kept():
 
 
 @in_virtual_time
-async def test_what_is_under_way_is_not_started_again():
+async def test_a_running_action_is_not_started_again():
     stage = Stage()
     await stage.start()
     await stage.start()
@@ -70,7 +70,7 @@ async def test_what_is_under_way_is_not_started_again():
 
 
 @in_virtual_time
-async def test_a_failure_is_shown_and_held_back_and_then_tried_again():
+async def test_a_failure_is_reported_and_retried_after_a_delay():
     stage = Stage()
     await stage.start()
     stage.programs.fail(READ.key, CallError("refused", code="wrong-job"))
@@ -88,7 +88,7 @@ async def test_a_failure_is_shown_and_held_back_and_then_tried_again():
 
 
 @in_virtual_time
-async def test_failures_are_held_back_longer_and_longer_but_not_for_ever():
+async def test_backoff_grows_up_to_a_limit():
     stage, loop = Stage(), asyncio.get_running_loop()
     waits = []
     for _ in range(12):
@@ -105,7 +105,7 @@ async def test_failures_are_held_back_longer_and_longer_but_not_for_ever():
 
 
 @in_virtual_time
-async def test_a_success_ends_the_row_of_failures():
+async def test_a_success_resets_the_failure_count():
     stage = Stage()
     for answers in (False, False, True, False):
         await stage.start()
@@ -123,7 +123,7 @@ async def test_a_success_ends_the_row_of_failures():
 
 
 @in_virtual_time
-async def test_a_bug_is_shown_and_tried_again_and_ends_nothing(caplog):
+async def test_a_bug_is_reported_and_retried_and_is_not_fatal(caplog):
     caplog.set_level(logging.ERROR)
     stage = Stage()
     stage.pods.problem = ZeroDivisionError("division by zero")
@@ -138,7 +138,7 @@ async def test_a_bug_is_shown_and_tried_again_and_ends_nothing(caplog):
 
 
 @in_virtual_time
-async def test_pods_are_created_and_deleted_once_until_that_can_be_seen():
+async def test_pod_creation_and_deletion_are_not_repeated_before_they_are_observed():
     """The watch that shows a new pod may lag behind, and the decision asks for it again meanwhile."""
     stage = Stage()
     create = CreatePod(role=PodRole.CLIENT, index=0, ordinal=0)
@@ -167,8 +167,8 @@ async def test_closing_cancels_running_and_deferred_calls():
 
 
 @in_virtual_time
-async def test_pods_that_cannot_be_made_are_tried_less_and_less_often():
-    """The API server has others to answer, and a quota is not mended in seconds."""
+async def test_failed_pod_creation_is_retried_with_backoff():
+    """The API server is shared, and a quota is not fixed within seconds."""
     stage, action = Stage(), CreatePod(role=PodRole.CLIENT, index=0, ordinal=0)
     tries = 0
     for _ in range(600):

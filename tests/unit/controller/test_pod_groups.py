@@ -1,4 +1,4 @@
-"""Pods that a queue admits together, and pods that somebody's finalizer keeps."""
+"""Pods that a queue admits together, and pods held by a third-party finalizer."""
 
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.context import LOCAL, Context
@@ -11,14 +11,14 @@ BEGAN = int(EPOCH.timestamp())
 
 
 def queued(job):
-    """The job in a queue."""
+    """Return the job with a queue set."""
     built = job.build()
     metadata = built.metadata.model_copy(update={"labels": {QUEUE_LABEL: "team-a"}})
     return built.model_copy(update={"metadata": metadata})
 
 
 def made(job, what, now=EPOCH):
-    """Groups of the pods that are made, by place."""
+    """Return the groups of the created pods, by slot."""
     actions = plan_pods(Context(job=job, seen=what.observed, now=now, platform=LOCAL)).actions
     return {(action.role, action.index): action.pod_group for action in actions if isinstance(action, CreatePod)}
 
@@ -27,14 +27,14 @@ def stopped(index, **more):
     return pod(index=index, phase=PodPhase.STOPPING, pod_group=BEGAN, **more)
 
 
-def test_all_that_start_together_are_one_group_and_the_aggregator_is_in_none():
+def test_pods_that_start_together_form_one_group_without_the_aggregator():
     found = made(queued(a_job().evaluated().committed(0)), seen(), now=at(7))
     assert found.pop((PodRole.AGGREGATOR, 0)) is None
     assert set(found.values()) == {BEGAN + 7}
     assert len(found) == 4
 
 
-def test_outside_a_queue_and_in_turns_there_are_no_groups():
+def test_unqueued_and_on_demand_pods_have_no_groups():
     assert set(made(a_job().committed(0).build(), seen()).values()) == {None}
     turns = a_job().having(clientPods="PerRound").accepted()
     assert set(made(queued(turns), seen()).values()) == {None}
@@ -45,7 +45,7 @@ def test_a_replacement_pod_joins_the_running_group():
     assert made(queued(a_job().committed(0)), what.exited(index=1), now=at(90))[PodRole.CLIENT, 1] == BEGAN
 
 
-def test_after_all_have_ended_the_next_are_a_group_of_their_own():
+def test_new_pods_form_a_new_group_after_all_have_ended():
     what = seen().aggregator().pod(stopped(0, is_kept=True)).pod(stopped(1)).exited(index=2)
     found = made(queued(a_job().committed(0)), what, now=at(90))
     assert found == {(PodRole.CLIENT, 0): BEGAN + 90, (PodRole.CLIENT, 2): BEGAN + 90}

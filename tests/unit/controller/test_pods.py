@@ -22,7 +22,7 @@ def plan(job, what, *, now=EPOCH):
 
 
 def test_pods_with_credentials_from_a_lost_key_are_replaced():
-    """What they say, or do not say, counts for nothing until they are gone; what ended is kept."""
+    """Their responses and timeouts are ignored until they are gone; terminated pods are kept."""
     job, platform = a_job().in_round(1, 0, 1, 2), replace(CLUSTER, key_id="new")
     what = seen().aggregator(committed=0).ready(0, 1).exited(index=2)
     first = decided(job, what, platform=platform)
@@ -43,8 +43,8 @@ def since(what, began_at, *, has_rival=False):
     return what.noting(began_at=began_at, has_rival=has_rival)
 
 
-def test_pods_that_obey_another_operator_which_still_works_are_left_alone():
-    """One that has lost its key takes over for good; a rival with a key of its own is back within seconds."""
+def test_pods_of_another_active_operator_are_left_alone():
+    """An operator that lost its key takes over permanently; a rival with its own key returns within seconds."""
     job, platform = a_job().in_round(1, 0, 1, 2).saying(key_id="new"), replace(CLUSTER, key_id="new")
     what = seen().aggregator(committed=0).ready(0, 1, 2)
     early = decided(job, since(what, EPOCH), now=at(24), platform=platform)
@@ -58,7 +58,7 @@ def test_pods_that_obey_another_operator_which_still_works_are_left_alone():
 @pytest.mark.parametrize(
     ("ordinal", "seconds"), [(0, 0), (1, 1), (2, 2), (3, 4), (4, 8), (5, 16), (6, 30), (7, 30), (10_000, 30)]
 )
-def test_a_pod_that_keeps_ending_is_replaced_later_and_later(ordinal, seconds):
+def test_a_repeatedly_failing_pod_is_replaced_with_backoff(ordinal, seconds):
     assert replacement_delay(ordinal).total_seconds() == seconds
 
 
@@ -70,7 +70,7 @@ def test_a_replacement_is_not_due_before_its_delay():
     assert CreatePod(role=PodRole.CLIENT, index=1, ordinal=3) in due.actions
 
 
-def test_a_client_whose_data_are_away_for_45_seconds_is_not_lost():
+def test_a_client_whose_data_are_unavailable_for_45_seconds_is_not_lost():
     gone = Cause(reason=Reason.DATA_ERROR, message="store:443: connection refused")
     ordinal, now, elsewhere = 0, at(0), Platform()
     while now < at(45):
@@ -92,7 +92,7 @@ def test_a_client_is_lost_when_backoff_limit_pods_replaced_it(limit, ordinal, lo
     assert created != lost
 
 
-def test_the_aggregator_is_replaced_for_ever_and_the_evaluator_three_times():
+def test_the_aggregator_is_replaced_forever_and_the_evaluator_three_times():
     planned = plan(STARTED, seen().exited(PodRole.AGGREGATOR, ordinal=100), now=at(30))
     assert CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=101) in planned.actions
     planned = plan(a_job().evaluated().committed(0), seen().exited(PodRole.EVALUATOR, ordinal=3), now=at(1000))
@@ -116,7 +116,7 @@ def test_the_predecessor_of_a_pod_is_removed():
     assert (action.pod.index, action.pod.ordinal, action.pod.incarnation) == (1, 0, "client-1-0")
 
 
-def test_pods_that_nobody_asks_for_any_more_are_removed_and_take_no_part():
+def test_surplus_pods_are_removed_and_do_not_participate():
     """The job was scaled down, and its evaluation switched off."""
     planned = plan(STARTED, seen().aggregator().ready(0, 1, 2, 3).evaluator())
     assert {action.key for action in planned.actions} == {"delete/client/3/0", "delete/evaluator/0/0"}
@@ -132,7 +132,7 @@ def test_clients_of_each_group_have_its_limit():
 
 
 @pytest.mark.parametrize("reason", [Reason.TRAINER_ERROR, Reason.DATA_ERROR, Reason.INVALID_SPEC])
-def test_too_many_clients_that_can_never_take_part_fail_the_job_in_their_own_words(reason):
+def test_too_many_permanently_failed_clients_fail_the_job_with_their_messages(reason):
     what = seen().aggregator().ready(0)
     for index in (1, 2):
         what = what.exited(index=index, ordinal=3, reason=reason, message="no file /data")
@@ -142,13 +142,13 @@ def test_too_many_clients_that_can_never_take_part_fail_the_job_in_their_own_wor
     assert "no file /data" in job.status.message
 
 
-def test_clients_that_crashed_too_often_are_waited_for_as_they_may_be_mended():
+def test_crash_looping_clients_are_awaited_because_they_may_be_fixed():
     what = seen().aggregator().ready(0).lost(1, 2)
     job, _ = settled(a_job().having(minClients=2).accepted(), what)
     assert job.status.reason == Reason.WAITING_FOR_CLIENTS
 
 
-# Pods on a node that does not say that they ended
+# Pods on a node that does not report their termination
 
 LATER = EPOCH + SILENCE
 SOON = LATER - timedelta(seconds=1)
@@ -166,7 +166,7 @@ def training(**group):
 AROUND = seen().aggregator(committed=0).ready(0, 1)
 
 
-def test_a_client_is_replaced_once_its_node_has_been_silent_for_long_enough_and_the_status_says_why_it_is_missing():
+def test_a_client_on_a_silent_node_is_reported_and_replaced_after_a_timeout():
     what = AROUND.pod(silent())
     decision = decided(training(), what, now=SOON)
     assert (of_type(decision, CreatePod), decision.wake_at) == ([], LATER)
@@ -177,14 +177,14 @@ def test_a_client_is_replaced_once_its_node_has_been_silent_for_long_enough_and_
     assert "client 2: NodeUnreachable: its node does not confirm that pod 0 has ended" in job.status.message
 
 
-def test_a_client_with_a_volume_of_its_own_waits_and_says_so():
+def test_a_client_with_its_own_volume_waits_and_reports_why():
     job, decision = settled(training(volumeClaimTemplates=CLAIMS), AROUND.pod(silent()), now=LATER)
     assert of_type(decision, CreatePod) == []
     assert job.status.reason == Reason.NODE_UNREACHABLE
     assert "must not have two writers" in job.status.message
 
 
-def test_the_aggregator_waits_for_its_volume_and_says_so():
+def test_the_aggregator_waits_for_its_volume_and_reports_why():
     what = seen().ready(0, 1, 2).pod(silent(PodRole.AGGREGATOR, 0))
     job, decision = settled(training(), what, now=LATER)
     assert of_type(decision, CreatePod) == []
@@ -197,7 +197,7 @@ def test_the_evaluator_is_replaced_like_a_client():
     assert only(decided(training().evaluated(), what, now=LATER), CreatePod).key == "create/evaluator/0/1"
 
 
-def test_a_successor_takes_the_place_although_the_old_pod_is_still_there():
+def test_a_replacement_takes_the_slot_while_the_old_pod_still_exists():
     what = AROUND.pod(silent()).ready(2, ordinal=1)
     job, decision = settled(training(), what, now=LATER)
     assert of_type(decision, CreatePod) == []
@@ -211,12 +211,12 @@ def test_loss_of_nodes_does_not_use_up_the_pods_of_a_client():
 
 
 @pytest.mark.parametrize(("now", "phase"), [(SOON, Phase.SUSPENDING), (LATER, Phase.SUSPENDED)])
-def test_a_job_is_suspended_although_a_lost_node_never_says_so(now, phase):
+def test_a_job_is_suspended_without_confirmation_from_a_lost_node(now, phase):
     job, _ = settled(training().having(suspend=True), seen().pod(silent()), now=now)
     assert job.status.phase is phase
 
 
-def test_a_job_that_did_not_start_tries_again_although_a_lost_node_never_says_so():
+def test_a_failed_start_is_retried_without_confirmation_from_a_lost_node():
     job = a_job().having(startupDeadlineSeconds=60).accepted().saying(startup=Startup(began_at=EPOCH))
     released, _ = settled(job, seen().starting(0), now=EPOCH + timedelta(seconds=61))
     assert released.status.startup.retry_at is not None

@@ -1,4 +1,4 @@
-"""A round that gets fewer reports than it needs: drawn anew, waited for, or given up."""
+"""Rounds that miss their quorum: resampling, waiting or failing."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def in_round(*, failed_attempts=0, **policy):
     return job.in_round(1, 1, 3, attempt=attempt, redraw=failed_attempts).saying(failed_attempts=failed_attempts)
 
 
-def test_an_abandoned_attempt_is_drawn_anew():
+def test_an_abandoned_attempt_is_resampled():
     first = decided(in_round(), abandoned())
     current = first.status.current_round
     assert (current.attempt, current.redraw) == (2, 1)
@@ -33,7 +33,7 @@ def test_an_abandoned_attempt_is_drawn_anew():
     assert only(settled(in_round(), abandoned())[1], OpenRound).spec.redraw == 1
 
 
-def test_after_the_last_attempt_the_job_waits_and_says_why_and_then_draws_the_round_anew():
+def test_after_the_last_attempt_the_job_waits_with_a_reason_and_then_resamples():
     waiting, decision = settled(in_round(failed_attempts=2), abandoned(attempt=3), now=at(100))
     assert (waiting.status.phase, waiting.status.reason) == (Phase.WAITING_FOR_CLIENTS, Reason.QUORUM_LOST)
     assert "round 1, attempt 3: 1 of 2 needed reports" in waiting.status.message
@@ -47,7 +47,7 @@ def test_after_the_last_attempt_the_job_waits_and_says_why_and_then_draws_the_ro
     assert only(decision, OpenRound)
 
 
-def test_a_wait_says_who_is_missing_now():
+def test_a_waiting_job_lists_the_currently_missing_clients():
     few = seen().aggregator(committed=0).ready(1).starting(0, 2, 4)
     few = few.waiting(3, Reason.IMAGE_PULL_FAILED, "no such image")
     few = few.round(1, RoundState.ABANDONED, attempt=3, reported=[1], failed=[LATE])
@@ -87,14 +87,14 @@ def test_a_round_whose_participants_are_away_is_provisioning_with_min_clients_th
     assert settled(job, there)[0].status.reason == Reason.PROVISIONING
 
 
-def test_where_the_job_says_so_it_fails_instead():
+def test_the_job_fails_instead_of_waiting_if_configured():
     job, _ = settled(in_round(failed_attempts=2, onQuorumLoss="Fail"), abandoned(attempt=3))
     assert (job.status.phase, job.status.reason) == (Phase.FAILED, Reason.QUORUM_LOST)
     assert "1 of 2 needed reports" in job.status.message
 
 
 def test_a_trainer_that_raises_is_called_again_later_in_the_same_round():
-    """Its exception may have been of an object store or a licence server; only the third one ends the job."""
+    """The exception may come from an object store or a licence server; only the third one ends the job."""
     failed = [failure(3, message="ConnectionError: reset by peer")]
     job, elsewhere = in_round(), Platform()
     for attempt, pause in ((1, 10), (2, 60)):
@@ -116,7 +116,7 @@ def test_an_exception_after_other_failures_does_not_end_the_job():
     assert job.status.phase is Phase.RUNNING
 
 
-def test_nobody_to_choose_is_a_lost_quorum_and_no_crash():
+def test_an_empty_selection_loses_quorum_without_crashing():
     """All clients are lost: the attempt has no participant and no view, so there is no reason but that."""
     gone = seen().aggregator(committed=0).lost(*range(5))
     job, _ = settled(in_round(), gone)
@@ -126,7 +126,7 @@ def test_nobody_to_choose_is_a_lost_quorum_and_no_crash():
 
 
 @pytest.mark.parametrize("job", [a_job().accepted(), a_job().committed(0)], ids=["before the start", "between rounds"])
-def test_too_few_clients_left_are_the_end_where_the_job_says_so(job):
+def test_too_few_remaining_clients_fail_the_job_if_configured(job):
     """Lost clients do not come back, so nothing is left to wait for."""
     what = seen().aggregator(committed=job.status.rounds.committed).ready(0, 1).lost(2)
     waiting, _ = settled(job, what)
@@ -136,7 +136,7 @@ def test_too_few_clients_left_are_the_end_where_the_job_says_so(job):
     assert "1 clients are lost; client 2: Crashed: exit code 1 (given up)" in failed.status.message
 
 
-def test_enough_clients_left_are_waited_for_even_then():
+def test_the_job_still_waits_if_enough_clients_remain():
     job = a_job().clients(4).policy(onQuorumLoss="Fail").having(minClients=3).committed(0)
     written, _ = settled(job, seen().aggregator(committed=0).ready(0, 1).starting(2).lost(3))
     assert written.status.reason == Reason.WAITING_FOR_CLIENTS
@@ -145,7 +145,7 @@ def test_enough_clients_left_are_waited_for_even_then():
 @pytest.mark.parametrize(
     ("failed_attempts", "seconds"), [(3, 5), (4, 10), (5, 20), (8, 160), (9, 300), (50, 300), (10**6, 300)]
 )
-def test_retries_come_later_and_later_but_always_come(failed_attempts, seconds):
+def test_retry_backoff_grows_up_to_a_limit(failed_attempts, seconds):
     assert retry_delay(failed_attempts, 3).total_seconds() == seconds
 
 
@@ -163,6 +163,6 @@ def test_retries_come_later_and_later_but_always_come(failed_attempts, seconds):
         pytest.param(["SomethingNew"], 1, 1, None, id="a reason of a newer release"),
     ],
 )
-def test_only_failures_that_waiting_does_not_mend_are_definitive(failures, participants, needed, reason):
+def test_only_non_transient_failures_are_definitive(failures, participants, needed, reason):
     failed = [failure(index, cause) for index, cause in enumerate(failures)]
     assert permanent_reason(failed, participants=participants, needed=needed) == reason

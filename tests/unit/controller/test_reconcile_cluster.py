@@ -1,4 +1,4 @@
-"""The loop on a cluster: edits are seen, its own writes are known, and the job's end is not the loop's."""
+"""The loop on a cluster: it detects edits, recognizes its own writes and outlives the job."""
 
 import asyncio
 from dataclasses import replace
@@ -65,7 +65,7 @@ async def test_an_edit_that_could_not_be_read_is_read_later(stage):
 
 
 @within(playing)
-async def test_a_job_that_cannot_be_understood_is_left_alone_until_it_is_mended(stage):
+async def test_an_unparsable_job_is_left_alone_until_it_is_fixed(stage):
     stage.pods.views = READY
     stage.store.edit(rounds=7)
     stage.store.read_problems = [UnreadableJobError("spec.rounds: is no number")] * 2
@@ -88,7 +88,7 @@ def misspelt(stage):
 
 
 @within(playing, prepare=misspelt)
-async def test_a_missed_mending_is_noticed(stage):
+async def test_a_missed_fix_is_detected(stage):
     assert stage.store.written == []
     await asyncio.sleep(REREAD_SECONDS + 1)
     assert stage.status.term == 1
@@ -109,7 +109,7 @@ def refused(stage):
 
 
 @within(playing, prepare=refused)
-async def test_pods_that_were_refused_are_checked_again_now_and_then(stage):
+async def test_rejected_pods_are_rechecked_periodically(stage):
     await asyncio.sleep(RECHECK_SECONDS * 10 + 1)
     assert 9 <= len(stage.pods.checked) <= 12
     assert stage.status.reason == Reason.INVALID_POD_TEMPLATE

@@ -1,4 +1,4 @@
-"""The loop: claim, look, decide, act, write once, look again."""
+"""The reconcile loop: claim, observe, decide, act, write once, repeat."""
 
 import asyncio
 import logging
@@ -47,7 +47,7 @@ def introduce(action: Action):
 
 
 class Stage:
-    """A loop among fakes."""
+    """A loop with fake dependencies."""
 
     def __init__(self, job=APPLIED, *, pods=(), answer=introduce, platform=LOCAL):
         self.store, self.pods, self.programs = FakeStore(job), FakePods(pods), FakePrograms(answer)
@@ -57,7 +57,7 @@ class Stage:
         self.reconciler = self.another()
 
     def another(self):
-        """One more operator's loop over the same job."""
+        """Create another operator's loop for the same job."""
         reconciler = Reconciler(
             store=self.store,
             pods=self.pods,
@@ -95,7 +95,7 @@ async def playing(*, prepare=lambda _: None, **fields):
 
 
 @within(playing)
-async def test_a_job_is_claimed_then_accepted_then_its_pods_are_made(stage):
+async def test_a_job_is_claimed_then_accepted_then_its_pods_are_created(stage):
     assert [status.term for status in stage.store.written[:2]] == [1, 1]
     assert stage.store.written[0].layout == ()
     assert stage.store.written[1].layout
@@ -114,7 +114,7 @@ async def test_nothing_is_done_before_the_claim_is_written():
 
 
 @in_virtual_time
-async def test_a_claim_that_loses_a_race_is_made_again():
+async def test_a_claim_that_loses_a_race_is_recreated():
     stage = Stage()
     stage.store.problems = [StatusConflictError("somebody was faster")] * 2
     await stage.started()
@@ -125,7 +125,7 @@ async def test_a_claim_that_loses_a_race_is_made_again():
 
 
 @within(playing)
-async def test_every_operator_reigns_in_a_term_of_its_own(stage):
+async def test_every_operator_has_its_own_term(stage):
     await stage.stop()
     stage.reconciler = stage.another()
     await stage.started()
@@ -155,14 +155,14 @@ async def test_a_successor_does_not_wait_for_unresponsive_pods(stage):
 
 
 @within(playing, pods=READY)
-async def test_on_change_is_told_after_each_write_with_the_status_before(stage):
+async def test_on_change_is_called_after_each_write_with_the_previous_status(stage):
     assert [status for status, _ in stage.changes] == stage.store.written[1:]
     befores = [before for _, before in stage.changes]
     assert befores == stage.store.written[: len(befores)]
 
 
 @within(playing)
-async def test_the_loop_goes_on_when_there_is_room_again(stage, caplog):
+async def test_the_loop_continues_once_there_is_space_again(stage, caplog):
     caplog.set_level(logging.WARNING)
     stage.store.problems = [StoreUnavailableError("No space left on device")] * 5
     stage.pods.views = READY
@@ -181,7 +181,7 @@ async def test_a_missed_wake_up_costs_no_more_than_the_resync(stage):
 
 
 @within(playing)
-async def test_the_loop_wakes_when_the_decision_says_so(stage):
+async def test_the_loop_wakes_at_the_requested_time(stage):
     """A pod that ended twice is replaced after a second, long before the resync."""
     ended = seen().exited(index=1, ordinal=1, since=now()).observed.pods
     stage.pods.views = ended
@@ -197,7 +197,7 @@ def introduce_all_but_one(action):
 
 
 @within(playing, pods=READY, answer=introduce_all_but_one)
-async def test_a_call_that_hangs_holds_nobody_up(stage):
+async def test_a_hanging_call_does_not_block_the_loop(stage):
     assert (stage.status.clients.ready, stage.status.clients.desired) == (2, 3)
     assert stage.status.current_round is None
     stage.programs.answer("info/client/1/client-1-0", info(1))
@@ -207,7 +207,7 @@ async def test_a_call_that_hangs_holds_nobody_up(stage):
 
 @within(playing, pods=READY)
 async def test_an_operator_that_sees_a_higher_term_stands_down_and_restarts(stage):
-    """What was seen before may be older than what the other one wrote; calls under way are cancelled."""
+    """Earlier observations may predate the other operator's writes; in-flight calls are cancelled."""
     assert "open/aggregator-0-0/0/1/1" in stage.programs.called()
     stage.store.change(stage.status.model_copy(update={"term": 5}))
     stage.pods.views = READY[:-1]
@@ -237,7 +237,7 @@ def ignore_a_cancellation(stage):
 
 
 @within(playing, pods=READY, prepare=ignore_a_cancellation)
-async def test_a_call_that_outlives_its_cancellation_does_not_hold_up_the_job_for_ever(stage):
+async def test_a_call_that_outlives_its_cancellation_does_not_hold_up_the_job_forever(stage):
     stage.store.change(stage.status.model_copy(update={"term": 5}))
     stage.reconciler.changed()
     with pytest.raises(TimeoutError):
@@ -246,7 +246,7 @@ async def test_a_call_that_outlives_its_cancellation_does_not_hold_up_the_job_fo
 
 STALE_SECONDS = 60
 FEW_TRIES = 30
-"""In `STALE_SECONDS`, and no more than one a second for long."""
+"""Maximum number of tries within `STALE_SECONDS`; the sustained rate is at most one per second."""
 
 
 @in_virtual_time
@@ -265,7 +265,7 @@ async def test_a_claim_with_a_stale_response_is_retried_with_backoff():
 
 @within(playing)
 async def test_stale_responses_are_retried_with_backoff(stage):
-    """An API server that is behind: a write is held against the newest version, a read answers an older one."""
+    """A lagging API server checks writes against the newest version but serves reads from an older one."""
     stage.store.stale = stage.store.job
     stage.store.edit(rounds=7)
     stage.pods.views = READY
@@ -280,8 +280,8 @@ async def test_stale_responses_are_retried_with_backoff(stage):
 
 
 @within(playing)
-async def test_nothing_is_done_for_a_state_that_was_left_behind(stage):
-    """An API server that is behind answers a status from before the round that is open."""
+async def test_a_stale_state_triggers_no_action(stage):
+    """A lagging API server returns a status from before the open round."""
     before = stage.store.job
     stage.pods.views = READY
     stage.reconciler.wake()
@@ -299,8 +299,8 @@ HOUR_SECONDS = 3600
 
 
 @within(playing, pods=READY)
-async def test_two_that_take_the_job_from_each_other_settle_to_few_takeovers(stage):
-    """Two operators that share no Lease: each finds the other's term, and leaves it alone longer and longer."""
+async def test_competing_operators_settle_to_few_takeovers(stage):
+    """Two operators without a shared Lease each see the other's term and back off."""
     begun = stage.status.term
     other = asyncio.create_task(stage.another().run())
     takeovers = []
@@ -314,7 +314,7 @@ async def test_two_that_take_the_job_from_each_other_settle_to_few_takeovers(sta
 
 
 async def follow(stage, seconds):
-    """Let time pass while both operators are told of each change, as watches do."""
+    """Advance time and notify both operators of each change, as watches do."""
     end = asyncio.get_running_loop().time() + seconds
     while asyncio.get_running_loop().time() < end:
         await asyncio.sleep(1)
@@ -322,14 +322,14 @@ async def follow(stage, seconds):
             reconciler.changed(stage.store.job.metadata.resource_version)
 
 
-def test_after_a_quiet_time_a_takeover_is_the_first_again():
+def test_takeover_backoff_resets_after_a_quiet_period():
     takeovers = Takeovers()
     assert [takeovers.stand_down_seconds(at(minute * 60)) for minute in (0, 1, 2, 3, 4)] == [15, 60, 240, 600, 600]
     assert takeovers.stand_down_seconds(at(240 + QUIET_SECONDS + 1)) == STAND_DOWN_SECONDS
 
 
 @within(playing)
-async def test_a_job_that_goes_meanwhile_ends_the_loop(stage):
+async def test_deleting_the_job_ends_the_loop(stage):
     stage.store.job = None
     stage.store.problems = [StatusConflictError("not found")]
     stage.pods.views = READY
@@ -347,7 +347,7 @@ async def test_a_finished_job_is_returned_as_it_is_once_nothing_is_left_to_relea
 
 
 @within(playing, pods=READY)
-async def test_cancelling_the_loop_cancels_what_is_under_way(stage):
+async def test_cancelling_the_loop_cancels_running_actions(stage):
     assert "open/aggregator-0-0/0/1/1" in stage.programs.called()
     stage.running.cancel()
     with pytest.raises(asyncio.CancelledError):

@@ -49,7 +49,7 @@ def test_a_resumed_job_has_as_long_as_any_other_to_get_its_clients():
     assert (job.status.phase, deleted(decision), decision.wake_at) == (Phase.WAITING_FOR_CLIENTS, set(), at(250))
 
 
-def test_a_job_that_cannot_do_without_a_lost_client_holds_nothing_until_that_is_replaced():
+def test_a_job_that_needs_a_lost_client_holds_no_resources_until_it_is_replaced():
     end = Cause(reason=Reason.OOM_KILLED, message="it needed more")
     lost = pod(index=2, ordinal=3, phase=PodPhase.EXITED, exit=end)
     job, _ = settled(WAITING, AGGREGATOR.ready(0, 1).pod(lost), platform=CLUSTER)
@@ -63,7 +63,7 @@ def test_a_job_that_cannot_do_without_a_lost_client_holds_nothing_until_that_is_
 
 
 def test_a_client_that_misses_two_deadlines_in_a_row_is_replaced():
-    """After the first its training goes on, and the next attempt takes its result."""
+    """After the first missed deadline training continues, and the next attempt uses the result."""
     late, ready = [failure(1, Reason.DEADLINE_EXCEEDED)], AGGREGATOR.ready(0, 1, 2)
     job = a_job().in_round(1, 0, 1, 2)
     for attempt, overdue in ((1, (1,)), (2, ())):
@@ -81,7 +81,7 @@ def test_a_message_names_the_client_that_a_round_waits_for():
     assert job.status.message == expected
 
 
-# Failed pods, which are kept for their logs and count for nothing
+# Failed pods, which are kept only for their logs
 
 
 def failed_pod(index=0, ordinal=0, *, since=0):
@@ -124,7 +124,7 @@ SUSPENDED = {
 
 
 @pytest.mark.parametrize("job", SUSPENDED.values(), ids=SUSPENDED)
-def test_a_job_is_suspended_although_failed_pods_are_there_and_they_use_nothing_up(job):
+def test_failed_pods_neither_block_suspension_nor_count_against_limits(job):
     what = AGGREGATOR.pod(failed_pod(0, 3, since=5))
     stopping, decision = settled(job.having(suspend=True), what, now=at(10), platform=CLUSTER)
     assert (stopping.status.phase, ended(decision)) == (Phase.SUSPENDING, {(0, 0)}), "only the aggregator's"
@@ -186,7 +186,7 @@ def test_a_client_that_is_ready_is_replaced_too():
 def test_the_replacement_is_replaced_only_when_a_further_generation_is_asked_for():
     job, _ = settled(JOB, asked(LOST, client_2=1))
     there = TWO.ready(2, ordinal=4)
-    for what in (asked(there, client_2=1), there):  # the wish is heard again; the aggregator forgot it
+    for what in (asked(there, client_2=1), there):  # the request is repeated; the aggregator forgot it
         after, decision = settled(job, what)
         assert noted(after) == noted(job)
         assert [*of_type(decision, DeletePod), *of_type(decision, CreatePod)] == []
@@ -219,7 +219,7 @@ def test_replacements_are_polled_while_clients_are_missing_and_reported_by_an_op
     assert of_type(settled(open_round, LOST.round(1, RoundState.OPEN))[1], ListReplaced) == []
 
 
-def test_both_answers_are_learnt_and_stay_known_when_the_aggregator_is_another():
+def test_both_responses_are_recorded_and_survive_an_aggregator_change():
     wish = [ClientReplacements(client=2, generation=1)]
     observations = Observations()
     observations.look((pod(PodRole.AGGREGATOR),))

@@ -33,7 +33,7 @@ EVERYBODY = seen().aggregator(committed=0).ready(0, 1, 2)
 # Intent
 
 
-def test_the_intent_says_everything_that_a_successor_needs():
+def test_the_intent_contains_everything_a_successor_needs():
     job, _ = settled(a_job().clients(5).policy(clientsPerRound=2).committed(0), EVERYBODY.ready(3, 4), now=at(9))
     current = job.status.current_round
     assert (current.number, current.attempt, current.redraw, current.boot_id) == (1, 1, 0, BOOT)
@@ -49,7 +49,7 @@ def test_one_write_records_a_round_and_intends_the_next():
     assert of_type(decision, OpenRound) == []
 
 
-def test_more_are_selected_than_needed_where_the_job_says_so():
+def test_extra_clients_are_selected_if_configured():
     job, decision = settled(
         a_job().clients(10).policy(clientsPerRound=4, overSelect="50%").committed(0),
         seen().aggregator(committed=0).ready(*range(10)),
@@ -59,7 +59,7 @@ def test_more_are_selected_than_needed_where_the_job_says_so():
     assert (len(spec.participants), spec.clients_per_round, spec.min_reports) == (6, 4, 4)
 
 
-def test_lost_clients_are_not_selected_but_those_that_are_only_away_are():
+def test_selection_excludes_lost_clients_but_includes_temporarily_absent_ones():
     """Otherwise the model would depend on timing."""
     job = a_job().clients(5).policy(clientsPerRound=2).committed(0)
     left, _ = settled(job, seen().aggregator(committed=0).ready(0, 2, 3, 4).lost(1))
@@ -74,7 +74,7 @@ def test_lost_clients_are_not_selected_but_those_that_are_only_away_are():
 # Provisioning
 
 
-def test_participants_are_made_ready_before_the_deadline_runs_and_drawn_anew_if_that_takes_too_long():
+def test_participants_are_provisioned_before_the_deadline_starts_and_resampled_on_timeout():
     job = a_job().in_round(1, 0, 1, 2, state=IntentState.PROVISIONING, deadline=None)
     waiting = seen().aggregator(committed=0).ready(0, 1).starting(2)
     written, decision = settled(job, waiting, now=at(100))
@@ -99,7 +99,7 @@ def test_lost_participants_are_not_waited_for():
 # Opening
 
 
-def test_a_round_is_opened_as_the_spec_says():
+def test_a_round_is_opened_according_to_the_spec():
     job = a_job().evaluated().policy(deadlineSeconds=60, minReports=2).having(strategy={"weighting": "Uniform"})
     _, decision = settled(job.in_round(1, 0, 1, 2, attempt=3, redraw=1), EVERYBODY)
     action = only(decision, OpenRound)
@@ -112,7 +112,7 @@ def test_a_round_is_opened_as_the_spec_says():
     assert [participant.name for participant in spec.participants] == ["clients-0", "clients-1", "clients-2"]
 
 
-def test_a_successor_follows_the_limit_of_the_intent_whatever_clients_announce_by_then():
+def test_a_successor_uses_the_recorded_limit_regardless_of_later_announcements():
     job, _ = settled(a_job().committed(0), EVERYBODY)
     later = EVERYBODY.ready(0, 1, 2, examples=7)
     assert only(decided(job, later), OpenRound).spec.max_weight == 1000
@@ -121,7 +121,7 @@ def test_a_successor_follows_the_limit_of_the_intent_whatever_clients_announce_b
     assert (job.status.current_round.attempt, only(decision, OpenRound).spec.max_weight) == (2, 1000)
 
 
-def test_the_limit_follows_from_those_who_are_there_when_the_round_opens():
+def test_the_limit_is_based_on_the_clients_present_when_the_round_opens():
     job = a_job().policy(minReports=2).in_round(1, 0, 1, 2, state=IntentState.PROVISIONING, deadline=None)
     there = seen().aggregator(committed=0).ready(0, 1, examples=30).starting(2)
     assert only(settled(job, there, now=at(900))[1], OpenRound).spec.max_weight == 300
@@ -138,7 +138,7 @@ def test_the_limit_follows_from_those_who_are_there_when_the_round_opens():
         ({"clientPods": "PerRound", "strategy": {"maxExamples": 50}}, 50),
     ],
 )
-def test_the_limit_is_what_the_spec_makes_of_the_announced_numbers(fields, limit):
+def test_the_limit_is_derived_from_the_spec_and_the_announced_counts(fields, limit):
     _, decision = settled(a_job().having(**fields).committed(0), EVERYBODY)
     assert only(decision, OpenRound).spec.max_weight == limit
 
@@ -161,7 +161,7 @@ def test_the_lower_median_limits_and_a_minority_neither_raises_nor_lowers_it(ann
     assert weight_limit(Strategy(), announced) == limit
 
 
-def test_the_aggregator_is_told_what_clients_of_a_divided_data_set_have_unless_that_is_too_much(monkeypatch):
+def test_the_aggregator_gets_label_counts_unless_there_are_too_many(monkeypatch):
     known = EVERYBODY.observed.infos.items()
     infos = {key: each.model_copy(update={"labels": (each.index, 0, 6)}) for key, each in known}
     what = EVERYBODY.noting(infos=infos)
@@ -172,7 +172,7 @@ def test_the_aggregator_is_told_what_clients_of_a_divided_data_set_have_unless_t
 
 
 @pytest.mark.parametrize("code", [ErrorCode.ROUND_CONFLICT, ErrorCode.STALE_ATTEMPT])
-def test_an_attempt_that_the_aggregator_has_otherwise_is_tried_again_with_a_higher_number(code):
+def test_a_conflicting_attempt_is_retried_with_a_higher_number(code):
     job = a_job().in_round(1, 0, 1, 2)
     refused = only(settled(job, EVERYBODY)[1], OpenRound)
     written, decision = settled(job, EVERYBODY.failing(refused, code))
@@ -193,7 +193,7 @@ def test_an_aggregator_that_does_not_answer_is_asked_again(code):
 # Collecting
 
 
-def test_a_task_says_what_to_train_with_which_seed_and_where_to_send_it():
+def test_a_task_specifies_the_work_seed_and_destination():
     training = {"epochs": 2, "batchSize": 8, "learningRate": 0.5, "optimizer": {"parameters": {"momentum": 0.9}}}
     job = a_job().having(training=training).in_round(1, 0, 1, 2, attempt=2, deadline=at(60))
     _, decision = settled(job, EVERYBODY.round(1, attempt=2, seconds_left=50), now=at(10))
@@ -205,7 +205,7 @@ def test_a_task_says_what_to_train_with_which_seed_and_where_to_send_it():
     assert task.config.seed == training_seed(seed=7, round_number=1, index=2)
     assert (task.base.round, task.base.digest) == (0, chain_digest(0))
     assert task.model_url == "http://aggregator-0-0/v1/models/0"
-    assert (goal.term, goal.attempt, goal.boot_id, goal.deadline_seconds) == (1, 2, BOOT, 50)  # as the aggregator says
+    assert (goal.term, goal.attempt, goal.boot_id, goal.deadline_seconds) == (1, 2, BOOT, 50)  # from the aggregator
     assert goal.upload_url == "http://aggregator-0-0/v1/rounds/1/updates/2"
     assert goal.failure_url == "http://aggregator-0-0/v1/rounds/1/failures/2"
 
@@ -215,7 +215,7 @@ def test_the_initial_model_is_made_from_the_seed_of_the_job():
     assert only(decision, StartTask).task.seed == init_seed(seed=7)
 
 
-def test_who_was_restarted_gets_its_task_again_in_the_same_attempt():
+def test_a_restarted_client_gets_its_task_again_in_the_same_attempt():
     job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
     task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     away = what.acknowledged(task).exited(index=1)
@@ -225,7 +225,7 @@ def test_who_was_restarted_gets_its_task_again_in_the_same_attempt():
     assert written.status.current_round.attempt == 1
 
 
-def test_who_reported_or_failed_needs_no_task():
+def test_a_client_that_reported_or_failed_needs_no_task():
     what = EVERYBODY.round(1, reported=[0], failed=[failure(2)])
     written, decision = settled(a_job().in_round(1, 0, 1, 2), what)
     assert [action.pod.index for action in of_type(decision, StartTask)] == [1]
@@ -239,7 +239,7 @@ def test_who_reported_or_failed_needs_no_task():
         pytest.param(Reason.DATA_ERROR, Reason.DATA_ERROR, id="its own reason says more"),
     ],
 )
-def test_a_lost_client_is_reported_in_its_place(reason, reported):
+def test_a_failure_is_reported_on_behalf_of_a_lost_client(reason, reported):
     what = seen().aggregator(committed=0).ready(0, 1).lost(2, reason=reason).round(1)
     job = a_job().having(minClients=2).in_round(1, 0, 1, 2, attempt=2)
     _, decision = settled(job, what.round(1, attempt=2))
@@ -249,7 +249,7 @@ def test_a_lost_client_is_reported_in_its_place(reason, reported):
     assert action.report.message == "exit code 1"
 
 
-def test_a_client_that_refuses_its_task_for_good_is_reported():
+def test_a_client_that_permanently_rejects_its_task_is_reported():
     job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
     task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     _, decision = settled(job, what.failing(task, ErrorCode.UNSUPPORTED_PROTOCOL, "the peer speaks protocol 9"))
@@ -259,7 +259,7 @@ def test_a_client_that_refuses_its_task_for_good_is_reported():
 
 
 @pytest.mark.parametrize("code", [None, ErrorCode.INTERNAL, ErrorCode.STALE_TERM, ErrorCode.STALE_ATTEMPT])
-def test_a_client_that_does_not_take_its_task_now_is_asked_again(code):
+def test_a_temporarily_rejected_task_is_retried(code):
     job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
     task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     _, decision = settled(job, what.failing(task, code))
@@ -293,14 +293,14 @@ def test_when_the_aggregator_was_restarted_the_same_participants_try_again():
     assert only(decision, OpenRound).spec.attempt == 2
 
 
-def test_a_view_of_another_boot_counts_for_nothing():
+def test_a_view_from_another_boot_is_ignored():
     what = seen().aggregator(committed=0, boot="boot-b").ready(0, 1, 2).round(1, boot_id=BOOT, reported=[0, 1, 2])
     _, decision = settled(a_job().in_round(1, 0, 1, 2, boot_id="boot-b"), what)
     assert only(decision, OpenRound)
     assert of_type(decision, StartTask) == []
 
 
-def test_a_higher_attempt_at_the_aggregator_is_outbid():
+def test_a_higher_attempt_at_the_aggregator_is_superseded():
     written, decision = settled(a_job().in_round(1, 0, 1, 2, attempt=2), EVERYBODY.round(1, attempt=5))
     assert written.status.current_round.attempt == 6
     assert only(decision, OpenRound).spec.attempt == 6
@@ -346,7 +346,7 @@ def test_a_refusal_is_an_answer():
 # Adoption
 
 
-def test_what_was_committed_while_the_operator_was_away_is_adopted():
+def test_a_round_committed_during_operator_downtime_is_adopted():
     """The crash between commit and patch: the aggregator's record becomes part of the status."""
     job = a_job().clients(5).policy(clientsPerRound=2).in_round(1, 1, 3, attempt=2)
     done = record(1, 1, 3, attempt=2, examples=30, refused=[], failed=[failure(4)], duration_seconds=2.5)
@@ -360,7 +360,7 @@ def test_what_was_committed_while_the_operator_was_away_is_adopted():
     assert (row.contributors, row.duration_seconds) == ((1, 3), 2.5)
 
 
-def test_whom_the_strategy_judged_is_in_the_status_with_the_evidence_the_first_ten_of_them():
+def test_the_status_lists_the_first_ten_flagged_clients_with_evidence():
     judgements = [
         Judgement(client=client, verdict="Rejected", evidence={"score": 3.14159, "limit": 0.5}) for client in range(12)
     ]
@@ -386,7 +386,7 @@ def test_a_strategy_that_takes_no_mean_counts_each_update_the_same(strategy, wei
     assert (spec.strategy.name, spec.weighting) == (strategy["name"], weighting)
 
 
-def test_a_round_that_the_state_says_is_committed_is_asked_for():
+def test_a_round_reported_as_committed_is_fetched():
     what = seen().aggregator(committed=1).ready(0, 1, 2)
     written, decision = settled(a_job().in_round(1, 0, 1, 2), what)
     assert written.status.rounds.committed == 0
@@ -411,7 +411,7 @@ def test_only_the_last_ten_rounds_are_kept_in_the_status():
         (ErrorCode.INTERNAL, Reason.AGGREGATOR_FAILING),
     ],
 )
-def test_what_holds_up_the_opening_of_a_round_is_named(code, reason):
+def test_the_reason_that_a_round_cannot_open_is_reported(code, reason):
     job, decision = settled(a_job().committed(0), EVERYBODY)
     refused = EVERYBODY.failing(only(decision, OpenRound), code, "it is broken")
     soon, _ = settled(job, refused, now=at(4))

@@ -31,11 +31,11 @@ def rates(schedule, **fields):
         ({"name": "Exponential", "parameters": {"gamma": 0.5}}, [0.8, 0.4, 0.2, 0.1, 0.05]),
     ],
 )
-def test_the_rates_are_those_of_the_formula(schedule, expected):
+def test_the_rates_match_the_formula(schedule, expected):
     assert rates(schedule, rounds=5) == pytest.approx(expected, rel=1e-11)
 
 
-def test_the_cosine_goes_from_the_rate_down_towards_the_least_over_all_rounds():
+def test_the_cosine_schedule_decays_towards_the_minimum_over_all_rounds():
     found = rates({"name": "Cosine", "parameters": {"minLearningRate": 0.1}}, rounds=10)
     assert found[0] == 0.8
     assert found[5] == pytest.approx(0.45, rel=1e-11)
@@ -53,7 +53,7 @@ def test_the_cosine_goes_from_the_rate_down_towards_the_least_over_all_rounds():
     ),
     number=st.integers(1, 2000),
 )
-def test_a_rate_is_always_one_that_a_task_can_carry(schedule, number):
+def test_every_rate_is_valid_in_a_task(schedule, number):
     rate = learning_rate(a_job_with(schedule, rounds=1000).spec, number)
     assert SMALLEST <= rate <= 0.8
 

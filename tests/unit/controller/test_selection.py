@@ -1,4 +1,4 @@
-"""Participant selection depends only on the seed, round, redraw and lost clients."""
+"""Participant selection depends only on the seed, round, resample count and lost clients."""
 
 from collections import Counter
 from itertools import pairwise
@@ -48,14 +48,14 @@ def test_losing_one_client_moves_no_other(seed, lost):
 
 
 @given(seed=SEEDS, count=st.integers(0, 30))
-def test_as_many_are_chosen_as_asked_for_if_there_are_as_many(seed, count):
+def test_the_requested_number_is_selected_if_available(seed, count):
     drawn = select(seed=seed, round_number=1, redraw=0, candidates=range(20), count=count)
     assert len(set(drawn)) == len(drawn) == min(count, 20)
     assert list(drawn) == sorted(drawn)
 
 
-def test_everybody_is_chosen_about_equally_often():
-    """2,000 rounds of 10 in 20: each expects 1,000 with a standard deviation of 22; six of them are far out."""
+def test_all_clients_are_selected_about_equally_often():
+    """2,000 rounds of 10 in 20: the mean is 1,000 with a standard deviation of 22; six sigma is an outlier."""
     counts = Counter(index for number in range(2000) for index in chosen(round_number=number))
     assert all(abs(counts[index] - 1000) < 134 for index in range(20))
 

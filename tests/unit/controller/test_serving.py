@@ -22,7 +22,7 @@ def having(replicas, *, now=EPOCH):
     return AGGREGATOR.noting(servers=ServersSeen(replicas=replicas, at=now))
 
 
-def test_the_wish_is_in_the_status_before_anything_is_made():
+def test_the_desired_state_is_recorded_before_anything_is_created():
     first = decided(job(), AGGREGATOR, platform=CLUSTER)
     assert first.status.serving == TWO
     assert of_type(first, ServeModel) == []
@@ -38,13 +38,13 @@ def test_created_objects_are_rechecked_periodically():
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_another_number_is_asked_for_as_soon_as_the_spec_has_it(replicas):
+def test_a_new_replica_count_is_requested_immediately(replicas):
     written, decision = settled(job(replicas, serving=TWO), having(2), platform=CLUSTER)
     assert written.status.serving.replicas == replicas
     assert of_type(decision, ServeModel) == [ServeModel(replicas=replicas)]
 
 
-def test_none_are_left_once_none_are_wanted():
+def test_scaling_to_zero_removes_all_servers():
     written, decision = settled(job(0, serving=TWO), having(2), platform=CLUSTER)
     assert of_type(decision, ServeModel) == [ServeModel(replicas=0)]
     gone, decision = settled(written, having(0), platform=CLUSTER)

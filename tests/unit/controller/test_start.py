@@ -1,4 +1,4 @@
-"""Acceptance, when the first round may open, and what happens if it cannot."""
+"""Job start: acceptance, preconditions for the first round, and start timeouts."""
 
 import pytest
 
@@ -43,7 +43,7 @@ def test_a_spec_that_no_client_can_be_given_is_refused_with_the_field(schedule, 
     assert f"spec.training.learningRateSchedule.{field}" in decision.status.message
 
 
-def test_a_job_waits_for_its_clients_and_says_which_are_missing():
+def test_a_job_waits_for_its_clients_and_lists_the_missing_ones():
     job, decision = settled(a_job(), seen().aggregator().ready(0).starting(1).exited(index=2))
     assert (job.status.phase, job.status.reason) == (Phase.STARTING, Reason.WAITING_FOR_CLIENTS)
     assert "1 of 3 are ready" in job.status.message
@@ -65,7 +65,7 @@ def test_with_min_clients_a_job_waits_for_the_others_for_a_while(seconds, starts
         assert decision.wake_at == at(60)
 
 
-def test_join_wait_runs_from_the_first_client_and_is_not_for_lost_ones_nor_ever_enough_below_min_clients():
+def test_join_wait_starts_with_the_first_client_skips_lost_ones_and_requires_min_clients():
     job = a_job().having(minClients=2).policy(clientsPerRound=2)
     what = seen().aggregator().ready(0, since=at(10)).ready(1, since=at(50))
     assert settled(job, what, now=at(50))[1].wake_at == at(70)
@@ -103,7 +103,7 @@ def test_another_client_creates_the_initial_model_if_the_first_is_lost():
     assert of_type(decision, OpenRound) == []
 
 
-# A job that cannot start gives its pods back and tries again later
+# A job that cannot start releases its pods and retries later
 
 LIMITED = a_job().having(startupDeadlineSeconds=60)
 HALF = seen().checked().aggregator().ready(0).waiting(1, Reason.UNSCHEDULABLE, "no GPU left").starting(2)
@@ -129,7 +129,7 @@ def test_a_job_that_times_out_releases_everything_and_names_the_missing_clients(
     assert decision.wake_at == job.status.startup.retry_at
 
 
-def test_it_tries_again_when_its_pods_are_gone_and_the_wait_is_over():
+def test_the_start_is_retried_once_the_pods_are_gone_and_the_delay_has_passed():
     job, _ = given_up()
     due = job.status.startup.retry_at
     assert at(60 + 60) <= due <= at(60 + 75)
@@ -150,13 +150,13 @@ def test_a_start_at_the_last_moment_counts():
     assert job.status.startup is None
 
 
-def test_the_deadline_is_about_the_aggregator_too():
+def test_the_deadline_also_applies_to_the_aggregator():
     what = seen().checked().ready(0, 1, 2)
     job, _ = settled(started(what=what), what, now=at(60), platform=CLUSTER)
     assert "not started within 60 s: the aggregator is starting" in job.status.message
 
 
-def test_a_command_that_somebody_waits_for_gives_up_in_the_end():
+def test_an_interactive_command_eventually_gives_up():
     job = started(platform=LOCAL)
     now = 60.0
     for attempt in (1, 2):
@@ -178,12 +178,12 @@ def test_a_takeover_restarts_the_start_timeout():
 
 
 @pytest.mark.parametrize(("attempt", "minutes"), [(1, 1), (2, 2), (3, 4), (5, 16), (6, 30), (60, 30), (10**9, 30)])
-def test_tries_come_later_and_later_but_always_come(attempt, minutes):
+def test_start_backoff_grows_up_to_a_limit(attempt, minutes):
     seconds = retry_delay(UID, attempt).total_seconds()
     assert minutes * 60 <= seconds <= minutes * 75
 
 
-def test_jobs_that_gave_up_together_do_not_come_back_together():
+def test_start_retries_are_jittered_across_jobs():
     assert len({retry_delay(f"uid-{number}", 3) for number in range(20)}) > 10
 
 

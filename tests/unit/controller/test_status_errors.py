@@ -1,6 +1,6 @@
 """A status from another writer: the decision handles any content and reports the error.
 
-FEDJOB_FORGED_EXAMPLES sets how many there are.
+FEDJOB_FORGED_EXAMPLES sets the number of examples.
 """
 
 import os
@@ -35,7 +35,7 @@ KINDS = (NUMBERS, TIMES, WORDS, (*ConditionType, *ConditionStatus), (None,))
 
 
 def place(document, rng):
-    """Some value of a document, as the container and the key that it has there."""
+    """Pick a value in a document and return its container and key."""
     key = rng.choice(list(document) if isinstance(document, dict) else range(len(document)))
     value = document[key]
     is_deeper = isinstance(value, dict | list) and value and rng.random() < 0.8
@@ -43,7 +43,7 @@ def place(document, rng):
 
 
 def forged(status, rng):
-    """The status with some other values that the API server would accept."""
+    """Return the status with some values changed in ways that the API server would accept."""
     document = status.model_dump(mode="json", by_alias=True)
     for _ in range(rng.randint(1, 200)):
         container, key = place(document, rng)
@@ -60,7 +60,7 @@ def forged(status, rng):
 
 @given(seed=st.integers(0, 2**64 - 1))
 @settings(max_examples=EXAMPLES, deadline=None)
-def test_every_status_gets_an_answer_that_can_be_written(seed):
+def test_every_status_yields_a_writable_decision(seed):
     scene = SceneMaker(seed)
     job = scene.job.model_copy(update={"status": forged(scene.job.status, Random(seed))})
     it_comes_to_rest(job, scene.seen, scene.now, scene.platform)
@@ -116,21 +116,21 @@ def answer_to(job, **status):
         ),
     ],
 )
-def test_nonsense_ends_the_job_and_is_named(job, status, words):
+def test_an_invalid_status_ends_the_job_and_is_reported(job, status, words):
     found = answer_to(job, **status)
     assert (found.phase, found.reason) == (Phase.FAILED, Reason.INVALID_SPEC)
     assert words in found.message
 
 
 def test_a_layout_of_groups_that_the_spec_does_not_have_holds_the_job():
-    """As if the group had been taken out of the spec, which can be mended."""
+    """Treated as if the group had been removed from the spec, which can be fixed."""
     found = answer_to(a_job().committed(0), layout=(LayoutEntry(group="others", first=0, count=3),))
     assert found.reason == Reason.INVALID_SPEC
     assert found.phase is not Phase.FAILED
     assert 'group "others" of the accepted job is missing' in found.message
 
 
-def test_conditions_that_we_do_not_know_are_kept_behind_ours():
+def test_unknown_conditions_are_kept_after_the_known_ones():
     strange = Condition(type="Ready", status=ConditionStatus.TRUE, reason="", last_transition_time=EPOCH)
     assert [item.type for item in answer_to(a_job().committed(0), conditions=(strange,)).conditions][-1] == "Ready"
 
@@ -139,7 +139,7 @@ def test_a_term_that_was_taken_away_is_claimed_again():
     assert answer_to(a_job().committed(0), term=0).term == 1
 
 
-def test_more_pods_of_a_client_than_there_can_have_been_were_counted_by_no_operator():
+def test_an_impossible_pod_count_is_a_status_error():
     entry = ReplacedClient(index=0, generation=1, first_ordinal=10**9)
     job, _ = settled(a_job().accepted().saying(clients=Clients(replaced=(entry,))), seen())
     assert (job.status.phase, job.status.reason) == (Phase.FAILED, Reason.INVALID_SPEC)

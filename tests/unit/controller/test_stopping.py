@@ -1,4 +1,4 @@
-"""The best model, and when a job is done."""
+"""Best-model tracking and stopping criteria."""
 
 from dataclasses import replace
 
@@ -46,9 +46,7 @@ def test_a_model_is_better_by_more_than_min_delta(mode, best, value, min_delta, 
 
 
 @pytest.mark.parametrize(("value", "best", "improved"), [(0.5, 2, 2), (0.51, 6, 2), (0.61, 6, 6)])
-def test_patience_begins_again_with_min_delta_and_the_best_model_is_the_best_however_little_better_it_is(
-    value, best, improved
-):
+def test_patience_resets_at_min_delta_but_any_improvement_updates_the_best_model(value, best, improved):
     job = a_job().rounds(9).evaluated().objective().having(stop={"minDelta": 0.1, "patienceRounds": 5})
     model = BestModel(round=2, value=0.5, digest=chain_digest(2))
     job = job.in_round(6, 0, 1, 2).saying(best=model, last_improvement=model)
@@ -74,7 +72,7 @@ def test_patience_begins_again_with_min_delta_and_the_best_model_is_the_best_how
         pytest.param(job_at(10, best=(10, 0.99), value=0.99, stop={"target": 0.9}), Reason.TARGET_REACHED, id="both"),
     ],
 )
-def test_a_job_is_done_when_its_rounds_are_or_when_it_is_to_stop(job, reason):
+def test_a_job_is_done_after_its_last_round_or_on_early_stopping(job, reason):
     done = completion(job.spec, job.status)
     assert (done[0] if done else None) == reason
 

@@ -1,4 +1,4 @@
-"""Suspended jobs hold nothing, and go on where they were."""
+"""Suspended jobs hold no resources and resume where they stopped."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def training():
 
 
 def suspended():
-    """Since second 100."""
+    """Return a job that was suspended at second 100."""
     releasing, _ = settled(edited(training(), suspend=True), THERE.round(2), now=at(100))
     return settled(releasing, seen(), now=at(100))[0]
 
@@ -55,7 +55,7 @@ def test_all_pods_are_released_at_once_and_the_job_is_suspended_when_the_last_on
 
 
 def test_a_job_whose_status_was_lost_is_suspended_when_the_last_pod_is_gone():
-    """Its pods are there, as they were made before; nothing else tells that it was accepted once."""
+    """Its existing pods are the only evidence that it was accepted."""
     lost = a_job().having(suspend=True).build()
     job, decision = settled(lost, THERE)
     assert (job.status.phase, job.status.reason) == (Phase.SUSPENDING, Reason.SUSPENDING)
@@ -87,7 +87,7 @@ def test_a_job_resumed_before_its_aggregator_was_gone_counts_on_no_old_attempt()
     assert back.status.current_round.attempt == 2
 
 
-def test_a_round_that_was_committed_before_the_pods_went_is_adopted():
+def test_a_round_committed_before_the_pods_were_released_is_adopted():
     done = record(2, 0, 1, 2, metrics={"accuracy": 0.5})
     after = seen().aggregator(committed=2, boot="boot-b").ready(0, 1, 2).evaluator()
     after = after.round(2, "Evaluated", reported=[0, 1, 2], boot_id="boot-b", record=done)
@@ -141,6 +141,6 @@ def test_time_suspended_before_the_start_does_not_count():
     assert resumed.status.startup.began_at == at(1000)
 
 
-def test_a_suspended_job_whose_spec_no_longer_fits_still_gives_its_pods_back():
+def test_a_suspended_job_with_an_invalid_spec_still_releases_its_pods():
     job = edited(training(), suspend=True, clientGroups=[{"name": "others", "replicas": 3}])
     assert len(of_type(decided(job, THERE), DeletePod)) == 5

@@ -27,7 +27,7 @@ def finding(found, what=None):
 
 
 def another(committed=5, *, best=None, over=True, failed=False):
-    """The other job: its last rounds are in the status."""
+    """Build the source job, with its last rounds in the status."""
     rows = tuple(RecentRound(number=number, digest=chain_digest(number)) for number in range(committed + 1))
     builder = a_job().rounds(5).committed(committed).saying(recent_rounds=rows)
     if best is not None:
@@ -49,7 +49,7 @@ def another(committed=5, *, best=None, over=True, failed=False):
     ],
 )
 @pytest.mark.parametrize("failed", [False, True])
-def test_the_newest_the_best_and_the_one_before_of_a_finished_job_can_be_begun_with(ask, number, failed):
+def test_the_newest_best_and_previous_models_of_a_finished_job_are_available(ask, number, failed):
     found = choose_checkpoint(JobCheckpoint(name="job", **ask), another(best=2, failed=failed))
     assert found.origin == Origin(job="job", uid=UID, round=number, digest=chain_digest(number))
 
@@ -75,7 +75,7 @@ def test_best_and_final_are_known_when_the_other_job_has_finished(checkpoint):
     assert "has not finished: it is Running" in found.message
 
 
-def test_a_round_of_a_running_job_can_be_begun_with_as_soon_as_it_is_committed():
+def test_a_round_of_a_running_job_is_available_once_committed():
     ask = JobCheckpoint(name="job", checkpoint="Round", round=4)
     assert choose_checkpoint(ask, another(4, over=False)).origin is not None
     before = choose_checkpoint(ask, another(3, over=False))
@@ -83,7 +83,7 @@ def test_a_round_of_a_running_job_can_be_begun_with_as_soon_as_it_is_committed()
     assert "waiting for round 4" in before.message
 
 
-def test_nothing_is_held_while_the_other_job_is_waited_for():
+def test_no_resources_are_held_while_waiting_for_the_source_job():
     written, decision = settled(warm(), finding(OriginSeen(attempt=0, message="job before has not finished")))
     assert (written.status.phase, written.status.reason) == (Phase.STARTING, Reason.INITIAL_MODEL_PENDING)
     assert "job before has not finished" in written.status.message
@@ -91,7 +91,7 @@ def test_nothing_is_held_while_the_other_job_is_waited_for():
     assert only(decision, FindOrigin).ask == JobCheckpoint(name="before")
 
 
-def test_the_choice_is_in_the_status_before_any_pod_is_made_and_is_followed_whatever_is_found_later():
+def test_the_choice_is_recorded_before_any_pod_is_created_and_never_changes():
     waiting, _ = settled(warm(), seen())
     found = finding(OriginSeen(attempt=0, origin=ORIGIN))
     first = decided(waiting, found, now=at(5000))
@@ -126,7 +126,7 @@ def test_the_initializing_client_gets_the_model_location_and_a_credential():
     assert "secret" not in repr(served)
 
 
-def test_each_attempt_asks_anew_where_the_model_is_served():
+def test_each_attempt_looks_up_the_model_location_again():
     written, begun = opened()
     _, decision = settled(written, begun)
     assert of_type(decision, StartTask) == []
@@ -151,7 +151,7 @@ def test_a_model_on_the_same_machine_is_not_fetched():
     assert only(decision, StartTask).task.origin is None
 
 
-def test_the_network_lets_the_clients_and_nobody_else_of_the_job_reach_the_other_ones_aggregator():
+def test_the_network_policy_lets_only_clients_reach_the_source_aggregator():
     policy = origin_policy(warm().accepted().build(), ORIGIN)
     spec = policy["spec"]
     assert spec["podSelector"]["matchLabels"] == {"fedjob.dev/job-uid": "other", "fedjob.dev/role": "aggregator"}

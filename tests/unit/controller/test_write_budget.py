@@ -1,4 +1,4 @@
-"""How often the status is written: once per round and a little more, however busy the world is."""
+"""Status write budget: slightly more than one write per round, regardless of activity."""
 
 from typing import Final
 
@@ -26,7 +26,7 @@ def writes(seed, *, num_clients=3, platform=PLATFORM, **habits):
 
 @pytest.mark.parametrize("seed", range(10))
 def test_an_undisturbed_job_writes_one_status_per_round_and_a_few_more(seed):
-    """Claim, acceptance, start, end, and what lasts for longer than the brake; the initial model is a round too."""
+    """Claim, acceptance, start, end, and states that outlast the write delay; the initial model counts as a round."""
     assert writes(seed) <= (ROUNDS + 1) + 5
 
 
@@ -40,6 +40,6 @@ def test_long_rounds_show_their_progress_a_few_times():
     assert ROUNDS + 1 < few <= 2 * (ROUNDS + 1) + 6
 
 
-def test_without_the_brake_every_step_would_be_written():
+def test_without_throttling_every_step_would_be_written():
     hasty = Platform(images=CLUSTER.images, progress_seconds=0.0)
     assert writes(3, platform=hasty) > 2 * ROUNDS

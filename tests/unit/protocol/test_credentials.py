@@ -1,4 +1,4 @@
-"""Which credentials a pod has, and what can be made from them."""
+"""Pod credentials and the tokens that can be derived from them."""
 
 import pytest
 
@@ -18,7 +18,7 @@ KEY = "the job's key"
 PODS = [("aggregator", 0), ("aggregator", 1), ("client", 1), ("client", 11), ("evaluator", 0), ("server", 0)]
 
 
-def test_no_two_pods_share_a_value_but_aggregators_their_key():
+def test_pods_share_no_credentials_except_the_aggregator_key():
     values = [value for place in PODS for value in pod_environment(KEY, *place).values()]
     assert len(values) == 2 * len(PODS)
     assert len(set(values)) == len(values) - 1
@@ -40,7 +40,7 @@ def test_a_credential_is_checked_with_the_key_that_made_it():
 
 
 @pytest.mark.parametrize("shown", ["", ":", "client/3", "client/3:", "client/3:00", "\xff:\xff"])
-def test_anything_else_has_no_holder(shown):
+def test_an_invalid_credential_has_no_holder(shown):
     assert holder_of(KEY, shown) is None
 
 

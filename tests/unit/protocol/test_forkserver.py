@@ -1,4 +1,4 @@
-"""Programs that are forked: each has its own environment, folder, output and end."""
+"""Forked programs: each has its own environment, working directory, output and exit status."""
 
 import asyncio
 import json
@@ -62,7 +62,7 @@ async def test_each_program_has_its_own_environment_and_random_numbers(server, t
     assert len({words[3] for words in said}) == len({words[4] for words in said}) == 3
 
 
-async def test_how_a_program_ended_is_known(server, tmp_path):
+async def test_the_exit_status_is_reported(server, tmp_path):
     failed, killed = await start(server, tmp_path, "fail"), await start(server, tmp_path, "wait")
     assert await end_of(failed) == 1
     assert "ValueError: as asked" in (tmp_path / "log").read_text()

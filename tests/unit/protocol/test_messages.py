@@ -1,4 +1,4 @@
-"""Messages: camelCase on the wire, strict where we are asked, lenient where we ask."""
+"""Messages: camelCase on the wire, strict for requests, lenient for responses."""
 
 import json
 from contextlib import suppress
@@ -102,14 +102,14 @@ def spoiled(**changes):
         ({"participants": [{"client": 0, "name": "a"}, {"client": 0, "name": "b"}]}, ""),
     ],
 )
-def test_a_request_that_contradicts_itself_is_refused_where_it_does(changes, where):
+def test_a_contradictory_request_is_rejected_with_the_location(changes, where):
     with pytest.raises(ValidationError) as refused:
         RoundSpec.model_validate(spoiled(**changes))
     assert ".".join(str(part) for part in refused.value.errors()[0]["loc"]) == where
 
 
 @pytest.mark.parametrize("value", ["NaN", "Infinity", "-Infinity"])
-def test_numbers_that_are_none_do_not_get_in(value):
+def test_invalid_numbers_are_rejected(value):
     document = json.dumps({"jobUid": "uid", "term": 1, "digest": chain_digest(1), "metrics": {"loss": 0}})
     with pytest.raises(ValidationError):
         EvaluationReport.model_validate_json(document.replace('"loss": 0', f'"loss": {value}'))
@@ -125,7 +125,7 @@ def test_only_web_addresses_are_called(url):
         Destination.model_validate({**GOAL, "uploadUrl": url})
 
 
-def test_a_request_says_how_long_texts_may_be():
+def test_request_text_fields_have_length_limits():
     with pytest.raises(ValidationError):
         FailureReport(job_uid="u", term=1, attempt=1, boot_id="b", reason="x", message="m" * 1025)
     with pytest.raises(ValidationError):
@@ -153,7 +153,7 @@ def test_a_peers_text_cannot_drive_a_terminal():
     )
 )
 def test_any_document_is_read_or_refused(document):
-    """Whatever a peer sends: a message or a ValidationError, nothing else."""
+    """Any input from a peer yields either a message or a ValidationError."""
     for model in (RoundSpec, ClientInfo, TaskView, ClientConfig):
         with suppress(ValidationError):
             assert isinstance(model.model_validate(document), model)

@@ -23,7 +23,7 @@ from fedjob_protocol.process import (
 from fedjob_protocol.reasons import Reason
 
 
-def test_the_url_of_all_addresses_is_one_that_can_be_connected_to():
+def test_the_url_for_a_wildcard_address_is_connectable():
     with listen("0.0.0.0", 0) as listening:
         assert base_url(listening).startswith("http://127.0.0.1:")
 
@@ -49,13 +49,13 @@ def test_no_lifeline_is_held_unless_asked_for():
 
 
 @pytest.mark.parametrize("program", ["fedjob_client", "fedjob_aggregator"])
-def test_the_lifeline_is_held_before_anything_is_imported_that_takes_time(program):
+def test_the_lifeline_is_held_before_slow_imports(program):
     code = f"import sys, {program}.__main__; print(*sys.modules)"
     child = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert not {"pydantic", "click", "asyncio", "numpy", "importlib.metadata"} & set(child.stdout.split())
 
 
-def test_the_reason_of_a_death_is_left_where_the_environment_says(tmp_path):
+def test_the_termination_reason_is_written_to_the_configured_path(tmp_path):
     path = tmp_path / "termination"
     leave_termination({"FEDJOB_TERMINATION_LOG": str(path)}, Reason.FOREIGN_VOLUME, "of job x" * 1000)
     termination = Termination.model_validate_json(path.read_text())
@@ -67,7 +67,7 @@ def test_a_termination_log_that_cannot_be_written_does_no_harm(tmp_path):
     leave_termination({}, Reason.CRASHED, "why")
 
 
-def test_a_line_of_the_log_can_be_one_of_json(monkeypatch):
+def test_log_lines_can_be_json(monkeypatch):
     try:
         raise ValueError("boom")  # noqa: TRY301 - it is only to be caught
     except ValueError:

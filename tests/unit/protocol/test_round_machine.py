@@ -39,7 +39,7 @@ def test_a_transition_missing_from_the_table_is_a_bug(state, event):
             advance(state, event)
 
 
-def test_only_a_commit_makes_a_round_durable_and_nothing_takes_it_back():
+def test_only_a_commit_makes_a_round_durable_and_it_is_irreversible():
     changes = {step: after for step, after in TRANSITIONS.items() if (step[0] in DURABLE) != (after in DURABLE)}
     assert changes == {(RoundState.COMMITTING, RoundEvent.COMMITTED): RoundState.COMMITTED}
 
@@ -49,7 +49,7 @@ def test_every_state_and_event_has_a_place_in_the_table():
     assert {event for _, event in TRANSITIONS} == set(RoundEvent)
 
 
-def test_a_round_that_is_being_committed_cannot_be_given_up():
-    """Whether it is durable is not known then."""
+def test_a_round_that_is_being_committed_cannot_be_abandoned():
+    """At that point it is unknown whether the round is durable."""
     for event in (RoundEvent.GIVE_UP, RoundEvent.REOPEN):
         assert (RoundState.COMMITTING, event) not in TRANSITIONS

@@ -1,4 +1,4 @@
-"""Who may start something: this server's own pages, and programs that are no browsers."""
+"""Same-origin checks: only the server's own pages and non-browser clients may start an action."""
 
 import pytest
 from starlette.datastructures import Headers
@@ -8,7 +8,7 @@ from fedjob_protocol.http_server import check_reader, check_same_origin
 
 
 def asked(host="127.0.0.1:5000", **headers):
-    """The headers of a request that names a host."""
+    """Return request headers for the given host."""
     return Headers({"host": host, **{name.replace("_", "-"): value for name, value in headers.items()}})
 
 
@@ -26,7 +26,7 @@ def asked(host="127.0.0.1:5000", **headers):
         pytest.param(asked(sec_fetch_site="same-origin", origin="https://lab.example"), id="behind a proxy"),
     ],
 )
-def test_those_may(headers):
+def test_same_origin_and_non_browser_requests_are_allowed(headers):
     check_same_origin(headers)
 
 
@@ -43,12 +43,12 @@ def test_those_may(headers):
         pytest.param(asked("[evil", origin="http://[evil"), id="no name"),
     ],
 )
-def test_those_may_not(headers):
+def test_cross_origin_requests_are_rejected(headers):
     with pytest.raises(Refusal, match="another site"):
         check_same_origin(headers)
 
 
-def test_a_page_that_led_its_own_name_here_reads_nothing():
+def test_dns_rebinding_is_rejected():
     check_reader(asked())
     check_reader(asked("aggregator:9000"))
     check_reader(asked("lab.example", sec_fetch_site="none"))

@@ -15,7 +15,7 @@ def test_the_current_version_and_none_are_accepted():
     "header",
     ["", "0", str(PROTOCOL_VERSION + 1), "-1", "1.0", " 1", "1 ", "one", "\u0661", "1" * 7, "1" * 10_000, "0x1", "+1"],
 )
-def test_others_are_refused_with_what_they_said(header):
+def test_other_versions_are_rejected_and_quoted(header):
     with pytest.raises(Refusal) as refused:
         check_protocol(header)
     assert refused.value.code is ErrorCode.UNSUPPORTED_PROTOCOL

@@ -41,7 +41,7 @@ METADATA = st.dictionaries(st.text(st.characters(exclude_categories=["Cs"]), max
 
 
 def file_of(header, data=b""):
-    """A file with any header, padded or not, however wrong."""
+    """Build a file with an arbitrary, possibly invalid header and optional padding."""
     text = header if isinstance(header, bytes) else json.dumps(header).encode()
     return len(text).to_bytes(8, "little") + text + data
 
@@ -62,7 +62,7 @@ def same(first, second):
 
 
 @given(TENSORS, METADATA)
-def test_files_are_those_of_the_library(tensors, metadata):
+def test_files_match_the_reference_library(tensors, metadata):
     data, schema = encode(tensors, metadata), TensorSchema.of_arrays(tensors)
     assert len(data) == len(header_bytes(schema, metadata)) + schema.total_bytes
     assert encode(tensors, {"key": "value"}) == safetensors.numpy.save(tensors, {"key": "value"})
@@ -76,7 +76,7 @@ def test_files_are_those_of_the_library(tensors, metadata):
 
 @settings(max_examples=300)
 @given(st.data())
-def test_what_is_accepted_of_a_damaged_file_the_library_reads_the_same(data):
+def test_an_accepted_damaged_file_reads_the_same_in_the_library(data):
     original = bytearray(encode({"weight": np.arange(6, dtype=np.float32).reshape(2, 3), "bias": np.zeros(2)}))
     for _ in range(data.draw(st.integers(1, 3))):
         position = data.draw(st.integers(0, len(original) - 1))
@@ -171,7 +171,7 @@ def test_too_many_tensors_are_refused():
     assert refused(file_of(header)) is ErrorCode.TOO_LARGE
 
 
-def test_tensors_may_lie_in_any_order():
+def test_tensors_may_be_stored_in_any_order():
     data = file_of({"a": entry(offsets=[4, 8]), "b": entry()}, np.array([2, 1], "<f4").tobytes())
     arrays, _ = decode(data)
     assert arrays == {"a": np.float32(1), "b": np.float32(2)}
@@ -236,7 +236,7 @@ def spec(name="a", dtype=DType.F32, shape=(2, 3)):
         ([spec(dtype=DType.F64)], ErrorCode.WRONG_DTYPE),
     ],
 )
-def test_a_difference_in_the_tensors_is_named(got, code):
+def test_a_difference_in_the_tensors_is_reported(got, code):
     with pytest.raises(Refusal) as caught:
         compare_schema(TensorSchema.of([spec()]), TensorSchema.of(got))
     assert caught.value.code is code
@@ -251,7 +251,7 @@ def test_a_schema_counts_and_makes_the_delta():
     compare_schema(schema, TensorSchema.of(reversed(schema.tensors)))
 
 
-def test_a_schema_refuses_disorder():
+def test_a_schema_rejects_an_invalid_order():
     with pytest.raises(ValueError, match="in order"):
         TensorSchema(tensors=(spec("b"), spec("a")))
     with pytest.raises(ValueError, match="unique"):

@@ -21,12 +21,12 @@ def read(name):
 
 
 def lab():
-    """The services that start without a profile."""
+    """Return the services that start without a profile."""
     return {name: service for name, service in read("compose.yaml")["services"].items() if "profiles" not in service}
 
 
 def variables(command: click.Command) -> set[str]:
-    """The environment variables that a program reads."""
+    """Return the environment variables that a program reads."""
     names = {"FEDJOB_DIR"}
     for option in command.params:
         given = option.envvar or f"FEDJOB_{(option.name or '').upper()}"
@@ -34,7 +34,7 @@ def variables(command: click.Command) -> set[str]:
     return names
 
 
-def test_it_is_three_clients_and_a_server_on_the_ports_of_the_lab():
+def test_three_clients_and_a_server_use_the_lab_ports():
     services = lab()
     published = {name: service["ports"] for name, service in services.items()}
     wanted = {**CLIENTS, "server": 9000}
@@ -46,7 +46,7 @@ def test_it_is_three_clients_and_a_server_on_the_ports_of_the_lab():
     assert {name: int(service["environment"]["FEDJOB_PORT"]) for name, service in services.items()} == wanted
 
 
-def test_they_are_built_from_the_images_of_client_and_server():
+def test_services_are_built_from_the_client_and_server_images():
     services = lab()
     for name, service in services.items():
         file = ROOT / service["build"]["context"] / service["build"]["dockerfile"]
@@ -54,7 +54,7 @@ def test_they_are_built_from_the_images_of_client_and_server():
         assert f"fedjob-{'server' if name == 'server' else 'client'}" in file.read_text(encoding="utf-8")
 
 
-def test_clients_are_built_for_the_cpu_and_with_gpus_for_them():
+def test_clients_are_built_for_cpu_or_gpu_as_configured():
     stages = re.findall(r"^FROM .* AS (\S+)$", (ROOT / "images/client/Dockerfile").read_text("utf-8"), re.MULTILINE)
     for file, target in (("compose.yaml", "client"), ("compose.gpu.yaml", "client-cuda")):
         services = read(file)["services"]
@@ -74,7 +74,7 @@ def test_each_client_registers_where_the_aggregator_reaches_it_and_has_data_of_i
     assert services["server"]["environment"].keys() <= variables(server_command)
 
 
-def test_what_is_written_to_is_a_volume_or_memory():
+def test_writable_paths_are_volumes_or_memory():
     compose = read("compose.yaml")
     for service in lab().values():
         assert service["read_only"] is True
@@ -113,7 +113,7 @@ def compose_is_installed() -> bool:
 
 
 @pytest.mark.parametrize("files", [("compose.yaml",), ("compose.yaml", "compose.gpu.yaml")])
-def test_compose_itself_takes_the_files(files):
+def test_compose_accepts_the_files(files):
     if not compose_is_installed():
         pytest.skip("no docker compose on this machine")
     given = [part for file in files for part in ("-f", file)]
@@ -121,7 +121,7 @@ def test_compose_itself_takes_the_files(files):
     assert done.returncode == 0, done.stderr
 
 
-def test_a_client_that_registers_listens_where_a_published_5000_leads():
+def test_a_registering_client_listens_on_the_target_of_published_port_5000():
     assert port_of(None, "http://host:5000") == 5000
     assert port_of(None, None) == 8000
     assert port_of(8001, "http://host:5000") == 8001

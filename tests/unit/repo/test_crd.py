@@ -1,4 +1,4 @@
-"""The CRD that is made from the models: what an API server, and whoever reads it, demands of it."""
+"""The generated CRD meets the requirements of the API server and of its readers."""
 
 import importlib
 
@@ -18,7 +18,7 @@ def crd(monkeypatch):
 
 @pytest.fixture
 def nodes(crd):
-    """Every schema below spec and status, by its path."""
+    """Collect every schema below spec and status, with its path."""
     schema = crd.document()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
     return {path: node for part in ("spec", "status") for path, node in walk(part, schema["properties"][part])}
 
@@ -31,7 +31,7 @@ def walk(path, node):
         yield from walk(f"{path}[]", node["items"])
 
 
-def test_it_is_small_enough_for_a_plain_apply(crd):
+def test_the_crd_is_small_enough_for_client_side_apply(crd):
     assert len(crd.custom_resource_definition().encode()) < MAX_BYTES
 
 
@@ -48,14 +48,14 @@ def test_every_string_and_list_is_bounded(nodes):
     assert [path for path, node in lists.items() if "maxItems" not in node] == []
 
 
-def test_every_list_says_how_it_merges(nodes):
+def test_every_list_declares_its_merge_type(nodes):
     kinds = {path: node["x-kubernetes-list-type"] for path, node in nodes.items() if "items" in node}
     assert {path for path, kind in kinds.items() if kind == "map"} == {"spec.clientGroups", "status.conditions"}
     assert {path for path, kind in kinds.items() if kind == "set"} == {"spec.clientGroups[].external.members"}
     assert set(kinds.values()) == {"map", "atomic", "set"}
 
 
-def test_there_is_nothing_that_a_structural_schema_may_not_have(nodes):
+def test_the_schema_is_structural(nodes):
     for path, node in nodes.items():
         assert not {"$ref", "$defs", "oneOf", "allOf", "const", "title"} & set(node), path
         assert not {"additionalProperties", "properties"} <= set(node), path
@@ -64,7 +64,7 @@ def test_there_is_nothing_that_a_structural_schema_may_not_have(nodes):
         assert None not in node.get("enum", ()), path
 
 
-def test_a_status_holds_what_was_written(nodes):
+def test_the_status_schema_has_no_defaults_or_validation_rules(nodes):
     status = {path: set(node) for path, node in nodes.items() if path.startswith("status")}
     assert [path for path, keys in status.items() if keys & {"default", "x-kubernetes-validations"}] == []
 
@@ -75,7 +75,7 @@ def test_messages_of_rules_are_the_rest_of_a_line(nodes):
     assert [rule for rule in rules if not rule["message"][0].islower() or "\n" in rule["rule"]] == []
 
 
-def test_a_keyword_that_is_not_known_is_not_lost_in_silence(crd):
+def test_an_unknown_keyword_is_not_silently_dropped(crd):
     definitions = {"X": {"type": "object", "description": "X.", "properties": {"a": {"multipleOf": 3}}}}
     with pytest.raises(ValueError, match="multipleOf"):
         crd.Structural(definitions).status("X")

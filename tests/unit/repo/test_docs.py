@@ -119,7 +119,7 @@ def test_entry_pages_are_short(page):
     assert len(page.read_text(encoding="utf-8").splitlines()) <= 150
 
 
-def test_concepts_are_words_of_the_code():
+def test_concepts_use_terms_from_the_code():
     rows = re.findall(r"^\| (\*\*[^|]+) \|", (ROOT / "docs/concepts.md").read_text(encoding="utf-8"), re.MULTILINE)
     terms = [term for row in rows for term in re.findall(r"\*\*([^*]+)\*\*", row)]
     sources = [ROOT / path for path in files() if path.suffix == ".py" and "src" in path.parts]

@@ -1,4 +1,4 @@
-"""Hosted CI and `.ci/run` call the targets that a developer calls, and workflows use what is pinned."""
+"""Hosted CI and `.ci/run` use the same targets as developers, and workflows pin their dependencies."""
 
 import re
 
@@ -25,7 +25,7 @@ def test_the_workflow_runs_make_targets_only():
     assert commands[len(CHECKS) :] == ["make ${{ matrix.target }}", "make ${{ matrix.target }} ARGS=${{ matrix.args }}"]
 
 
-def test_the_workflow_runs_what_the_script_runs_and_the_slow_tests():
+def test_the_workflow_runs_the_script_targets_and_the_slow_tests():
     script = [target for line in re.findall(r"^step make (.+)$", SCRIPT, re.MULTILINE) for target in line.split()]
     hosted = [*CHECKS, *matrix("long")["target"], *(run["target"] for run in matrix("cluster")["include"])]
     assert sorted(hosted) == sorted([*script, "test-slow"])
@@ -49,7 +49,7 @@ def test_permissions_are_given_to_single_jobs(name):
     assert WORKFLOWS[name]["permissions"] == {}
 
 
-def test_one_job_says_whether_all_is_green():
+def test_one_job_reports_the_overall_result():
     others = set(JOBS) - {"all-green"}
     assert set(JOBS["all-green"]["needs"]) == others
 

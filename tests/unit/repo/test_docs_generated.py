@@ -1,4 +1,4 @@
-"""The files that are made from the code are up to date, and are the same every time."""
+"""Generated files are up to date and deterministic."""
 
 import importlib
 

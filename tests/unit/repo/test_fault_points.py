@@ -1,4 +1,4 @@
-"""The functions of the programs that fault runs strike are there: with a renamed one every fault run would fail."""
+"""The functions targeted by fault injection exist; renaming one would break every fault run."""
 
 from functools import reduce
 from importlib import import_module

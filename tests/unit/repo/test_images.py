@@ -1,4 +1,4 @@
-"""The Dockerfiles: what holds without building them. `make e2e` builds and runs them."""
+"""Static checks of the Dockerfiles. `make e2e` builds and runs them."""
 
 import re
 import subprocess
@@ -22,7 +22,7 @@ each_image = pytest.mark.parametrize("image", FILES)
 
 
 def instructions(image):
-    """Instruction and argument of each, comments dropped and continued lines joined."""
+    """Return each instruction and its argument, with comments dropped and continued lines joined."""
     text = (ROOT / FILES[image]).read_text(encoding="utf-8")
     text = re.sub(r"^#.*\n", "", text, flags=re.MULTILINE).replace("\\\n", " ")
     return [tuple(line.split(maxsplit=1)) for line in text.splitlines() if line.strip()]
@@ -33,7 +33,7 @@ def arguments(image, name):
 
 
 def stages(image):
-    """What each stage is built from, and its instructions, by name; the last one may have none."""
+    """Return each stage's base and instructions by name; the last stage may be unnamed."""
     found: dict[str, list[tuple[str, str]]] = {}
     for name, argument in instructions(image):
         if name == "FROM":
@@ -45,25 +45,25 @@ def stages(image):
 
 
 def runtime_stage(image):
-    """The stage that pods run."""
+    """Return the stage that pods run."""
     return stages(image).get(image) or stages(image)["last"]
 
 
 @each_image
-def test_one_base_builds_and_runs_and_can_be_another(image):
+def test_build_and_runtime_share_one_configurable_base(image):
     assert arguments(image, "ARG")[0].startswith("BASE=docker.io/library/python:3.11-slim")
     assert [stage.split()[0] for stage in arguments(image, "FROM")][:3] == ["${BASE}", "packages", "${BASE}"]
     assert runtime_stage(image)[0] == ("FROM", "${BASE}")
 
 
 @each_image
-def test_no_builder_but_buildkit_would_refuse_it(image):
+def test_dockerfiles_do_not_require_buildkit(image):
     text = (ROOT / FILES[image]).read_text(encoding="utf-8")
     assert not re.search(r"--mount|--link|--chmod|<<-?['\"]?\w", text)
 
 
 @each_image
-def test_packages_come_by_hash_and_programs_without_any(image):
+def test_packages_are_installed_by_hash_and_programs_without_dependencies(image):
     installs = [command for command in re.split(r"&&", " && ".join(arguments(image, "RUN"))) if " install " in command]
     assert len(installs) == (4 if image == "client" else 3)
     for command in installs:
@@ -71,12 +71,12 @@ def test_packages_come_by_hash_and_programs_without_any(image):
 
 
 @each_image
-def test_the_stage_that_runs_only_copies_and_runs_as_the_user_of_the_pods(image):
+def test_the_runtime_stage_only_copies_and_runs_as_the_pod_user(image):
     stage = runtime_stage(image)
     copies = [argument for name, argument in stage if name == "COPY"]
     assert all(argument.startswith("--from=") for argument in copies)
     assert not any("pip" in argument or "apt" in argument for name, argument in stage if name == "RUN")
-    assert ("USER", "10001:10001") in stage  # a number: a kubelet cannot tell that a name is not root's
+    assert ("USER", "10001:10001") in stage  # numeric: the kubelet cannot verify that a name is non-root
     program = '["fedjob", "server"]' if image == "server" else f'["fedjob-{image}"]'
     assert ("ENTRYPOINT", program) in stage
     assert ("EXPOSE", f"{PORTS[image]} {METRICS_PORT}" if image in PORTS else f"{MEMBER_PORT}") in stage
@@ -95,7 +95,7 @@ def test_the_image_for_gpus_is_the_same_client_with_one_layer_more():
     assert re.search(r"--prefix /build/cuda +--no-deps --require-hashes -r requirements/image-client-cuda.txt", added)
 
 
-def test_the_packages_for_gpus_are_those_of_the_client_and_what_compiles_kernels():
+def test_gpu_packages_are_the_client_packages_plus_the_kernel_compiler():
     def pins(name):
         text = (ROOT / "requirements" / f"{name}.txt").read_text(encoding="utf-8")
         return dict(re.findall(r"^([a-z0-9-]+)==(\S+)", text, re.MULTILINE))
@@ -120,7 +120,7 @@ def test_the_aggregators_folder_is_where_its_volume_is():
 
 
 @each_image
-def test_what_is_copied_is_in_the_context(image):
+def test_copied_files_are_in_the_build_context(image):
     allowed = re.findall(r"^!(.+)$", (ROOT / ".dockerignore").read_text(encoding="utf-8"), re.MULTILINE)
     sources = [
         source for argument in arguments(image, "COPY") if "--from" not in argument for source in argument.split()[:-1]
@@ -128,5 +128,5 @@ def test_what_is_copied_is_in_the_context(image):
     assert sources
     for source in sources:
         assert (ROOT / source).exists()
-        depth = source.count("/") + 1  # of a folder, what is allowed of it is copied
+        depth = source.count("/") + 1  # only the allowed files of a folder are copied
         assert any(fnmatch(source, "/".join(entry.split("/")[:depth])) for entry in allowed), source

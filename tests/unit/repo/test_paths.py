@@ -1,4 +1,4 @@
-"""The files that an update passes in the aggregator, so that they stay few."""
+"""Limit the number of aggregator source files that an update passes through."""
 
 import sys
 import threading

@@ -22,7 +22,7 @@ def project(folder: str) -> dict:
 
 
 def pins(name: str) -> dict[str, set[str]]:
-    """Versions by package; several where markers choose."""
+    """Return versions by package; environment markers can give a package several."""
     found: dict[str, set[str]] = {}
     for line in (ROOT / name).read_text(encoding="utf-8").splitlines():
         if match := PIN.match(line):
@@ -31,14 +31,14 @@ def pins(name: str) -> dict[str, set[str]]:
 
 
 def required(specifications: list[str]) -> set[str]:
-    """Names of packages, as they are written in a requirements file."""
+    """Return package names as written in a requirements file."""
     names = {re.split(r"[\s<>=!~;\[]", specification, maxsplit=1)[0] for specification in specifications}
     return {re.sub(r"[-_.]+", "-", name).lower() for name in names}
 
 
 @pytest.mark.parametrize("name", FILES)
 def test_every_line_is_a_pin_or_one_of_its_hashes(name):
-    """So none is the address of a package or of an index."""
+    """This rules out package and index URLs."""
     is_open = False
     for number, line in enumerate((ROOT / name).read_text(encoding="utf-8").splitlines(), start=1):
         expected = HASH if is_open else PIN
@@ -53,7 +53,7 @@ def test_there_is_no_lock_file_that_records_addresses():
     assert [str(path) for path in files() if path.name in locks] == []
 
 
-def test_what_runs_is_what_is_tested():
+def test_runtime_and_test_versions_match():
     """Both files pin shared packages to the same version. Flower's environment has older ones, as Flower requires."""
     run, dev = pins(RUN), pins(DEV)
     assert {name: versions for name, versions in run.items() if name in dev and dev[name] != versions} == {}
@@ -98,6 +98,6 @@ def test_every_distribution_supports_the_same_pythons_and_has_the_same_licence(f
     assert (described["requires-python"], described["license"]) == (">=3.11", "Apache-2.0")
 
 
-def test_a_readme_belongs_to_every_distribution():
+def test_every_distribution_has_a_readme():
     for folder in DISTRIBUTIONS:
         assert (ROOT / folder / Path(project(folder)["project"]["readme"])).is_file()

@@ -1,4 +1,4 @@
-"""Closed lists that are written in two places say the same."""
+"""Enumerations that are defined in two places agree."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def test_reasons_are_camel_case_words():
 
 
 @pytest.mark.parametrize("name", [*STRATEGIES, *MODELS, *DATA_SETS])
-def test_built_ins_are_where_the_generated_table_says(name: str):
+def test_built_in_locations_match_the_generated_table(name: str):
     assert getattr(implementation(name), DECLARATION).name == name
 
 

@@ -110,7 +110,7 @@ def pod(index, *, role=PodRole.CLIENT, **more):
 
 
 def answer(action):
-    """Answer as programs do while the round is open; the watch of the round waits."""
+    """Respond as programs do during an open round; the round watch blocks."""
     aggregator = seen().aggregator(committed=0, term=2)
     match action:
         case actions.ReadState():
@@ -135,7 +135,7 @@ async def client_becomes_ready(world):
 
 
 async def round_is_committed(world):
-    """Let the aggregator answer that the round is committed."""
+    """Make the aggregator report the round as committed."""
     [watch] = [call for call in world.programs.calls if isinstance(call, actions.WatchRound)]
     committed = seen().aggregator(committed=0).round(1, RoundState.EVALUATED, term=2, reported=range(CLIENTS))
     world.expect(rounds="1/2")

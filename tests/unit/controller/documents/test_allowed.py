@@ -1,4 +1,4 @@
-"""What templates may ask for."""
+"""Restrictions on pod templates."""
 
 import pytest
 
@@ -13,7 +13,7 @@ def built(settings=SETTINGS, action=CLIENT, **spec):
 
 
 @pytest.mark.parametrize(("change", "field"), POD_CHANGES)
-def test_pods_are_held_to_the_restricted_standard_and_the_field_is_named(change, field):
+def test_pods_are_held_to_the_restricted_standard_and_the_field_is_reported(change, field):
     if field is None:
         built(**change)
         return
@@ -22,7 +22,7 @@ def test_pods_are_held_to_the_restricted_standard_and_the_field_is_named(change,
     assert str(refused.value).startswith(field)
 
 
-def test_an_annotation_turns_no_profile_off():
+def test_an_annotation_cannot_disable_a_profile():
     unconfined = {"container.apparmor.security.beta.kubernetes.io/client": "unconfined"}
     with pytest.raises(ValueError, match=r"metadata\.annotations"):
         build_pod(a_job(group={"template": {"metadata": {"annotations": unconfined}}}), CLIENT, SETTINGS)

@@ -1,4 +1,4 @@
-"""GPUs of pods: resource names of any kind, devices that are claimed, and where such pods may go."""
+"""Pod GPUs: resource names, device claims and scheduling constraints."""
 
 import pytest
 
@@ -54,12 +54,12 @@ def test_a_pod_that_requests_no_gpu_sees_none(action):
         {"limits": {"nvidia.com/gpu": "1", "amd.com/gpu": "1"}},
     ],
 )
-def test_gpus_beside_a_template_that_asks_for_others_are_refused(resources):
+def test_gpus_that_conflict_with_the_template_are_rejected(resources):
     with pytest.raises(ValueError, match=r"it sets \S+: \d, but gpus is 1; remove one of them"):
         build_pod(a_job(group={"gpus": 1, "template": asking(**resources)}), CLIENT, SETTINGS)
 
 
-def test_the_same_said_twice_is_fine():
+def test_matching_gpu_requests_are_accepted():
     template = asking(limits={"nvidia.com/gpu": 1, "example.com/nic": 2})
     pod = build_pod(a_job(group={"gpus": 1, "template": template}), CLIENT, SETTINGS)
     assert str(container_of(pod)["resources"]["limits"]["nvidia.com/gpu"]) == "1"
@@ -80,7 +80,7 @@ def test_the_same_said_twice_is_fine():
         ("", False),
     ],
 )
-def test_which_resources_are_gpus(name, expected):
+def test_gpu_resources_are_recognized(name, expected):
     assert is_gpu(name) == expected
 
 

@@ -1,4 +1,4 @@
-"""A template is laid over a pod as a strategic merge patch would be."""
+"""A template is applied to a pod like a strategic merge patch."""
 
 import copy
 
@@ -48,26 +48,26 @@ def test_merging(base, over, expected):
 
 
 @given(documents)
-def test_nothing_laid_over_a_document_changes_nothing(document):
+def test_an_empty_patch_changes_nothing(document):
     assert merged(document, {}) == document
 
 
 @given(documents, documents)
-def test_merging_leaves_what_it_was_given(base, over):
+def test_merging_does_not_mutate_its_inputs(base, over):
     before = copy.deepcopy((base, over))
     merged(base, over)
     assert (base, over) == before
 
 
 @given(documents, documents)
-def test_merging_the_same_again_changes_nothing(base, over):
+def test_merging_is_idempotent(base, over):
     named = merged(base, over)
     if not _has_nameless_entries(over):
         assert merged(named, over) == named
 
 
 def _has_nameless_entries(value):
-    """Entries without a name are appended each time; the API server refuses them."""
+    """Detect unnamed entries, which every merge appends again and the API server rejects."""
     if isinstance(value, dict):
         return any(_has_nameless_entries(item) for item in value.values())
     if isinstance(value, list):

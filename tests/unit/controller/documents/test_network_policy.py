@@ -18,7 +18,7 @@ def policy(job):
     return network_policy(job, SETTINGS)["spec"]
 
 
-def test_it_is_about_the_pods_of_this_very_job():
+def test_the_policy_selects_only_this_jobs_pods():
     job = a_job().accepted().build()
     selector = policy(job)["podSelector"]["matchLabels"]
     for role in PodRole:
@@ -55,7 +55,7 @@ def test_egress_is_open_unless_the_settings_limit_it():
     assert limited(job, data)[2:] == [{"to": [data]}]
 
 
-def test_it_names_the_ports_of_the_pods():
+def test_the_policy_lists_the_pod_ports():
     job = a_job().accepted().build()
     named = {port["port"] for rule in policy(job)["ingress"] for port in rule["ports"]}
     for role in PodRole:

@@ -1,4 +1,4 @@
-"""The pods of a job: what templates may change, and what they may not."""
+"""A job's pods and the fields that templates may override."""
 
 import json
 
@@ -57,7 +57,7 @@ def environment(pod):
     return {item["name"]: item.get("value") for item in container_of(pod)["env"]}
 
 
-def test_each_aggregator_with_standbys_has_its_name_its_volume_and_a_node_of_its_own_where_there_is_one():
+def test_each_aggregator_replica_has_its_own_name_volume_and_preferably_node():
     job = a_job(aggregator={"replicas": 3})
     for index in range(3):
         pod = build_pod(job, CreatePod(role=PodRole.AGGREGATOR, index=index, ordinal=0), SETTINGS)
@@ -99,7 +99,7 @@ def test_pods_meet_the_restricted_profile(action):
         assert context["capabilities"] == {"drop": ["ALL"]}
 
 
-def test_resources_are_those_of_the_chart_and_gpus_add_to_them():
+def test_resources_come_from_the_chart_and_gpus_are_added():
     chart = {"client": {"image": "c", "resources": {"requests": {"cpu": "1"}}}}
     told = JobSettings.model_validate(chart)
     assert container_of(build_pod(a_job(), CLIENT, told))["resources"] == {"requests": {"cpu": "1"}}
@@ -108,14 +108,14 @@ def test_resources_are_those_of_the_chart_and_gpus_add_to_them():
     assert resources == {"requests": {"cpu": "1", "nvidia.com/gpu": "1"}, "limits": {"nvidia.com/gpu": "1"}}
 
 
-def test_the_image_says_who_a_pod_runs_as_and_the_chart_who_owns_its_volumes():
+def test_the_image_sets_the_user_and_the_chart_sets_the_volume_owner():
     context = build_pod(a_job(), CLIENT, SETTINGS)["spec"]["securityContext"]
     assert context == {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
     context = build_pod(a_job(), CLIENT, JobSettings(fs_group=10001))["spec"]["securityContext"]
     assert (context["fsGroup"], context["fsGroupChangePolicy"]) == (10001, "OnRootMismatch")
 
 
-def test_the_charts_template_is_under_a_jobs_own():
+def test_the_job_template_overrides_the_chart_template():
     proxy = {"name": "client", "env": [{"name": "PROXY", "value": "chart"}, {"name": "CA", "value": "chart"}]}
     settings = JobSettings(
         template={
@@ -229,7 +229,7 @@ def test_a_volume_with_rounds_outlives_its_job_unless_it_is_to_be_deleted():
     assert gone["spec"]["resources"]["requests"]["storage"] == "2Gi"
 
 
-def test_a_volume_that_is_there_is_used():
+def test_an_existing_volume_is_used():
     job = a_job(aggregator={"storage": {"claimName": "mine"}})
     assert aggregator_claim(job) is None
     volumes = build_pod(job, AGGREGATOR, SETTINGS)["spec"]["volumes"]
@@ -256,7 +256,7 @@ def test_the_initial_model_is_read_from_its_volume():
     assert {"name": "init", "mountPath": "/init", "readOnly": True} in mounts
 
 
-def test_a_job_made_anew_under_the_same_name_shares_neither_secret_nor_volume_with_the_old_one():
+def test_a_recreated_job_shares_neither_secret_nor_volume_with_the_old_one():
     old = a_job()
     metadata = old.metadata.model_copy(update={"uid": "ffffffff-aaaa-bbbb-cccc-0123456789ab"})
     new = old.model_copy(update={"metadata": metadata})

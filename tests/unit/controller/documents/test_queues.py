@@ -1,4 +1,4 @@
-"""Jobs in a queue of Kueue: what their pods carry."""
+"""Pod metadata for jobs in a Kueue queue."""
 
 from dataclasses import replace
 
@@ -38,17 +38,17 @@ def test_without_evaluation_the_group_is_the_clients():
     assert metadata(queued(evaluation={"modes": []}), CLIENT)["annotations"][TOTAL] == "3"
 
 
-def test_neither_the_aggregator_nor_a_job_in_no_queue_has_any_of_that():
+def test_aggregators_and_unqueued_jobs_have_no_queue_metadata():
     for found in (metadata(queued(), AGGREGATOR), metadata(queued(labels={PRIORITY: "high"}), CLIENT)):
         assert not any("kueue" in key for key in [*found["labels"], *found.get("annotations", {})])
 
 
-def test_clients_that_take_turns_are_admitted_one_by_one():
+def test_on_demand_clients_are_admitted_individually():
     found = metadata(queued(clientPods="PerRound"), CLIENT)
     assert (found["labels"][QUEUE], GROUP in found["labels"], "annotations" in found) == ("team-a", False, False)
 
 
-def test_a_template_may_say_otherwise_and_keeps_its_own_annotations():
+def test_a_template_can_override_defaults_and_keeps_its_annotations():
     template = {"metadata": {"labels": {QUEUE: "other"}, "annotations": {"mine": "x", TOTAL: "9"}}}
     found = metadata(queued(group={"template": template}), CLIENT)
     assert found["labels"][QUEUE] == "other"
@@ -61,7 +61,7 @@ def test_the_longest_name_of_a_job_fits_into_the_name_of_its_group():
     assert len(metadata(long, replace(CLIENT, pod_group=10**10 - 1))["labels"][GROUP]) <= 63
 
 
-def test_what_is_built_is_what_is_read_again():
+def test_queue_metadata_round_trips():
     pod = build_pod(queued(), replace(CLIENT, pod_group=1764380453), SETTINGS)
     pod["metadata"]["uid"] = "u"
     assert view(pod).pod_group == 1764380453

@@ -26,7 +26,7 @@ def test_servers_fetch_the_jobs_model_from_its_aggregator_and_read_no_data():
     assert config.model_digest == chain_digest(4)
 
 
-def test_the_selector_is_the_jobs_own_and_its_pods_are_none_of_the_trainings():
+def test_the_selector_is_job_specific_and_excludes_training_pods():
     found, service, policy = deployment(), server_service(a_job(), SERVING), server_policy(a_job())
     selector = {"fedjob.dev/job-uid": UID, "fedjob.dev/role": "server"}
     assert found["spec"]["selector"]["matchLabels"] == selector
@@ -49,7 +49,7 @@ def test_servers_are_restricted_as_all_pods_are_and_keep_running():
     assert not any("gpu" in name for name in container["resources"].get("limits", {}))
 
 
-def test_they_are_what_the_evaluator_is_image_trainer_and_template():
+def test_servers_use_the_evaluators_image_trainer_and_template():
     template = {
         "metadata": {"labels": {"team": "a", "fedjob.dev/role": "client"}},
         "spec": {"containers": [{"name": "client", "env": [{"name": "PYTHONPATH", "value": "/own"}]}]},
@@ -63,6 +63,6 @@ def test_they_are_what_the_evaluator_is_image_trainer_and_template():
     assert pod["metadata"]["labels"]["fedjob.dev/role"] == "server", "whatever a template says"
 
 
-def test_a_template_that_takes_our_container_away_is_refused():
+def test_a_template_that_removes_the_main_container_is_rejected():
     with pytest.raises(ValueError, match="the container client is missing"):
         deployment(evaluation={"template": {"spec": {"containers": None}}})

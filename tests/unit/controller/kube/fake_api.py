@@ -1,4 +1,4 @@
-"""An API server in memory: names, unique ids, versions and refusals as the real one has them."""
+"""An in-memory API server with realistic names, UIDs, versions and errors."""
 
 import copy
 from collections import Counter
@@ -47,14 +47,14 @@ class FakeApi:
         self._version = 100
         self._uids = 0
 
-    # Steering
+    # Test controls
 
     def fail(self, verb, error, *, times=1):
-        """Let the next requests with a verb fail."""
+        """Make the next requests with this verb fail."""
         self.failures.setdefault(verb, []).extend([error] * times)
 
     def put(self, kind, document):
-        """Put an object in place as somebody else would."""
+        """Store an object as an external writer would."""
         return self._store(kind, self._copy(document))
 
     def find(self, kind, name):

@@ -1,4 +1,4 @@
-"""Pods as the API server holds them, in the moments of their lives."""
+"""Pod documents at each stage of the pod lifecycle."""
 
 from fedjob_operator.adapters.kube.documents import JobKey
 from fedjob_operator.core.observed import PodRole
@@ -59,7 +59,7 @@ def pod(role=PodRole.CLIENT, index=3, ordinal=0, *, job_uid=JOB_UID, uid=POD_UID
 
 
 def scheduled(role=PodRole.CLIENT, *, state, ready=False, last=None, restarts=0, phase=None, ip="10.244.0.7", **more):
-    """A pod with a node, whose program is in a state."""
+    """Build a scheduled pod with the given container state."""
     name = "aggregator" if role is PodRole.AGGREGATOR else "client"
     running = "running" in state
     status = {

@@ -1,4 +1,4 @@
-"""The pods as last seen, whatever order watch, lists and our own requests arrive in."""
+"""The pod cache under any ordering of watch events, lists and responses."""
 
 import copy
 
@@ -35,7 +35,7 @@ def test_an_event_without_changes_triggers_no_wakeup(cache, woken):
     assert woken == [JOB]
 
 
-def test_what_is_gone_stays_gone_although_older_news_arrives_late(cache, woken):
+def test_a_late_event_does_not_restore_a_deleted_pod(cache, woken):
     cache.replace([numbered(0)], mark=cache.mark())
     cache.remove("uid-0")
     cache.put(numbered(0, ready))
@@ -50,7 +50,7 @@ def test_a_response_does_not_overwrite_newer_watch_events(cache):
     assert places(cache) == [(0, PodPhase.READY)]
 
 
-def test_a_list_brings_what_the_watch_lost(cache, woken):
+def test_a_list_recovers_missed_watch_events(cache, woken):
     cache.put(numbered(0))
     cache.put(numbered(1))
     woken.clear()
@@ -68,7 +68,7 @@ def test_a_list_does_not_overwrite_newer_watch_events(cache):
     assert places(cache) == [(0, PodPhase.READY), (1, PodPhase.STARTING)]
 
 
-def test_a_list_that_says_nothing_new_wakes_nobody(cache, woken):
+def test_an_unchanged_list_triggers_no_wakeup(cache, woken):
     assert not cache.listed.is_set()
     cache.replace([], mark=cache.mark())
     assert cache.listed.is_set()
@@ -99,7 +99,7 @@ def test_a_pod_that_the_job_does_not_control_is_never_its_own(cache, foreign):
     assert cache.pods() == ()
 
 
-def test_a_pod_without_room_is_known_until_it_has_some_or_is_gone(cache):
+def test_an_unschedulable_pod_is_tracked_until_scheduled_or_deleted(cache):
     words = "0/3 nodes are available: 3 Insufficient cpu."
     condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": words}
     unplaced = pod(index=0, uid="uid-0", status={"phase": "Pending", "conditions": [condition]})

@@ -10,7 +10,7 @@ from fedjob_operator.service import own_namespace
 
 @pytest.fixture
 def asked(monkeypatch):
-    """Settings that the operator was started with; nothing is started."""
+    """Capture the operator's settings without starting it."""
     found = []
 
     async def run(settings):
@@ -44,19 +44,19 @@ def test_every_setting_comes_from_the_environment_too(asked):
     assert (settings.reach, settings.health_port, settings.metrics_port) == ("api-proxy", 0, 9999)
 
 
-def test_two_on_one_machine_are_two(asked):
+def test_two_operators_on_one_machine_have_distinct_identities(asked):
     start()
     start()
     assert asked[0].identity != asked[1].identity
 
 
 @pytest.mark.parametrize("flags", [["--reach", "by-foot"], ["--health-port", "70000"], ["--jobs", "{"], ["extra"]])
-def test_what_makes_no_sense_is_refused_before_anything_starts(asked, flags):
+def test_invalid_settings_are_rejected_before_startup(asked, flags):
     assert start(*flags).exit_code == 2
     assert asked == []
 
 
-def test_a_misspelt_setting_of_jobs_is_named():
+def test_a_misspelt_setting_of_jobs_is_reported():
     assert 'client.imge: unknown field; did you mean "image"?' in start("--jobs", '{"client": {"imge": "x"}}').output
 
 
@@ -71,7 +71,7 @@ def test_a_missing_requirement_gives_a_one_line_error(monkeypatch, error):
     assert (result.exit_code, result.output) == (1, f"Error: {error}\n")
 
 
-def test_the_namespace_is_that_of_the_pod(tmp_path):
+def test_the_namespace_defaults_to_the_pods_namespace(tmp_path):
     file = tmp_path / "namespace"
     assert own_namespace(file) == "default"
     file.write_text("ops\n")

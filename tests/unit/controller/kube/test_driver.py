@@ -1,4 +1,4 @@
-"""One job driven on a cluster: what is known before it begins, and how its view of the cluster stays true."""
+"""The driver of one job: initial sync, and keeping its view of the cluster current."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -55,7 +55,7 @@ async def driving(*, prepared=lambda _: None):
 
 
 @within(driving)
-async def test_a_job_gets_its_pods_and_says_so(world):
+async def test_a_job_creates_and_reports_its_pods(world):
     await asyncio.sleep(5)
     assert world.pods() == ["mnist-aggregator-0-0"] + [f"mnist-client-{index}-0" for index in range(3)]
     assert world.driver.store.job.status.phase is Phase.STARTING
@@ -78,7 +78,7 @@ async def test_nothing_is_done_before_the_jobs_pods_are_known():
 
 
 @within(driving)
-async def test_a_pod_whose_deletion_the_watch_lost_is_made_again_in_time(world):
+async def test_a_pod_is_recreated_after_a_missed_deletion_event(world):
     await asyncio.sleep(5)
     world.api.remove(PODS, "mnist-client-1-0")
     await asyncio.sleep(drivers.REFRESH_SECONDS + drivers.RETRY_SECONDS + 5)
@@ -86,7 +86,7 @@ async def test_a_pod_whose_deletion_the_watch_lost_is_made_again_in_time(world):
 
 
 @within(driving)
-async def test_it_is_made_again_soon_where_a_gap_was_heard_of(world):
+async def test_a_pod_is_recreated_promptly_after_a_watch_gap(world):
     await asyncio.sleep(5)
     world.api.remove(PODS, "mnist-client-1-0")
     world.driver.refresh_soon()
@@ -95,7 +95,7 @@ async def test_it_is_made_again_soon_where_a_gap_was_heard_of(world):
 
 
 @within(driving)
-async def test_a_service_that_somebody_deleted_is_made_again_in_time(world):
+async def test_a_deleted_service_is_recreated(world):
     await asyncio.sleep(5)
     world.api.remove(SERVICES, "mnist-aggregator")
     await asyncio.sleep(drivers.REFRESH_SECONDS + drivers.RETRY_SECONDS)
@@ -103,7 +103,7 @@ async def test_a_service_that_somebody_deleted_is_made_again_in_time(world):
 
 
 @within(driving)
-async def test_a_job_that_hears_of_gap_after_gap_does_not_list_all_the_time(world):
+async def test_repeated_watch_gaps_do_not_cause_constant_listing(world):
     before = world.api.counts["list", "pods"]
     for _ in range(100):
         world.driver.refresh_soon()
@@ -112,7 +112,7 @@ async def test_a_job_that_hears_of_gap_after_gap_does_not_list_all_the_time(worl
 
 
 @within(driving)
-async def test_a_job_whose_deletion_the_watch_lost_ends_in_time(world):
+async def test_a_job_ends_after_a_missed_deletion_event(world):
     await asyncio.sleep(5)
     world.api.remove(JOBS, KEY.name)
     await asyncio.sleep(drivers.REFRESH_SECONDS + drivers.RETRY_SECONDS + 5)
@@ -121,7 +121,7 @@ async def test_a_job_whose_deletion_the_watch_lost_ends_in_time(world):
 
 
 @within(driving)
-async def test_a_job_at_rest_costs_next_to_nothing(world):
+async def test_an_idle_job_makes_few_requests(world):
     await asyncio.sleep(200)
     before = world.api.counts.copy()
     await asyncio.sleep(600)
@@ -130,7 +130,7 @@ async def test_a_job_at_rest_costs_next_to_nothing(world):
 
 
 @within(driving)
-async def test_an_api_server_that_does_not_answer_is_waited_for(world):
+async def test_the_driver_waits_for_an_unresponsive_api_server(world):
     await asyncio.sleep(5)
     for verb in ("get", "list", "patch", "create", "delete"):
         world.api.fail(verb, unavailable(), times=40)

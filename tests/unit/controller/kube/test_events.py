@@ -20,13 +20,13 @@ def told(after, before):
     return [(item.reason, item.message, item.is_warning) for item in changes(after, before)]
 
 
-def test_a_phase_is_told():
+def test_a_phase_change_emits_an_event():
     after = status(message="round 1 is open")
     assert told(after, status(Phase.STARTING)) == [("RoundInProgress", "Starting -> Running: round 1 is open", False)]
 
 
 @pytest.mark.parametrize("phase", [Phase.FAILED, Phase.WAITING_FOR_CLIENTS])
-def test_a_phase_that_needs_somebody_is_a_warning(phase):
+def test_a_phase_that_needs_attention_is_a_warning(phase):
     [(reason, _, is_warning)] = told(status(phase, Reason.QUORUM_LOST, "too few"), status())
     assert (reason, is_warning) == ("QuorumLost", True)
 
@@ -37,7 +37,7 @@ def test_a_reason_that_needs_attention_is_reported_without_a_phase_change():
     assert told(after, before) == [("Unschedulable", "0/1 nodes are available", True)]
 
 
-def test_rounds_that_go_their_way_are_not_told():
+def test_normal_rounds_emit_no_events():
     evaluating = status(reason=Reason.EVALUATING, current_round=CurrentRound(number=3))
     opened = status(reason=Reason.ROUND_IN_PROGRESS, current_round=CurrentRound(number=4))
     assert told(evaluating, opened) == told(opened, evaluating) == []
@@ -52,14 +52,14 @@ def test_lost_clients_are_named_unless_they_are_very_many():
 
 
 @pytest.mark.parametrize("change", [{"attempt": 2}, {"redraw": 1, "attempt": 2}])
-def test_a_round_that_is_tried_again_is_told(change):
+def test_a_round_retry_emits_an_event(change):
     [(reason, message, _)] = told(
         status(current_round=CurrentRound(number=3, **change)), status(current_round=CurrentRound(number=3))
     )
     assert (reason, "retrying round 3: attempt 2" in message) == ("RoundRetried", True)
 
 
-def test_what_happened_once_has_one_name():
+def test_the_same_occurrence_gets_the_same_event_name():
     job = JobBuilder().build()
     [change] = changes(status(Phase.FAILED, Reason.QUORUM_LOST, "x" * 5000), status())
     one, again = event(job, change, "op-1", at(0)), event(job, change, "op-2", at(7))
@@ -82,7 +82,7 @@ class Telling:
 
 
 @pytest.mark.parametrize("error", [unavailable(), refused("not in a namespace that is being terminated")])
-async def test_one_that_cannot_be_written_is_dropped_and_the_next_one_written(error):
+async def test_a_failed_event_is_dropped_and_the_next_is_written(error):
     telling = Telling()
     telling.api.fail("create", error)
     telling.tell("a")

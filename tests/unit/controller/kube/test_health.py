@@ -55,7 +55,7 @@ def heart(clock, unsettled=0.0, deaf=0.0):
     return Heart(unsettled=lambda: unsettled, deaf=lambda: deaf, monotonic=clock)
 
 
-def test_a_loop_that_turns_is_alive_and_one_that_does_not_is_dead():
+def test_liveness_depends_on_a_running_event_loop():
     clock = Clock()
     beating = heart(clock)
     clock.seconds += LOOP_SECONDS
@@ -64,7 +64,7 @@ def test_a_loop_that_turns_is_alive_and_one_that_does_not_is_dead():
     assert beating.verdict() == ProbeResult(ok=False, message="the event loop has been blocked for 31 s")
 
 
-async def test_the_heart_beats_while_the_loop_turns():
+async def test_the_heartbeat_continues_while_the_loop_runs():
     clock = Clock()
     beating = heart(clock)
     clock.seconds += 1000

@@ -22,7 +22,7 @@ NODE_AT = EPOCH.isoformat()
 
 
 def creating(index=0, role=PodRole.CLIENT, *, sandbox="False", code=CREATING, **more):
-    """A pod that was given its node when the test's clock began."""
+    """Build a pod that was scheduled when the test clock started."""
     document = waiting(code, role=role, index=index, uid=f"uid-{role}-{index}", **more)
     document["status"]["conditions"] = [
         condition("PodScheduled", "True", lastTransitionTime=NODE_AT),
@@ -45,7 +45,7 @@ def event(message=MISSING, *, about="uid-client-0", reason="FailedMount", last="
 
 
 @pytest.mark.parametrize("code", [CREATING, "PodInitializing"])
-def test_a_pod_with_a_node_and_no_container_is_held_up_since_it_has_the_node(code):
+def test_a_pod_without_a_container_is_blocked_since_it_was_scheduled(code):
     assert held_up(creating(code=code)).since == EPOCH
 
 
@@ -62,23 +62,23 @@ def test_a_pod_with_a_node_and_no_container_is_held_up_since_it_has_the_node(cod
     ],
     ids=["new", "ready", "ended", "says-why", "pulls", "is-stopping", "broken"],
 )
-def test_other_pods_are_not(document):
+def test_other_pods_are_not_blocked(document):
     assert held_up(document) is None
 
 
 @pytest.mark.parametrize("reason", ["FailedMount", "FailedAttachVolume", "FailedMapVolume"])
-def test_the_words_of_whoever_mounts_volumes_are_passed_on(reason):
+def test_volume_mount_messages_are_passed_on(reason):
     assert waiting_from_events([event(reason=reason)]) == Cause(
         reason=Reason.VOLUME_MOUNT_FAILED, message=f"{reason}: {MISSING}"
     )
 
 
-def test_a_pod_without_a_sandbox_says_why_too():
+def test_a_sandbox_failure_is_reported():
     found = waiting_from_events([event('no runtime for "kata"', reason="FailedCreatePodSandBox")])
     assert found == Cause(reason=Reason.CONTAINER_CANNOT_RUN, message='FailedCreatePodSandBox: no runtime for "kata"')
 
 
-def test_the_newest_warning_counts_and_one_that_only_sums_up_does_not():
+def test_the_newest_warning_is_used_and_summaries_are_ignored():
     older = event("secret first is missing", last="2026-01-01T00:01:00Z")
     newer = event("secret second is missing", last=None, series={"lastObservedTime": "2026-01-01T00:02:00.000000Z"})
     summary = event("Unable to attach or mount volumes: unmounted volumes=[s]", last="2026-01-01T00:03:00Z")
@@ -91,11 +91,11 @@ def test_the_newest_warning_counts_and_one_that_only_sums_up_does_not():
     [[], [event(reason="BackOff")], [{"reason": 7, "message": {}}], [{}]],
     ids=["none", "another", "broken", "empty"],
 )
-def test_events_that_say_nothing_about_it_are_no_answer(events):
+def test_unrelated_events_are_ignored(events):
     assert waiting_from_events(events) is None
 
 
-def test_words_of_a_peer_are_bounded_and_harmless():
+def test_peer_messages_are_bounded_and_sanitized():
     found = waiting_from_events([event("\x1b[31mred" + "x" * 100_000)])
     assert len(found.message) <= 1024
     assert "\x1b" not in found.message
@@ -115,7 +115,7 @@ class World:
         return next(view.waiting for view in self.cache.pods() if (view.role, view.index) == (role, index))
 
     def asked(self):
-        """Unique ids of the pods that Events were listed of, in order."""
+        """Return the UIDs of the pods whose Events were listed, in order."""
         return [what.split(",")[0].split("=")[1] for verb, kind, what in self.api.calls if (verb, kind) == LIST]
 
 
@@ -133,7 +133,7 @@ async def watching(*documents):
 
 
 @within(watching, creating())
-async def test_a_pod_that_takes_its_time_is_asked_about_only_after_a_while(world):
+async def test_a_slow_pod_is_queried_only_after_a_delay(world):
     world.api.put(EVENTS, event())
     await asyncio.sleep(pods.PATIENCE.total_seconds() - 0.1)
     assert (world.asked(), world.why()) == ([], None)
@@ -142,7 +142,7 @@ async def test_a_pod_that_takes_its_time_is_asked_about_only_after_a_while(world
 
 
 @within(watching)
-async def test_a_job_whose_pods_begin_asks_nothing(world):
+async def test_pods_that_start_normally_are_not_queried(world):
     for second in range(30):
         await asyncio.sleep(1)
         world.cache.put(creating(second))
@@ -151,7 +151,7 @@ async def test_a_job_whose_pods_begin_asks_nothing(world):
 
 
 @within(watching, creating())
-async def test_only_events_about_the_very_pod_and_only_warnings_count(world):
+async def test_only_warnings_about_the_same_pod_count(world):
     world.api.put(EVENTS, event(about="uid-of-another"))
     world.api.put(EVENTS, event("mounted at last", type="Normal"))
     await asyncio.sleep(11)
@@ -159,14 +159,14 @@ async def test_only_events_about_the_very_pod_and_only_warnings_count(world):
 
 
 @within(watching, *(creating(index) for index in range(50)))
-async def test_events_are_listed_at_most_every_quarter_of_a_minute_however_many_pods_are_held_up(world):
+async def test_events_are_listed_at_most_every_15_seconds_for_any_number_of_blocked_pods(world):
     await asyncio.sleep(10 + 10 * pods.PAUSE_SECONDS - 1)
     assert len(world.asked()) == 10 * pods.PODS_PER_LOOK
     assert len(set(world.asked())) == 10 * pods.PODS_PER_LOOK, "each has its turn"
 
 
 @within(watching, creating())
-async def test_a_pod_that_stays_held_up_is_asked_about_less_and_less_often(world):
+async def test_a_blocked_pod_is_queried_with_backoff(world):
     await asyncio.sleep(3600)
     assert len(world.asked()) <= 25
     world.api.put(EVENTS, event())
@@ -175,7 +175,7 @@ async def test_a_pod_that_stays_held_up_is_asked_about_less_and_less_often(world
 
 
 def unbound(*conditions):
-    """An aggregator whose claim has no volume."""
+    """Build an aggregator pod with an unbound claim."""
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "c"}}
     status = {"phase": "Pending", "conditions": list(conditions)}
     return pod(PodRole.AGGREGATOR, 0, uid="uid-a", spec={"volumes": [volume]}, status=status)
@@ -200,7 +200,7 @@ async def test_a_pod_whose_claim_has_no_volume_names_the_claim_and_its_message(c
 
 
 @within(watching, unbound())
-async def test_a_claim_that_is_gone_or_has_its_volume_is_no_news(world):
+async def test_a_deleted_or_bound_claim_is_not_reported(world):
     await asyncio.sleep(11)
     assert world.why(0, PodRole.AGGREGATOR) is None
     world.api.put(CLAIMS, {"metadata": {"name": "c", "namespace": "lab"}, "status": {"phase": "Bound"}})
@@ -210,7 +210,7 @@ async def test_a_claim_that_is_gone_or_has_its_volume_is_no_news(world):
 
 
 @in_virtual_time
-async def test_the_aggregator_is_asked_about_first():
+async def test_the_aggregator_is_queried_first():
     aggregator = creating(0, PodRole.AGGREGATOR)
     async with watching(*(creating(index) for index in range(5)), aggregator) as world:
         await asyncio.sleep(11)
@@ -241,7 +241,7 @@ async def test_the_reason_survives_pod_updates_and_clears_when_no_longer_reporte
 
 
 @within(watching, creating())
-async def test_what_is_found_out_wakes_the_job_once(world):
+async def test_a_new_reason_wakes_the_job_once(world):
     world.api.put(EVENTS, event())
     await asyncio.sleep(9)
     before = world.woken
@@ -251,7 +251,7 @@ async def test_what_is_found_out_wakes_the_job_once(world):
 
 @pytest.mark.parametrize("error", [unavailable(), refused("events is forbidden")], ids=["unavailable", "refused"])
 @within(watching, creating())
-async def test_events_that_cannot_be_listed_are_asked_for_again(world, error):
+async def test_a_failed_event_list_is_retried(world, error):
     world.api.put(EVENTS, event())
     world.api.fail("list", error)
     await asyncio.sleep(11)

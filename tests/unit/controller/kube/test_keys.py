@@ -1,4 +1,4 @@
-"""The operator's key, and the keys of jobs that follow from it."""
+"""The operator's key and the job keys derived from it."""
 
 import asyncio
 import base64
@@ -30,7 +30,7 @@ async def test_the_key_is_made_at_the_first_start_and_read_afterwards():
     assert await operator_key(api, "ops", "key", OTHER) == KEY
 
 
-async def test_of_two_that_start_at_once_the_faster_ones_key_counts():
+async def test_the_first_key_wins_when_two_operators_start_concurrently():
     api = FakeApi()
     get = api.get
 
@@ -45,7 +45,7 @@ async def test_of_two_that_start_at_once_the_faster_ones_key_counts():
 
 
 @pytest.mark.parametrize("data", [None, {}, {"key": "!!"}, {"key": base64.b64encode(b"short").decode()}, {"key": 7}])
-async def test_a_secret_without_a_key_is_said_to_be_one(data):
+async def test_a_secret_without_a_key_is_reported(data):
     api = FakeApi()
     api.put(SECRETS, secret(data))
     with pytest.raises(KeyUnusableError, match=r"Secret ops/key has no 'key' of at least 32 bytes; delete it"):

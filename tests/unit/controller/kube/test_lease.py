@@ -1,4 +1,4 @@
-"""The Lease: one holder at a time, and what happens when it goes silent."""
+"""The Lease: mutual exclusion and failover."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -96,7 +96,7 @@ async def test_only_the_holder_can_release_the_lease():
 
 
 @in_virtual_time
-async def test_the_process_that_follows_in_the_same_pod_goes_on_at_once():
+async def test_a_restarted_process_in_the_same_pod_resumes_immediately():
     async with operators("pod-1") as (api, first):
         await first.die()
         async with operators("pod-1", api=api) as (_, again):
@@ -105,7 +105,7 @@ async def test_the_process_that_follows_in_the_same_pod_goes_on_at_once():
 
 
 @in_virtual_time
-async def test_a_holder_that_cannot_renew_stands_down_before_anybody_else_may_begin():
+async def test_a_holder_that_cannot_renew_steps_down_before_another_can_take_over():
     async with operators("a") as (api, first):
         await asyncio.sleep(30)
         renewed = asyncio.get_running_loop().time()
@@ -130,7 +130,7 @@ async def test_a_holder_that_cannot_renew_stands_down_before_anybody_else_may_be
     ],
 )
 @in_virtual_time
-async def test_the_holder_goes_on(failures):
+async def test_the_holder_keeps_the_lease(failures):
     async with operators("a") as (api, first):
         await asyncio.sleep(30)
         for verb, (error, times) in failures.items():
@@ -140,7 +140,7 @@ async def test_the_holder_goes_on(failures):
 
 
 @in_virtual_time
-async def test_an_api_server_that_hangs_is_one_that_does_not_answer():
+async def test_a_hanging_api_server_counts_as_unavailable():
     async with operators("a") as (api, first):
 
         async def hang(*_):
@@ -163,7 +163,7 @@ async def test_a_holder_replaced_during_renewal_stands_down():
 
 
 @in_virtual_time
-async def test_of_two_that_find_none_only_one_makes_it():
+async def test_only_one_of_two_candidates_creates_the_lease():
     async with operators() as (api,):
         one, other = Operator(api, "a"), Operator(api, "b")
         one.start()
@@ -173,7 +173,7 @@ async def test_of_two_that_find_none_only_one_makes_it():
 
 
 @in_virtual_time
-async def test_until_the_first_answer_nobody_knows():
+async def test_the_holder_is_unknown_until_the_first_response():
     api = FakeApi()
     api.fail("get", unavailable(), times=LONG)
     async with operators("a", api=api) as (_, first):
@@ -202,7 +202,7 @@ class Stuck(Operator):
 
 
 @in_virtual_time
-async def test_a_change_of_the_holder_that_does_not_end_is_unsettled():
+async def test_a_stalled_handover_is_unsettled():
     async with operators() as (api,):
         stuck = Stuck(api, "a")
         stuck.start()

@@ -12,7 +12,7 @@ def nested(levels, inner="1"):
 
 
 @pytest.mark.parametrize("levels", [2_000, 9_900, 10_002])
-def test_what_is_too_deep_is_left_out_and_the_rest_stays(levels):
+def test_only_overly_nested_values_are_dropped(levels):
     raw = b'{"metadata": {"name": "j"}, "spec": ' + nested(levels) + b', "status": {"phase": "Pending"}}'
     document = json.loads(cut(raw))
     assert (document["metadata"], document["status"]) == ({"name": "j"}, {"phase": "Pending"})

@@ -93,7 +93,7 @@ def with_standbys():
     return job(aggregator={"replicas": 3})
 
 
-async def test_the_volume_of_an_aggregator_with_standbys_is_made_again_with_its_next_pod(api, place):
+async def test_the_volume_of_an_aggregator_with_standbys_is_recreated_with_its_next_pod(api, place):
     await place.pods.create(with_standbys(), AGGREGATOR)
     claim = api.find(CLAIMS, "job-22222222-aggregator-0")
     await api.delete(CLAIMS, "lab", "job-22222222-aggregator-0", uid=claim["metadata"]["uid"])
@@ -106,7 +106,7 @@ def owners(api, index=0):
     return [reference["uid"] for reference in claim["metadata"].get("ownerReferences", [])]
 
 
-async def test_a_volume_goes_with_its_job_until_it_is_to_hold_a_round(api, place):
+async def test_a_volume_is_owned_by_its_job_until_it_stores_a_round(api, place):
     await place.pods.create(job(), AGGREGATOR)
     assert owners(api) == [NEW]
     api.find(CLAIMS, "job-22222222-aggregator-0")["metadata"]["ownerReferences"].append({"uid": "somebody else's"})
@@ -120,7 +120,7 @@ async def test_a_volume_goes_with_its_job_until_it_is_to_hold_a_round(api, place
     assert len(api.calls) == calls, "once is enough"
 
 
-async def test_a_volume_that_is_to_be_deleted_stays_the_jobs(api, place):
+async def test_a_volume_marked_for_deletion_stays_owned_by_the_job(api, place):
     owned = job(aggregator={"storage": {"retentionPolicy": {"whenDeleted": "Delete"}}})
     await place.pods.create(owned, AGGREGATOR)
     await place.pods.keep_volumes(owned)
@@ -128,12 +128,12 @@ async def test_a_volume_that_is_to_be_deleted_stays_the_jobs(api, place):
 
 
 @pytest.mark.parametrize("begun", [JobBuilder().in_round(1, 0), JobBuilder().committed(1)])
-async def test_a_volume_that_is_made_after_round_1_was_begun_is_nobodys(api, place, begun):
+async def test_a_volume_created_after_round_1_started_has_no_owner(api, place, begun):
     await place.pods.create(job().model_copy(update={"status": begun.status}), AGGREGATOR)
     assert owners(api) == []
 
 
-async def test_no_pod_is_made_on_a_volume_that_is_going_away(api, place):
+async def test_no_pod_is_created_on_a_terminating_volume(api, place):
     await place.pods.create(with_standbys(), AGGREGATOR)
     api.find(CLAIMS, "job-22222222-aggregator-0")["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     with pytest.raises(CallError, match="is still being deleted"):
@@ -149,7 +149,7 @@ async def test_deleted_objects_are_recreated_for_the_next_pod(api, place):
 
 
 @pytest.mark.parametrize("kind", [SERVICES, PODS], ids=lambda kind: kind.plural)
-async def test_what_is_the_old_jobs_is_waited_for(api, place, kind):
+async def test_creation_waits_for_objects_of_the_old_job(api, place, kind):
     await Place(api, OLD).pods.create(job(OLD), AGGREGATOR)
     for left in (SERVICES, PODS):
         if left is not kind:
@@ -164,7 +164,7 @@ async def test_what_is_the_old_jobs_is_waited_for(api, place, kind):
     assert place.view() != []
 
 
-async def test_a_service_of_somebody_else_is_named_as_such(api, place):
+async def test_a_service_with_another_owner_is_reported(api, place):
     api.put(SERVICES, {"metadata": {"name": "job-aggregator", "namespace": "lab"}})
     with pytest.raises(
         CallError, match=r"services/job-aggregator belongs to another owner: delete it, or rename the job"
@@ -194,7 +194,7 @@ POLICY = 'pods "x" is forbidden: violates PodSecurity "restricted:latest": allow
         (unavailable(), None),
     ],
 )
-async def test_why_a_pod_was_not_made(api, place, error, code):
+async def test_pod_creation_failures_are_reported(api, place, error, code):
     await place.pods.create(job(), AGGREGATOR)
     api.fail("create", error)
     with pytest.raises(CallError) as caught:
@@ -208,7 +208,7 @@ async def test_why_a_pod_was_not_made(api, place, error, code):
 # Deleting
 
 
-async def test_a_pod_that_takes_its_time_is_stopping_until_it_is_gone():
+async def test_a_slowly_terminating_pod_is_stopping_until_it_is_gone():
     place = Place(FakeApi(graceful=True))
     await place.pods.create(job(), CLIENT)
     await place.pods.delete(DeletePod(pod=place.pods.pods()[0]))
@@ -229,7 +229,7 @@ async def test_another_pod_under_that_name_is_left_alone(api, place):
 
 
 @pytest.mark.parametrize("error", [unavailable(), refused("no")])
-async def test_a_pod_that_cannot_be_deleted_now_is_tried_again(api, place, error):
+async def test_a_pod_that_cannot_be_deleted_now_is_retried(api, place, error):
     await place.pods.create(job(), CLIENT)
     api.fail("delete", error)
     with pytest.raises(CallError, match="pod job-client-1-0 cannot be deleted"):
@@ -237,10 +237,10 @@ async def test_a_pod_that_cannot_be_deleted_now_is_tried_again(api, place, error
     assert place.view() == [(PodRole.CLIENT, 1, 0, PodPhase.STARTING)]
 
 
-# Looking
+# Listing
 
 
-async def test_what_cannot_be_listed_is_kept(api, place):
+async def test_a_failed_list_keeps_the_known_pods(api, place):
     await place.pods.create(job(), AGGREGATOR)
     api.fail("list", unavailable())
     with pytest.raises(ApiUnavailableError):
@@ -262,7 +262,7 @@ async def test_one_pod_of_each_kind_is_checked_and_none_is_made(api, place):
     assert api.objects == {}
 
 
-async def test_what_cannot_even_be_built_is_a_problem_of_its_template(place):
+async def test_a_build_failure_is_a_template_problem(place):
     spec = job(aggregator={"template": {"spec": {"containers": 7}}})
     assert (await place.pods.check(spec)).problem.startswith("spec.aggregator.template: ")
 
@@ -273,7 +273,7 @@ async def test_an_existing_pod_or_lack_of_capacity_does_not_invalidate_the_templ
     assert (await place.pods.check(job())).problem is None
 
 
-async def test_without_an_answer_nothing_is_known(api, place):
+async def test_the_check_is_inconclusive_without_a_response(api, place):
     api.fail("dry-run", unavailable())
     with pytest.raises(CallError, match="cannot be checked"):
         await place.pods.check(job())
@@ -286,7 +286,7 @@ def serving(replicas, **spec):
     return built.model_copy(update={"status": built.status.model_copy(update={"serving": wish})})
 
 
-async def test_servers_are_made_with_what_they_need_and_then_only_scaled(api, place):
+async def test_servers_are_created_with_their_dependencies_and_then_only_scaled(api, place):
     await place.serve(serving(2))
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 2
     assert made(api) == [
@@ -308,7 +308,7 @@ async def test_servers_of_another_job_of_the_name_are_not_touched(api, place):
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 2
 
 
-async def test_servers_run_under_no_service_account_that_is_not_allowed(api):
+async def test_servers_cannot_use_a_disallowed_service_account(api):
     place = Place(api, settings=JobSettings(service_accounts=frozenset({"good"})))
     evaluation = {"template": {"spec": {"serviceAccountName": "mighty"}}}
     with pytest.raises(CallError, match="mighty") as caught:

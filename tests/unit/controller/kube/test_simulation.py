@@ -1,8 +1,8 @@
-"""The operator's process on a cluster in memory, in virtual time, while API server and pods misbehave.
+"""The operator on an in-memory cluster, in virtual time, with API server and pod faults.
 
-Everything comes from a seed: what goes wrong, for how long, and how long each turn of the event loop takes. After each
-disturbance a new job gets its status, all others go on, and no task of a former leadership is left; at the end all jobs
-are deleted, and so is what the operator knew of them. ``make soak ARGS="--simulated-hours 10"`` does this for longer.
+A seed determines the faults, their duration and the length of each event loop iteration. After each disturbance, a new
+job must get a status, other jobs must progress, and no task from an earlier leadership may remain. Finally, deleting
+all jobs must free the operator's state for them. For a longer run, use ``make soak ARGS="--simulated-hours 10"``.
 """
 
 import asyncio
@@ -23,13 +23,13 @@ from tests.support.world.cluster import SimulatedCluster
 DISTURBANCES = 8
 JOBS = 12
 STATUS_SECONDS = 20.0
-"""How long after a disturbance a new job may be without a status."""
+"""Time limit for a new job to get a status after a disturbance."""
 PROGRESS_SECONDS = 120.0
-"""How long after it each job may take to commit a round."""
+"""Time limit for each job to commit a round after a disturbance."""
 QUIET_SECONDS = 150.0
-"""How long after jobs are deleted something may be left of them, such as connections to their pods."""
+"""Time limit for releasing the resources of deleted jobs, such as connections to their pods."""
 KNOWN_BUG_SEEDS = 30
-"""Within so many seeds the simulation finds requests that outlive their cancellation."""
+"""Number of seeds needed to find requests that outlive their cancellation."""
 
 
 def draw_weather(rng):
@@ -41,7 +41,7 @@ def draw_weather(rng):
 
 
 async def disturbed(loop, rng):
-    """Run jobs, and disturb them again and again."""
+    """Run jobs and disturb them repeatedly."""
     cluster = SimulatedCluster(loop, rng)
     operator = asyncio.create_task(cluster.operate(), name="operator")
     await recovered(cluster, "first")
@@ -75,7 +75,7 @@ async def disturbed(loop, rng):
 
 
 async def recovered(cluster, new):
-    """Apply a job, and wait until it and all others have gone on."""
+    """Apply a job and wait until all jobs have made progress."""
     before = {name: committed(status) for name, status in cluster.statuses().items()}
     cluster.apply(new, a_job().clients(2).rounds(1))
     await reached(cluster, STATUS_SECONDS, lambda: [] if cluster.statuses()[new] else [f"status of {new}"])
@@ -104,7 +104,7 @@ def committed(status):
 
 
 def remembered():
-    """Objects of the operator and of aiohttp by type."""
+    """Count operator and aiohttp objects by type."""
     gc.collect()
     kinds = (type(item) for item in gc.get_objects())
     return Counter(kind.__qualname__ for kind in kinds if str(kind.__module__).startswith(("fedjob_op", "aiohttp")))
@@ -129,19 +129,19 @@ def play(seed, scenario=disturbed):
 
 @pytest.fixture(autouse=True)
 def _silent():
-    """Log nothing: pytest keeps all records, and they the exceptions that they quote, with all that was under way."""
+    """Disable logging: pytest retains log records, which keep exceptions and their frames alive."""
     logging.disable()
     yield
     logging.disable(logging.NOTSET)
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_the_operator_goes_on_after_every_disturbance(seed):
+def test_the_operator_recovers_from_every_disturbance(seed):
     _, losses = play(seed)
     assert losses > 0
 
 
-def test_a_lost_key_is_written_back_and_costs_no_pod():
+def test_a_lost_key_is_restored_without_replacing_pods():
     async def scenario(loop, rng):
         cluster = SimulatedCluster(loop, rng)
         operator = asyncio.create_task(cluster.operate(), name="operator")
@@ -162,7 +162,7 @@ def test_a_lost_key_is_written_back_and_costs_no_pod():
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_requests_that_outlive_their_cancellation_would_be_found():
-    """Their limit in aiohttp's hands: it takes back a `cancel()` that comes in the same turn of the loop."""
+    """aiohttp's own timeout swallows a `cancel()` that arrives in the same loop iteration."""
     real = aiohttp.ClientTimeout
 
     def limited(*, total, **others):

@@ -48,11 +48,11 @@ def store(api):
 
 
 def change(api, **parts):
-    """Change the resource as somebody else would."""
+    """Change the resource as an external writer would."""
     return api.put(JOBS, {**copy.deepcopy(api.find(JOBS, "mnist")), **parts})
 
 
-async def test_what_is_written_is_read(api, store):
+async def test_a_write_can_be_read_back(api, store):
     job = await store.read()
     written = await store.write_status(job, job.status.model_copy(update={"term": 4, "phase": Phase.STARTING}))
     assert (written.status.term, written.metadata.resource_version) == (4, version_of(api.find(JOBS, "mnist")))
@@ -100,7 +100,7 @@ async def test_a_large_spec_is_refused_and_not_kept(api, store):
     assert api.find(JOBS, "mnist")["status"]["reason"] == Reason.INVALID_SPEC
 
 
-async def test_who_did_not_see_a_change_may_not_write(api, store):
+async def test_a_stale_write_is_rejected(api, store):
     job = await store.read()
     change(api, metadata={**meta(api.find(JOBS, "mnist")), "labels": {"a": "b"}})
     with pytest.raises(StatusConflictError, match="job lab/mnist changed since it was read"):
@@ -122,7 +122,7 @@ async def test_transient_read_and_write_errors_are_reported(api, store, error):
         await store.write_status(job, job.status.model_copy(update={"term": 1}))
 
 
-async def test_a_field_that_an_older_crd_drops_is_not_written_again_and_again(api, store):
+async def test_a_field_dropped_by_an_older_crd_is_not_rewritten_repeatedly(api, store):
     replace_status = api.replace_status
 
     async def pruning(kind, namespace, name, status, *, version):
@@ -168,14 +168,14 @@ async def test_a_parse_error_is_reported_once_in_the_status_with_its_field(api, 
 
 
 @pytest.mark.parametrize("error", [unavailable(), refused("no"), refused("conflict", 409)])
-async def test_that_it_cannot_be_said_changes_nothing(api, store, error):
+async def test_a_failure_to_report_a_parse_error_is_harmless(api, store, error):
     nonsense(api, rounds="many")
     api.fail("patch", error)
     with pytest.raises(UnreadableJobError):
         await store.read()
 
 
-async def test_refusals_are_written_one_after_the_other(api, monkeypatch):
+async def test_rejections_are_written_sequentially(api, monkeypatch):
     """Each costs the API server up to 8 s of processor time, and the operator has to renew its Lease meanwhile."""
     api.put(JOBS, document(spec={"rounds": "many"}))
     real, lock, at_once = api.replace_status, asyncio.Lock(), list[int]()
@@ -196,7 +196,7 @@ async def test_refusals_are_written_one_after_the_other(api, monkeypatch):
     assert at_once == [1, 1, 1]
 
 
-async def test_very_many_problems_are_not_all_listed(api, store):
+async def test_a_long_problem_list_is_truncated(api, store):
     nonsense(api, **{f"field{number}": 1 for number in range(500)})
     with pytest.raises(UnreadableJobError, match=r"and 495 more"):
         await store.read()
@@ -219,7 +219,7 @@ async def test_a_job_is_deleted_by_its_unique_id(api, store):
 
 
 @pytest.mark.parametrize("error", [unavailable(), refused("no")])
-async def test_a_job_that_cannot_be_deleted_is_tried_again(api, store, error):
+async def test_a_job_that_cannot_be_deleted_is_retried(api, store, error):
     job = await store.read()
     api.fail("delete", error)
     with pytest.raises(CallError, match="job lab/mnist cannot be deleted"):

@@ -20,14 +20,14 @@ def document(name="mnist", uid="uid-1", version="1", **more):
 
 
 class FakeDriver:
-    """Runs until it is told how to end."""
+    """A driver that runs until the test sets its outcome."""
 
     def __init__(self, key, world):
         self.key, self.world = key, world
         self.reconciler = self.cache = self
         self.heard = []
         self.ignored = 0
-        """How many cancellations it does not obey."""
+        """Number of cancellations to ignore."""
 
     def put(self, pod):
         self.heard.append(pod["metadata"]["name"])
@@ -113,7 +113,7 @@ async def test_jobs_of_other_controllers_are_left_alone(world):
 
 
 @within(leading)
-async def test_each_job_has_one_task_however_often_it_is_heard_of(world):
+async def test_each_job_has_one_task_despite_repeated_events(world):
     world.hear(document(), document(version="2"), document("other", "uid-2"))
     await settle()
     world.hear(document(version="3"))
@@ -123,7 +123,7 @@ async def test_each_job_has_one_task_however_often_it_is_heard_of(world):
 
 
 @within(leading)
-async def test_news_of_pods_are_for_their_job_only(world):
+async def test_pod_events_reach_only_their_job(world):
     world.hear(document(), document("other", "uid-2"))
     await settle()
     for uid in ("uid-2", "uid-of-a-forgotten-job"):
@@ -137,7 +137,7 @@ async def test_news_of_pods_are_for_their_job_only(world):
 
 @pytest.mark.parametrize("is_going", [False, True])
 @within(leading)
-async def test_a_job_that_is_gone_or_going_has_no_task_and_is_forgotten(world, is_going):
+async def test_a_deleted_or_terminating_job_has_no_task_and_is_forgotten(world, is_going):
     world.hear(document())
     await settle()
     going = document(metadata={"deletionTimestamp": "2026-01-01T00:00:00Z"})
@@ -173,7 +173,7 @@ async def test_a_failing_job_restarts_with_backoff_without_affecting_others(worl
 
 
 @within(leading)
-async def test_another_error_is_shown_with_where_it_comes_from_again(world, caplog):
+async def test_a_different_error_is_logged_with_a_new_traceback(world, caplog):
     world.hear(document())
     await settle()
     world.end(error=RuntimeError("boom"))
@@ -184,7 +184,7 @@ async def test_another_error_is_shown_with_where_it_comes_from_again(world, capl
 
 
 @within(leading)
-async def test_after_a_long_good_time_the_pause_is_short_again(world):
+async def test_backoff_resets_after_a_long_healthy_period(world):
     world.hear(document())
     await settle()
     world.end(error=RuntimeError("boom"), times=6)
@@ -236,7 +236,7 @@ async def test_standing_down_waits_also_for_jobs_that_are_just_ending():
 
 
 @in_virtual_time
-async def test_a_task_that_does_not_end_when_told_to_is_named():
+async def test_a_task_that_ignores_cancellation_is_reported():
     world = World()
     await world.supervisor.lead(True)
     world.hear(document(), document("other", "uid-2"))
@@ -249,7 +249,7 @@ async def test_a_task_that_does_not_end_when_told_to_is_named():
 
 
 @within(leading)
-async def test_an_event_without_a_unique_id_is_not_one(world):
+async def test_an_event_without_a_uid_is_ignored(world):
     world.hear({}, {"metadata": 7}, document(uid=""))
     await settle()
     assert world.driven == []

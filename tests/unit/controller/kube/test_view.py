@@ -1,4 +1,4 @@
-"""What a pod's document says: its phase, why it waits, why it ended, where it answers."""
+"""Parsing pod documents: phase, waiting reason, termination reason and address."""
 
 import copy
 import json
@@ -59,7 +59,7 @@ def test_a_ready_pod_answers_at_its_address(role, port):
     assert (seen.phase, seen.since, seen.url) == (PodPhase.READY, at(READY_AT), f"http://10.244.0.7:{port}")
 
 
-def test_an_address_of_the_newer_kind_is_put_in_brackets():
+def test_an_ipv6_address_is_bracketed():
     assert view(ready(ip="fd00:10:244::7")).url == f"http://[fd00:10:244::7]:{CLIENT_PORT}"
 
 
@@ -68,7 +68,7 @@ def test_an_invalid_address_is_none(address):
     assert view(ready(ip=address)).url is None
 
 
-def test_a_pod_that_was_asked_to_end_is_stopping_since_then():
+def test_a_pod_is_stopping_since_its_deletion_request():
     seen = view(ending(ready()))
     assert (seen.phase, seen.since, seen.url) == (PodPhase.STOPPING, at("2026-01-01T00:02:00Z"), None)
 
@@ -88,7 +88,7 @@ def test_a_pod_that_ended_and_is_kept_by_a_finalizer(document, finalizers, is_ke
     assert view(document).is_kept == is_kept
 
 
-def test_a_program_started_again_in_its_place_is_another_incarnation():
+def test_a_restarted_container_is_a_new_incarnation():
     first = view(ready(PodRole.AGGREGATOR))
     last = {"terminated": ended(137, "OOMKilled")}
     between = view(
@@ -191,7 +191,7 @@ def left(reason, message):
         ),
     ],
 )
-def test_why_a_program_ended(document, reason, words):
+def test_the_container_termination_reason_is_reported(document, reason, words):
     seen = view(document)
     assert (seen.phase, seen.since, seen.url, seen.waiting) == (PodPhase.EXITED, at(ENDED), None, None)
     assert seen.exit.reason is reason
@@ -227,20 +227,20 @@ def failed(reason, message, **more):
         (failed("DeadlineExceeded", "Pod was active too long"), Reason.CRASHED, "DeadlineExceeded: Pod was active"),
     ],
 )
-def test_why_a_pod_ended_without_its_program(document, reason, words):
+def test_the_pod_termination_reason_is_reported(document, reason, words):
     seen = view(document)
     assert seen.phase is PodPhase.EXITED
     assert seen.exit.reason is reason
     assert words in seen.exit.message
 
 
-def test_a_failed_init_container_is_named():
+def test_a_failed_init_container_is_reported():
     document = waiting("PodInitializing", phase="Failed")
     document["status"]["initContainerStatuses"] = [{"name": "fetch", "state": {"terminated": ended(4)}}]
     assert view(document).exit == Cause(reason=Reason.CRASHED, message="container fetch: exit code 4")
 
 
-def test_a_client_whose_program_ended_is_over_although_another_container_goes_on():
+def test_a_client_has_ended_even_if_a_sidecar_keeps_running():
     assert view(terminated(1, phase="Running")).phase is PodPhase.EXITED
 
 
@@ -257,7 +257,7 @@ def test_a_client_whose_program_ended_is_over_although_another_container_goes_on
         '{"reason": "TrainerError", "message": "a"}' + " " * 10_000,
     ],
 )
-def test_a_program_cannot_make_up_its_end(message):
+def test_a_program_cannot_forge_its_termination_reason(message):
     end = view(terminated(1, message=message)).exit
     assert end.reason is Reason.CRASHED
     assert len(end.message) < 1100
@@ -282,7 +282,7 @@ def test_program_messages_are_safe_for_a_terminal():
         (ending(terminated(1, gpus=2)), 0),
     ],
 )
-def test_gpus_are_held_from_the_moment_of_a_node_to_the_end(document, held):
+def test_gpus_are_held_from_scheduling_to_termination(document, held):
     assert view(document).gpus_held == held
 
 
@@ -305,7 +305,7 @@ def without(part, name):
         pod(index="²"),
     ],
 )
-def test_a_pod_that_is_not_of_a_job_is_none(document):
+def test_a_pod_without_a_job_is_none(document):
     assert view(document) is None
 
 
@@ -322,7 +322,7 @@ PATHS = [
 
 
 @given(st.sampled_from([ready(), terminated(1), waiting("ErrImagePull"), pod()]), st.sampled_from(PATHS), JSON)
-def test_no_document_breaks_it(document, path, value):
+def test_parsing_tolerates_any_document(document, path, value):
     document = copy.deepcopy(document)
     *outer, last = path
     inner = document
@@ -333,14 +333,14 @@ def test_no_document_breaks_it(document, path, value):
 
 
 @given(JSON, st.sampled_from(["state", "lastState", "restartCount", "name"]))
-def test_no_status_of_a_container_breaks_it(value, key):
+def test_parsing_tolerates_any_container_status(value, key):
     document = copy.deepcopy(terminated(1))
     document["status"]["containerStatuses"][0][key] = value
     view(document)
 
 
 @given(JSON, st.sampled_from(["exitCode", "reason", "message", "finishedAt"]))
-def test_no_end_of_a_container_breaks_it(value, key):
+def test_parsing_tolerates_any_container_termination(value, key):
     document = copy.deepcopy(terminated(1))
     document["status"]["containerStatuses"][0]["state"]["terminated"][key] = value
     seen = view(document)
@@ -348,7 +348,7 @@ def test_no_end_of_a_container_breaks_it(value, key):
     assert seen.exit is not None
 
 
-# Nodes that are lost
+# Lost nodes
 
 
 def lost_node(**more):
@@ -362,7 +362,7 @@ def lost_node(**more):
     return document
 
 
-def test_a_pod_whose_node_is_lost_says_so():
+def test_a_lost_node_is_reported():
     seen = view(lost_node())
     assert seen.phase is PodPhase.STARTING
     assert seen.waiting == Cause(reason=Reason.NODE_UNREACHABLE, message="node node-1 is unreachable")
@@ -376,7 +376,7 @@ def test_neither_a_readiness_gate_nor_a_probe_that_fails_is_a_lost_node():
     assert view(document).waiting is None
 
 
-def test_a_pod_of_a_lost_node_that_was_asked_to_end_should_have_ended_with_its_grace_period():
+def test_a_deleted_pod_on_a_lost_node_is_overdue_after_its_grace_period():
     seen = view(ending(lost_node()))
     assert (seen.phase, seen.silent_since) == (PodPhase.STOPPING, at("2026-01-01T00:02:05Z"))
 
@@ -386,5 +386,5 @@ def test_a_pod_of_a_lost_node_that_was_asked_to_end_should_have_ended_with_its_g
     [ending(ready()), ending(terminated(0, phase="Running")), ending(terminated(1)), ending(pod()), lost_node()],
     ids=["reported ready", "reported ended", "over", "without a node", "not asked to end"],
 )
-def test_others_are_not_silent(document):
+def test_other_pods_are_not_silent(document):
     assert view(document).silent_since is None
