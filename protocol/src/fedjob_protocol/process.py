@@ -16,8 +16,9 @@ from contextvars import ContextVar
 from datetime import UTC, datetime
 from pathlib import Path
 from types import MappingProxyType
-from typing import Final, Literal, NoReturn
+from typing import Any, Final, Literal, NoReturn
 
+import pythonjsonlogger.json
 from typing_extensions import override
 
 from fedjob_protocol.config import (
@@ -64,25 +65,22 @@ class PrintableFormatter(logging.Formatter):
         return printable_lines(super().format(record))
 
 
-class JsonFormatter(logging.Formatter):
+class JsonFormatter(pythonjsonlogger.json.JsonFormatter):
     """Log formatter that writes one JSON object per line.
 
     Each has the fields of its program, so that one round can be followed through all of them.
     """
 
+    def __init__(self) -> None:
+        names = {"levelname": "level", "name": "logger", "exc_info": "traceback"}
+        super().__init__(
+            ["levelname", "name", "message"], rename_fields=names, timestamp="time", json_ensure_ascii=False
+        )
+
     @override
-    def format(self, record: logging.LogRecord) -> str:
-        line = {
-            "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds"),
-            "level": record.levelname,
-            "logger": record.name,
-            **program_fields,
-            **task_fields.get(),
-            "message": record.getMessage(),
-        }
-        if record.exc_info:
-            line["traceback"] = self.formatException(record.exc_info)
-        return json.dumps(line, ensure_ascii=False)
+    def process_log_record(self, log_data: dict[str, Any]) -> dict[str, Any]:
+        log_data.pop("settings", None)  # kopf attaches all its settings to a record
+        return {**log_data, **program_fields, **task_fields.get()}
 
 
 def log_to_stderr(level: str = "INFO", *, as_json: bool | None = None) -> None:

@@ -75,9 +75,11 @@ def test_log_lines_can_be_json(monkeypatch):
     record = logging.LogRecord("fedjob", logging.ERROR, "x.py", 1, 'job "%s"\nfailed', ("mnist",), caught)
     monkeypatch.setitem(program_fields, "index", 3)
     task_fields.set({"job": "lab/mnist", "round": 2})
+    record.settings = "as kopf adds them"
     line = JsonFormatter().format(record)
     assert "\n" not in line
     document = json.loads(line)
+    assert set(document) == {"time", "level", "logger", "message", "traceback", "index", "job", "round"}
     assert (document["level"], document["logger"]) == ("ERROR", "fedjob")
     assert document["message"] == 'job "mnist"\nfailed'
     assert "ValueError: boom" in document["traceback"]

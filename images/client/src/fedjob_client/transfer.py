@@ -18,6 +18,7 @@ from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
 import aiohttp
+import tenacity
 from aiohttp.abc import AbstractStreamWriter
 from aiohttp.payload import Payload
 from pydantic import ValidationError
@@ -170,16 +171,17 @@ class Transfer:
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + seconds
-        failures = 0
-        while True:
-            try:
-                return await self.load(source, seconds=deadline - loop.time())
-            except TransferError as error:
-                failures += 1
-                delay = pause_seconds(failures, secrets.token_hex())
-                if not error.retryable or loop.time() + delay >= deadline:
-                    raise
-                await asyncio.sleep(delay)
+
+        @tenacity.retry(
+            retry=tenacity.retry_if_exception(lambda error: isinstance(error, TransferError) and error.retryable),
+            wait=lambda state: pause_seconds(state.attempt_number, secrets.token_hex()),
+            stop=tenacity.stop_before_delay(seconds),
+            reraise=True,
+        )
+        async def load() -> LoadedModel:
+            return await self.load(source, seconds=deadline - loop.time())
+
+        return await load()
 
     async def fetch(self, model: ModelOrigin, *, seconds: float) -> tuple[bytearray, str]:
         """Return a model's file and its digest; verify the size and, if it is known, the digest."""

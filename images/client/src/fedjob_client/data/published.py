@@ -15,6 +15,7 @@ from urllib.error import HTTPError, URLError
 from urllib.request import urlopen
 
 from filelock import FileLock
+from tenacity import retry, retry_if_exception_type, stop_after_attempt
 
 from fedjob_client.errors import DataError, one_line
 from fedjob_protocol.tensors import BLOCK_BYTES, sha256_of
@@ -22,6 +23,7 @@ from fedjob_protocol.tensors import BLOCK_BYTES, sha256_of
 SILENCE_SECONDS: Final = 60.0
 """Timeout for each block."""
 TRIES: Final = 3
+TRANSIENT: Final = (URLError, HTTPException, ConnectionError, TimeoutError)
 MIRROR_VARIABLE: Final = "FEDJOB_DATA_MIRROR"
 """Environment variable with the URL of another server, on which each data set has a folder of its name."""
 
@@ -118,21 +120,18 @@ def _fetch(url: str, target: Path, file: File) -> None:
     """Download a file beside its target, and move it there once it is verified."""
     part = target.with_name(f"{target.name}.part")
     try:
-        for left in reversed(range(TRIES)):
-            try:
-                _download(url, part, file)
-                break
-            except (URLError, HTTPException, ConnectionError, TimeoutError) as error:
-                if not left:
-                    hint = "if you have the files, set data.path to their folder"
-                    raise DataError(f"{url}: {one_line(error)}; tried {TRIES} times; {hint}") from error
+        _download(url, part, file)
         if (digest := sha256_of(part).removeprefix("sha256:")) != file.sha256:
             raise DataError(f"{url} is not the published file: its sha256 is {digest}, expected {file.sha256}")
         part.replace(target)
+    except TRANSIENT as error:
+        hint = "if you have the files, set data.path to their folder"
+        raise DataError(f"{url}: {one_line(error)}; tried {TRIES} times; {hint}") from error
     finally:
         part.unlink(missing_ok=True)
 
 
+@retry(retry=retry_if_exception_type(TRANSIENT), stop=stop_after_attempt(TRIES), reraise=True)
 def _download(url: str, part: Path, file: File) -> None:
     """Write the response to a file, and the progress to the terminal.
 
