@@ -58,7 +58,7 @@ class MultiKrumParameters(ComparingParameters):
 class MultiKrum(MultiKrumParameters, Krum):
     """Take the mean of the m updates with the best scores: Blanchard et al., NeurIPS 2017, "Multi-Krum".
 
-    m = `most`, or n - f if it is not given; never more than n - f.
+    m = `select`, or n - f if it is not given; never more than n - f.
     """
 
     @override

@@ -7,9 +7,9 @@ kinds:
 - A `MeanStrategy` starts from the exact weighted mean of the updates. Memory does not grow with the number of clients.
 - A `RobustStrategy` looks at all updates. They are kept on disk and processed piece by piece.
 
-A package offers strategies by entry points in the group ``fedjob.strategies``: the name as in the manifest, and a
-function that takes ``spec.strategy.parameters`` and returns the strategy. It raises `ValueError` with a message for the
-user if a parameter is missing, unknown or out of range. See ``examples/12-own-strategy``.
+A built-in strategy is a class in this package with the decorator ``@built_in``; see CONTRIBUTING.md. Other packages use
+entry points in the group ``fedjob.strategies``: the name in the manifest, and a function that makes the strategy from
+``spec.strategy.parameters``, or raises `ValueError` with a message for the user. See ``examples/12-own-strategy``.
 """
 
 from abc import ABC, abstractmethod
