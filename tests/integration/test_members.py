@@ -95,6 +95,9 @@ def test_a_standby_forwards_members_to_the_leader(tmp_path: Path):
             run.wait_until(lambda: run.folder.status().aggregator.leader not in (None, leader), "another leader")
         assert run.finish() == 0, run.output
         assert all(client.process.poll() is None for client in clients)
+    logs = [path.read_text(encoding="utf-8") for path in (tmp_path / "run").rglob("aggregator*.log")]
+    assert len(logs) >= 3
+    assert not any("response already completed" in log for log in logs), "this closes the member's connection"
     records = run.folder.rounds()
     assert [record.round for record in records] == list(range(21))
     assert all([item.client for item in record.contributors] == [0, 1] for record in records[1:])

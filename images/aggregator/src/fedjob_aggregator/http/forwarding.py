@@ -1,9 +1,10 @@
 """Forward requests: above all those of members to the leader, so that they can use the address of any aggregator."""
 
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Any, Final
 
 import aiohttp
+from aiohttp.typedefs import LooseHeaders
 from starlette.datastructures import Headers
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response, StreamingResponse
@@ -20,6 +21,8 @@ CONNECT_SECONDS: Final = 3.0
 BLOCK_BYTES: Final = 1 << 20
 _DROPPED: Final = frozenset({b"connection", b"expect", b"host", b"keep-alive", b"transfer-encoding", b"fedjob-peer"})
 """Headers that are not passed on."""
+_VERBATIM: Final[Any] = {"allow_redirects": False, "auto_decompress": False, "skip_auto_headers": ["Content-Type"]}
+"""Options with which aiohttp changes neither request nor response."""
 
 
 class Forwarding:
@@ -35,6 +38,7 @@ class Forwarding:
         self._app = app
         self._key = key
         self._leader_url = leader_url
+        self._session: aiohttp.ClientSession | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a request, or let the leader serve it."""
@@ -59,47 +63,47 @@ class Forwarding:
         """Send a request to the leader, and its answer to the member."""
         if url is None:
             raise Refusal(ErrorCode.UNAVAILABLE, "the job has no leader now; try again")
-        headers = {name.decode(): value.decode("latin-1") for name, value in _kept(request.headers.raw)}
+        self._session = self._session or aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
+        headers = [(name.decode(), value.decode("latin-1")) for name, value in _kept(request.headers.raw)]
         if self._key is not None and request.client is not None:
-            headers[PEER_HEADER] = credential(self._key, PEER + request.client.host)
+            headers.append((PEER_HEADER, credential(self._key, PEER + request.client.host)))
         target = f"{url}{request.url.path}?{request.url.query}"
         length = request.headers.get("Content-Length", "0")
         if length.isdigit() and int(length) > BLOCK_BYTES:
-            await Forwarded(request.method, target, headers, request.stream())(request.scope, request.receive, send)
+            await Forwarded(request.method, target, headers, request.stream()).exchange(self._session, send)
             return
         body = await read_body(request, MAX_REGISTRATION_BYTES if request.url.path == REGISTER_PATH else BLOCK_BYTES)
-        forwarded = Forwarded(request.method, target, headers, body)
-        await while_connected(request, forwarded(request.scope, request.receive, send))
+        await while_connected(request, Forwarded(request.method, target, headers, body).exchange(self._session, send))
 
 
 class Forwarded(Response):
     """The answer of another program to a request."""
 
-    def __init__(
-        self, method: str, url: str, headers: Mapping[str, str], body: bytes | AsyncIterator[bytes] = b""
-    ) -> None:
+    def __init__(self, method: str, url: str, headers: LooseHeaders, body: bytes | AsyncIterator[bytes] = b"") -> None:
         super().__init__()
         self._url = url
         self._request: dict[str, Any] = {"method": method, "headers": headers, "data": body or None}
 
     @override
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async with aiohttp.ClientSession() as session:
+            await self.exchange(session, send)
+
+    async def exchange(self, session: aiohttp.ClientSession, send: Send) -> None:
         """Send the request, and its answer to the caller.
 
         Raises:
             Refusal: ``unavailable``: there is no answer.
         """
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
-        session = aiohttp.ClientSession(timeout=timeout, auto_decompress=False, skip_auto_headers=["Content-Type"])
-        async with session:
-            try:
-                response = await session.request(url=self._url, allow_redirects=False, **self._request)
-            except (aiohttp.ClientError, TimeoutError, ClientDisconnect) as error:
-                raise Refusal(ErrorCode.UNAVAILABLE, f"{self._url} does not answer, try again: {error!r}") from error
-            async with response:
-                stream = StreamingResponse(response.content.iter_chunked(BLOCK_BYTES), response.status)
-                stream.raw_headers = list(_kept(response.raw_headers))
-                await stream.stream_response(send)
+        try:
+            response = await session.request(url=self._url, timeout=timeout, **_VERBATIM, **self._request)
+        except (aiohttp.ClientError, TimeoutError, ClientDisconnect) as error:
+            raise Refusal(ErrorCode.UNAVAILABLE, f"{self._url} does not answer, try again: {error!r}") from error
+        async with response:
+            stream = StreamingResponse(response.content.iter_chunked(BLOCK_BYTES), response.status)
+            stream.raw_headers = list(_kept(response.raw_headers))
+            await stream.stream_response(send)
 
 
 def _kept(headers: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
