@@ -1,5 +1,6 @@
 """``fedjob partition``: show how a job's data are divided among its clients, before anything is trained."""
 
+import os
 from collections.abc import Sequence
 from itertools import cycle
 from pathlib import Path
@@ -116,6 +117,7 @@ def draw(survey: Survey, file: Path, *, title: str) -> None:
     Raises:
         CommandError: If Matplotlib is not installed, there are too many clients, or the file cannot be written.
     """
+    os.environ["MPLBACKEND"] = "agg"  # a notebook sets a backend that may not be installed here
     try:
         from matplotlib import color_sequences  # noqa: PLC0415 - optional
         from matplotlib.figure import Figure  # noqa: PLC0415 - optional
@@ -129,11 +131,11 @@ def draw(survey: Survey, file: Path, *, title: str) -> None:
     sizes, names = [share.examples for share in shares], [share.name for share in shares]
     figure = Figure(figsize=(10, 1.8 + ROW_INCHES * len(shares)), layout="constrained")
     axes = figure.add_subplot(title=f"{title}: {len(shares)} clients, {sum(sizes)} examples", xlabel="examples")
-    axes.bar_label(axes.barh(names, sizes, color="grey"), fmt="%d", padding=4)  # the classes cover these bars
+    axes.bar_label(axes.barh(names, sizes, color="none" if classes else "grey"), fmt="%d", padding=4)
     colours = cycle(color_sequences["tab10" if classes <= 10 else "tab20"])
     for label, (widths, ends) in enumerate(zip(counts.T, counts.cumsum(axis=1).T, strict=True)):
-        rows = np.flatnonzero(widths)
-        axes.barh(rows, widths[rows], left=(ends - widths)[rows], color=next(colours), label=label if rows.size else "")
+        # Thick lines, because Matplotlib draws thousands of bars slowly.
+        axes.hlines(names, ends - widths, ends, next(colours), linewidth=13, label=str(label) if widths.any() else "")
     axes.set(xlim=(0, 1.08 * max(sizes)), ylim=(len(shares) - 0.5, -0.5))
     if 0 < classes <= MAX_COLUMNS:
         figure.legend(title="class", loc="outside lower center", ncols=10)

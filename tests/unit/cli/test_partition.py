@@ -60,10 +60,10 @@ def test_the_picture_has_a_bar_for_each_client_with_its_classes_in_proportion(tm
     draw(Survey(clients=(a_share(0, 300, 100), a_share(1, 0, 50))), file, title="job")
     with Image.open(file) as picture:
         assert picture.format == "PNG"
-        pixels = picture.convert("RGB")
+        pixels = picture.convert("RGB").crop((0, 0, picture.width, picture.height - 60))  # without the legend
     areas = {colour: count for count, colour in pixels.getcolors(1 << 20)}
     blue, orange = areas[31, 119, 180], areas[255, 127, 14]
-    assert orange > 10_000
+    assert orange > 5000
     assert blue / orange == pytest.approx(300 / (100 + 50), rel=0.02)
 
 
