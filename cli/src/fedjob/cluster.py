@@ -60,9 +60,10 @@ def resume(kubectl: Kubectl, name: str, overrides: tuple[str, ...]) -> None:
     point = resume_point(job.status)
     if point is None:
         raise CommandError(f"job {name} has no model to continue from; correct its manifest and submit it again")
+    checkpoint, number = point
     names = set(kubectl.run("get", RESOURCE, "--output=jsonpath={.items[*].metadata.name}").split())
-    _create(kubectl, check_document(continuation(job, point.checkpoint, names), overrides))
-    say(f"it starts from the model of round {point.round} of {name}")
+    _create(kubectl, check_document(continuation(job, checkpoint, names), overrides))
+    say(f"it starts from the model of round {number} of {name}")
 
 
 def continuation(job: FederatedJob, checkpoint: str, taken: Collection[str]) -> Document:

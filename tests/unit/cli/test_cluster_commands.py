@@ -181,5 +181,4 @@ def test_a_job_that_diverged_is_continued_from_its_best_model(reason, begins):
     best = BestModel(round=1, value=0.9, digest=chain_digest(1))
     job = a_job().committed(3).saying(best=best).build()
     status = finish(job.status, failed=True, reason=reason, message="", now=EPOCH)
-    found = resume_point(status)
-    assert (found and (found.checkpoint, found.round)) == begins
+    assert resume_point(status) == begins

@@ -1,7 +1,7 @@
 """Look after a finished job: release its pods, keep its model available, serve it."""
 
 from datetime import datetime, timedelta
-from typing import Final, NamedTuple
+from typing import Final
 
 from fedjob_operator.api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving
 from fedjob_operator.api.types import Checkpoint, ConditionType
@@ -185,21 +185,14 @@ def notify_members(context: Context) -> tuple[Action, ...]:
     return tuple(action for action in actions if action.key not in seen.failures)
 
 
-class ResumePoint(NamedTuple):
-    """The model that a failed job can be continued from."""
-
-    checkpoint: Checkpoint
-    round: int
-
-
-def resume_point(status: FederatedJobStatus) -> ResumePoint | None:
-    """Return the last model of a failed job, or the best after a divergence; ``None`` if it cannot be continued."""
+def resume_point(status: FederatedJobStatus) -> tuple[Checkpoint, int] | None:
+    """Return the checkpoint that a failed job can continue from, and its round: the best after a divergence."""
     failure = status.condition(ConditionType.FAILED)
     if failure is None or status.model is None or failure.reason in NO_MODEL:
         return None
     if failure.reason == Reason.DIVERGED and status.best is not None:
-        return ResumePoint(Checkpoint.BEST, status.best.round)
-    return ResumePoint(Checkpoint.FINAL, status.model.round)
+        return Checkpoint.BEST, status.best.round
+    return Checkpoint.FINAL, status.model.round
 
 
 def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
@@ -208,6 +201,6 @@ def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJ
     if failure is None or not status.holds(failure.type) or point is None or not context.platform.has_containers:
         return status
     command = f"fedjob resume {job.metadata.name} -n {job.metadata.namespace}"
-    hint = f"; `{command}` continues from round {point.round} in a new job"
+    hint = f"; `{command}` continues from round {point[1]} in a new job"
     message = failure.message[: MAX_MESSAGE - len(hint)] + hint
     return set_condition(status, ConditionType.FAILED, Reason(failure.reason), message, now=context.now)
