@@ -38,7 +38,7 @@ ADAPTIVE = {"serverLearningRate": 0.1, "beta1": 0.9, "beta2": 0.99, "tau": 0.001
 def test_flower_strategies_map_to_ours(theirs, name, parameters):
     found, notes = _strategy(theirs)
     assert (found["name"], found.get("parameters", {})) == (name, parameters)
-    assert len(notes) == (name == "FedAdam"), "Flower's corrects the bias of its averages"
+    assert len(notes) == (name == "FedAdam"), "Flower's FedAdam applies bias correction"
     STRATEGIES[name].model_validate(parameters)
 
 

@@ -22,7 +22,7 @@ def test_an_upgrade_from_the_previous_chart_leaves_a_running_job_alone(kubectl, 
     definition = json.loads(kubectl("get", "crd", RESOURCE, "-o", "json"))
     assert "ttlSecondsAfterFinished" in spec_of(definition), "the upgrade did not bring the new definition"
     status = kubectl.wait_for_job("upgraded", is_complete, "Complete", JOB_SECONDS)
-    assert kubectl.names("pods") <= pods, "the upgrade made the job's pods anew"
+    assert kubectl.names("pods") <= pods, "the upgrade recreated the job's pods"
     kubectl.apply(digits("straight", rounds=40))
     straight = kubectl.wait_for_job("straight", is_complete, "Complete", JOB_SECONDS)
     assert straight["model"]["digest"] == status["model"]["digest"]

@@ -149,7 +149,7 @@ def test_a_flood_of_registrations_is_bounded_and_harms_no_job(tmp_path: Path, se
         honest.says("round 1: training begins")
         answers = [call(f"{server}/clients", {"boot_id": f"flood-{port}"}, method="POST") for port in range(1, 301)]
         taken = [status for status, _ in answers].count(201)
-        assert taken == DEFAULT_MAX_PER_HOST - 1, "the honest client lives at this host, too"
+        assert taken == DEFAULT_MAX_PER_HOST - 1, "the honest client also runs on this host"
         assert {status for status, _ in answers} == {201, 503}
         assert "that is the limit" in answers[-1][1]["detail"]
         (tmp_path / "hold-1-0").unlink()

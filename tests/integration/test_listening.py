@@ -30,4 +30,4 @@ def test_an_unauthenticated_program_listens_only_locally(tmp_path: Path, command
     assert done.returncode == 2, done.stderr
     assert "0.0.0.0 is reachable from other machines, and anyone may" in done.stderr
     assert f"without {missing}; --insecure (FEDJOB_INSECURE=1) allows this" in done.stderr
-    assert list(tmp_path.iterdir()) == [], "nothing was made"
+    assert list(tmp_path.iterdir()) == [], "no files are created"

@@ -78,7 +78,7 @@ def test_a_finished_job_has_printed_a_line_for_each_round_its_model_and_its_dige
     assert f"digest: {Folder(folder / 'runs' / 'small').status().model.digest}" in lines
     (model,) = [line.removeprefix("model: ") for line in lines if line.startswith("model: ")]
     assert (folder / model).is_file()
-    assert (folder / "runs" / "small").stat().st_mode & 0o777 == 0o700, "models are for their owner"
+    assert (folder / "runs" / "small").stat().st_mode & 0o777 == 0o700, "only the owner can access models"
 
 
 def test_the_round_log_records_the_machine_of_each_update(finished):
@@ -161,7 +161,7 @@ def test_a_trainer_that_raises_fails_the_job_and_is_named_with_its_message_and_i
     assert "Traceback" in log
     assert "no batch today" in log
     texts = [done.stdout, done.stderr, log, failure, *map(str, (tmp_path / "run" / "job.json").read_text().split())]
-    assert not [text for text in texts if "\x1b" in text or "\\u001b" in text], "terminals obey such characters"
+    assert not [text for text in texts if "\x1b" in text or "\\u001b" in text], "terminals interpret escape codes"
     assert str(tmp_path / "run" / "logs") in done.stdout
     assert Folder(tmp_path / "run").committed() == 1
 

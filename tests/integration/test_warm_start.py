@@ -52,7 +52,7 @@ def test_the_example_starts_from_the_best_model_of_the_first_job(first):
     assert begun["origin"]["digest"] == before.best.digest
     assert begun["origin"]["uid"] == Folder(first / "runs/first").document()["metadata"]["uid"]
     accuracy = next(metric["value"] for metric in begun["metrics"] if metric["name"] == "accuracy")
-    assert accuracy > before.best.value - 0.1, "it goes on, and does not begin anew"
+    assert accuracy > before.best.value - 0.1, "training does not restart from scratch"
     initial = params_of(first / "runs/second/aggregator" / checkpoint_name(0))
     best = params_of(first / "runs/first/aggregator" / checkpoint_name(before.best.round))
     assert initial.keys() == best.keys()

@@ -52,7 +52,7 @@ def judge(campaign: Campaign, request: pytest.FixtureRequest) -> Callable[[Case]
         before = campaign.outcome(UNDISTURBED[case.job]).evidence
         told = violations(before, outcome.evidence, ALLOWANCES[case.fault_class]) + outcome.problems
         count(request.node, case.fault_class, before, outcome.evidence, told, happened=not outcome.missed, where="api")
-        assert outcome.happened, "nothing went wrong: the fault did not happen"
+        assert outcome.happened, "the fault was not triggered"
         assert not told, "\n".join([*told, *outcome.happened])
 
     return ask

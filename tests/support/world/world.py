@@ -426,4 +426,4 @@ def check_outcome(setting: Setting, outcome: Outcome, calm: Outcome, *, title: s
     committed = [record.round for record in outcome.records]
     assert committed == list(range(len(calm.records))), f"{committed} instead of {len(calm.records)} rounds: {story}"
     if setting.is_fixed or outcome.contributors[1:] == calm.contributors[1:]:
-        assert outcome.chain == calm.chain, f"another model than undisturbed: {story}"
+        assert outcome.chain == calm.chain, f"model differs from the fault-free run: {story}"

@@ -126,7 +126,7 @@ async def test_a_client_token_grants_access_to_that_client_only(tmp_path):
             assert (status, answer["code"]) == (403, "forbidden"), (method, path)
         assert (await register(api, boot="boot-1", secret="of-another"))[0] == 403, "the boot id of another client"
         _, other = await register(api, boot="boot-2", secret=None)
-        assert (await poll(api, token=other["token"]))[0] == 403, "asks in the name of another"
+        assert (await poll(api, token=other["token"]))[0] == 403, "polls on behalf of another client"
         assert (await register(api, boot="boot-3"))[1]["client"] == 0
         assert (await poll(api, token=token))[0] == 401, "another program has taken its place"
 

@@ -208,7 +208,7 @@ async def test_new_clients_replace_lost_ones_in_a_waiting_session(registry):
         await registry.replace_lost(3)
         assert [registry.index_of(f"boot-{number}") for number in range(4)] == [None, 1, 2, 0]
     register(registry, 0)
-    assert registry.index_of("boot-0") == 3, "one that returns too late gets another place"
+    assert registry.index_of("boot-0") == 3, "a late client gets a different index"
 
 
 @given(st.lists(st.tuples(st.sampled_from("rh"), st.integers(0, 6), st.integers(0, 2), st.floats(0, 20)), max_size=60))

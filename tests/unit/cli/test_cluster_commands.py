@@ -161,7 +161,7 @@ def test_followed_logs_continue_with_the_replacement_pod(monkeypatch, kubectl, c
     assert sorted(capfd.readouterr().out.splitlines()) == [
         "a says  --follow --tail=5 --prefix",
         "b says  --follow --tail=5 --prefix",
-    ], "without what a terminal would obey"
+    ], "terminal control characters are removed"
 
 
 def test_a_failed_job_is_continued_with_the_rounds_that_are_left():

@@ -290,7 +290,7 @@ class Histories(RuleBasedStateMachine):
         if not task:
             return
         if task.state in {TaskState.FETCHING, TaskState.TRAINING, TaskState.UPLOADING}:
-            assert self.is_under_way, "nothing that is unfinished is forgotten"
+            assert self.is_under_way, "unfinished work is never dropped"
         if task.state is TaskState.REPORTED:
             assert not self.is_under_way
         if task.state is TaskState.FAILED:

@@ -134,7 +134,7 @@ def test_names_and_numbers_that_no_record_can_hold_are_omitted():
     odd = {"metrics": {"loss": -1e300, "accuracy": 1.0}, "examples": 2**60}
     what = answering(committed(), c0=wild, c1=odd, c2=accuracy(0.75, None))
     evaluation = only(settled(IN_ROUND, what)[1], RecordEvaluation).evaluation
-    assert evaluation.metrics == {"accuracy": 0.75}, "a spread of 1e300 squared is no number"
+    assert evaluation.metrics == {"accuracy": 0.75}, "squaring a spread of 1e300 overflows"
     assert [item.examples for item in evaluation.clients] == [None, None, None]
 
 

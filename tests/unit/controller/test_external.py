@@ -73,7 +73,7 @@ def test_a_disconnected_participant_is_reported_and_the_others_continue():
     assert {action.pod.index for action in of_type(decision, StartTask)} == {0, 1}
     task = only(decision, StartTask, lambda action: action.pod.index == 1)
     assert task.pod.url == "http://aggregator-0-0/v1/members/1"
-    assert only(decision, ListReplaced), "who registered is asked for all the time"
+    assert only(decision, ListReplaced), "registrations are checked continuously"
 
 
 def test_a_managed_client_creates_the_initial_model_if_available():
@@ -139,7 +139,7 @@ OUTSIDE = a_job().having(clientGroups=[{"name": "outside", "external": {"minClie
 
 def test_a_job_rejected_by_all_clients_fails_with_their_reason_after_a_grace_period():
     assert decided(OUTSIDE.accepted(), refusing((0,)), now=at(60)).status.phase == "Starting"
-    assert decided(OUTSIDE.accepted(), refusing((0, 1)), now=at(4)).status.phase == "Starting", "it may yet be mended"
+    assert decided(OUTSIDE.accepted(), refusing((0, 1)), now=at(4)).status.phase == "Starting", "it can still be fixed"
     status = decided(OUTSIDE.accepted(), refusing((0, 1)), now=at(5)).status
     assert (status.phase, status.reason) == ("Failed", "DataError")
     assert "client 0: DataError: partition: 1 examples" in status.message

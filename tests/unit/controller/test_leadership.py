@@ -261,7 +261,7 @@ def test_a_round_waiting_for_standbys_is_watched_and_reported():
     (standby,) = decision.status.aggregator.standbys
     assert (standby.committed, standby.silent_since) == (1, EPOCH - timedelta(seconds=30))
     told = only(decision, Appoint)
-    assert told.pod.incarnation == "aggregator-1-0", "a silent standby is told again whom it follows"
+    assert told.pod.incarnation == "aggregator-1-0", "an unresponsive standby is notified of the leader again"
 
 
 def test_another_jobs_folder_on_any_replica_fails_the_job():

@@ -158,7 +158,7 @@ def test_every_round_is_committed_once_under_any_faults(which):
     for seed in SEEDS:
         seen |= {*seen_in(check(which, seed, calm))}
     missed = which.reaches - seen
-    assert not missed, f"no schedule came to see: {', '.join(sorted(missed))}"
+    assert not missed, f"no schedule covered: {', '.join(sorted(missed))}"
 
 
 @pytest.mark.slow
@@ -205,7 +205,7 @@ def test_a_takeover_during_a_wave_causes_no_retraining():
         check_outcome(turns, outcome, calm, title=f"seed {seed}")
         killed += len(outcome.faults)
         assert len(trained) == len(set(trained)), f"seed {seed}: {sorted(trained)}"
-    assert killed > 20, "hardly an operator was killed"
+    assert killed > 20, "too few operators were killed"
 
 
 def seen_in(outcome: Outcome) -> Iterator[str]:
@@ -296,7 +296,7 @@ class StoreWithoutVersions(Store):
 )
 def test_breaking_any_ordering_rule_fails_a_schedule(rules, message):
     error = first_failure(**rules)
-    assert error is not None, "no schedule came to need it"
+    assert error is not None, "no schedule triggered a failure"
     assert re.search(message, str(error))
     assert error.faults, "it fails without any fault"
 

@@ -59,7 +59,7 @@ def test_every_round_is_committed_once_under_any_aggregator_faults(which):
         outcome = check(which, seed, calm)
         seen |= {*(fault.name for fault in outcome.faults), *led_by(outcome)}
     missed = (which.reaches or REACHES) - seen
-    assert not missed, f"no schedule came to see: {', '.join(sorted(missed))}"
+    assert not missed, f"no schedule covered: {', '.join(sorted(missed))}"
 
 
 def led_by(outcome: Outcome) -> set[str]:

@@ -97,7 +97,7 @@ def test_the_choice_is_recorded_before_any_pod_is_created_and_never_changes():
     first = decided(waiting, found, now=at(5000))
     assert (first.status.origin, of_type(first, CreatePod)) == (ORIGIN, [])
     written, decision = settled(waiting, found, now=at(5000))
-    assert written.status.startup.began_at == at(5000), "the time to start in runs from here"
+    assert written.status.startup.began_at == at(5000), "the start timeout begins here"
     assert of_type(decision, CreatePod)
     newer = ORIGIN.model_copy(update={"round": 5, "digest": chain_digest(5)})
     again, _ = settled(written, finding(OriginSeen(attempt=0, origin=newer)), now=at(5000))
