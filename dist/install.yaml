@@ -2106,7 +2106,7 @@ spec:
                     maximum: 1000000
                     minimum: 0
                     type: integer
-                  redraw:
+                  resample:
                     description: Number of earlier selections of participants for
                       this round.
                     maximum: 9007199254740991
@@ -2510,7 +2510,7 @@ spec:
                       maximum: 1000000
                       minimum: 0
                       type: integer
-                    redraw:
+                    resample:
                       description: Number of earlier selections of participants.
                       maximum: 9007199254740991
                       minimum: 0

@@ -183,8 +183,8 @@ def _recorded(faulted: Evidence) -> list[str]:
         if record is None:
             problems.append(f"the status has round {row.number}, the round log has not")
             continue
-        told = (row.digest, row.attempt, row.redraw, list(row.contributors))
-        truth = (record.digest, record.attempt, record.redraw, _clients(record.contributors))
+        told = (row.digest, row.attempt, row.resample, list(row.contributors))
+        truth = (record.digest, record.attempt, record.resample, _clients(record.contributors))
         if told != truth:
             problems.append(f"the status says {told} of round {row.number}, the round log {truth}")
     return problems

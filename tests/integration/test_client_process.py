@@ -69,7 +69,7 @@ async def test_a_client_notified_of_job_failure_exits_as_failed(tmp_path):
     with a_client(tmp_path, a_config()) as client:
         async with an_api(client.url) as api:
             notice = {"jobUid": "job-1", "reason": "Failed", "message": "TrainerError: client 2"}
-            status, _ = await api.call("POST", "/v1/turned-away", notice)
+            status, _ = await api.call("POST", "/v1/dismissal", notice)
         code = await asyncio.to_thread(client.process.wait, 20)
     assert (status, code) == (200, 1)
     assert "TrainerError: client 2" in (tmp_path / "log").read_text()

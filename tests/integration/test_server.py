@@ -351,7 +351,7 @@ def test_a_late_client_is_rejected_and_joins_the_next_session(tmp_path: Path):
     ):
         assert server.train()[1]["clients"] == 1
         with hand_started(tmp_path, server.url, 1, *TRAINS, **environment) as (late,):
-            late.says("turned away: LateJoiner: 'held started without this client and refuses late joiners'")
+            late.says("dismissed: LateJoiner: 'held started without this client and refuses late joiners'")
             hold.unlink()
             assert server.wait_for_session(1).rounds == 1
             assert server.train()[1]["clients"] == 2

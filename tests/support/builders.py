@@ -259,7 +259,7 @@ def record(round_number: int, *contributors: int, **fields: Any) -> RoundRecord:
     values: dict[str, Any] = {
         "round": round_number,
         "attempt": 1,
-        "redraw": 0,
+        "resample": 0,
         "term": 1,
         "parent": chain_digest(round_number - 1) if round_number else None,
         "digest": chain_digest(round_number),

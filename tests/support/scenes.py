@@ -169,7 +169,7 @@ class SceneMaker:
     def _intent(self) -> Mapping[str, Any]:
         return {
             "attempt": self._pick((1, 1, 2, 3, 4)),
-            "redraw": self._pick((0, 0, 1, 2)),
+            "resample": self._pick((0, 0, 1, 2)),
             "state": self._mostly(IntentState.OPEN, IntentState.PROVISIONING),
             "boot_id": self._mostly(BOOT, "boot-b", None),
             "started_at": self._mostly(self._time(), None),
@@ -256,7 +256,7 @@ class SceneMaker:
             seen,
             members={member.client: member for member in members},
             infos={**seen.infos, **infos},
-            turned_away=frozenset(name for name in infos if self._maybe(0.3)),
+            dismissed=frozenset(name for name in infos if self._maybe(0.3)),
         )
 
     def _origin(self) -> OriginSeen | None:

@@ -1666,7 +1666,7 @@ spec:
                     type: integer
                     minimum: 1
                     maximum: 9007199254740991
-                  redraw:
+                  resample:
                     description: Number of earlier selections of participants for this round.
                     type: integer
                     minimum: 0
@@ -1930,7 +1930,7 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 9007199254740991
-                    redraw:
+                    resample:
                       description: Number of earlier selections of participants.
                       type: integer
                       minimum: 0

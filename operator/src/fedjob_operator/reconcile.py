@@ -119,8 +119,8 @@ class Observations:
             case actions.ListReplaced(), ReplacedClients():
                 self._learn_replaced(answer.clients)
                 self._learn_members(answer.members)
-            case actions.TurnAway(), ClientInfo():
-                self.update(turned_away=self._seen.turned_away | {action.pod.incarnation})
+            case actions.Dismiss(), ClientInfo():
+                self.update(dismissed=self._seen.dismissed | {action.pod.incarnation})
             case ((actions.FetchInfo() | actions.ConfigureClient()), ClientInfo()):
                 self.update(infos={**self._seen.infos, action.pod.incarnation: answer})
             case Call(), RoundView():
@@ -170,7 +170,7 @@ class Observations:
         members = {member.client: member for member in listed}
         if members != self._seen.members:
             self._members = frozenset(incarnation_of(member) for member in listed)
-            self.update(members=members, turned_away=self._seen.turned_away & self._members)
+            self.update(members=members, dismissed=self._seen.dismissed & self._members)
 
     def _set(self, incarnation: str, replica: ReplicaSeen | None) -> None:
         """Replace an aggregator's state, or forget it."""

@@ -58,7 +58,7 @@ class Member(Answer):
     since: datetime
     is_lost: bool
     is_contested: bool = False
-    """True if another program with the same token or secret was turned away in the last minutes."""
+    """True if another program with the same token or secret was refused in the last minutes."""
 
 
 class KnownMember(Answer):
@@ -197,7 +197,7 @@ class RoundSpec(Message):
     """The operator's term; a lower one than the last is refused with ``stale-term``."""
     attempt: int = Field(ge=1)
     """Attempt at this round; a higher one replaces a lower one."""
-    redraw: int = Field(default=0, ge=0)
+    resample: int = Field(default=0, ge=0)
     """Number of times that the participants were selected again."""
     base: ModelReference | None
     initial_model: InitialModel | None = None
@@ -385,7 +385,7 @@ class RoundRecord(Answer):
 
     round: RoundNumber
     attempt: int
-    redraw: int
+    resample: int
     term: int
     parent: Sha256Digest | None
     """Digest of the previous model; ``None`` for round 0."""

@@ -72,8 +72,8 @@ class InitTask(Message):
     """The existing model, if the job starts with one."""
 
 
-class TurnedAway(Message):
-    """Body of ``POST /v1/turned-away`` on a client: the job is finished or continues without it."""
+class Dismissal(Message):
+    """Body of ``POST /v1/dismissal`` on a client: the job is finished or continues without it."""
 
     job_uid: Name
     reason: Name

@@ -64,7 +64,7 @@ INIT_PATH: Final = "/v1/init"
 EVALUATE_PATH: Final = "/v1/evaluate"
 INFO_PATH: Final = "/v1/info"
 JOB_PATH: Final = "/v1/job"
-TURNED_AWAY_PATH: Final = "/v1/turned-away"
+DISMISSAL_PATH: Final = "/v1/dismissal"
 
 PREDICT_PATH: Final = "/predict"
 HEALTH_PATH: Final = "/health"

@@ -94,27 +94,27 @@ class Invariants:
             self._intended(before.current_round, after.current_round, after)
 
     def _intended(self, before: CurrentRound | None, current: CurrentRound, status: FederatedJobStatus) -> None:
-        number, redraw = current.number, current.redraw
+        number, resample = current.number, current.resample
         self._check(number == status.rounds.committed + 1, f"round {number} is not the next one")
         if before is not None:
-            older = (before.number, before.attempt, before.redraw)
-            newer = (number, current.attempt, redraw)
+            older = (before.number, before.attempt, before.resample)
+            newer = (number, current.attempt, resample)
             self._check(newer >= older, f"the intent went back from {older} to {newer}")
         self._intents[status.term, number, current.attempt] = current.selected
         if number == 0:
             return
-        drawn = self._drawn.get((number, redraw))
+        drawn = self._drawn.get((number, resample))
         if drawn is None:
             self._late = status.clients.late_indices
-            drawn = self._drawn[number, redraw] = self._select(number, redraw, status.clients.lost_indices)
-        self._check(current.selected == drawn, f"round {number}.{redraw} is for {current.selected}, not for {drawn}")
+            drawn = self._drawn[number, resample] = self._select(number, resample, status.clients.lost_indices)
+        self._check(current.selected == drawn, f"round {number}.{resample} is for {current.selected}, not for {drawn}")
 
-    def _select(self, number: int, redraw: int, lost: tuple[int, ...]) -> tuple[int, ...]:
+    def _select(self, number: int, resample: int, lost: tuple[int, ...]) -> tuple[int, ...]:
         spec = self._job.spec
         return select(
             seed=spec.seed,
             round_number=number,
-            redraw=redraw,
+            resample=resample,
             candidates=[index for index in range(self._num_clients) if index not in lost and index not in self._late],
             count=clients_per_round(spec) + over_select(spec),
         )

@@ -67,7 +67,7 @@ async def test_a_pod_serves_only_health_without_a_credential():
 
 async def test_cross_site_commands_are_rejected():
     async with serving(Settings(), a_job()) as call:
-        answer = await call("POST", "/v1/turned-away", "{}", content_type="text/plain", sec_fetch_site="cross-site")
+        answer = await call("POST", "/v1/dismissal", "{}", content_type="text/plain", sec_fetch_site="cross-site")
         assert (answer.status, answer.json["code"]) == (403, "forbidden")
 
 

@@ -56,8 +56,8 @@ def calls_follow_from_what_is_written(job, decision):
     for action in decision.actions:
         match action:
             case OpenRound(spec=spec):
-                written = (term, current.number, current.attempt, current.redraw)
-                assert (spec.term, action.round, spec.attempt, spec.redraw) == written
+                written = (term, current.number, current.attempt, current.resample)
+                assert (spec.term, action.round, spec.attempt, spec.resample) == written
                 assert tuple(item.client for item in spec.participants) == current.selected
             case StartTask():
                 goal = action.task.destination

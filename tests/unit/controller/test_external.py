@@ -4,11 +4,11 @@ from fedjob_operator.core.actions import (
     ConfigureClient,
     CreatePod,
     DeletePod,
+    Dismiss,
     Evaluate,
     ListReplaced,
     ReportFailure,
     StartTask,
-    TurnAway,
 )
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
@@ -88,7 +88,7 @@ def test_a_late_joiner_is_notified_when_all_slots_are_taken():
     begun = settled(JOB.accepted(), there, now=at(10))[0]
     assert begun.status.start_time is not None
     known = there.members(1, 2, 9)
-    turned = only(decided(begun, known, now=at(12)), TurnAway)
+    turned = only(decided(begun, known, now=at(12)), Dismiss)
     assert (turned.pod.index, turned.notice.reason) == (9, Reason.LATE_JOINER)
     assert (
         turned.notice.message

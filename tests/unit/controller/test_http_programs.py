@@ -15,6 +15,7 @@ from fedjob_operator.adapters.http import HttpPrograms
 from fedjob_operator.adapters.kube.pods import PodCache, through_api_server
 from fedjob_operator.core.actions import (
     ConfigureClient,
+    Dismiss,
     Evaluate,
     FetchInfo,
     OpenRound,
@@ -22,7 +23,6 @@ from fedjob_operator.core.actions import (
     RecordEvaluation,
     ReportFailure,
     StartTask,
-    TurnAway,
     WatchRound,
 )
 from fedjob_operator.core.observed import PodRole
@@ -30,6 +30,7 @@ from fedjob_operator.ports import CallError
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ModelReference, Participant, RoundSpec
 from fedjob_protocol.client_api import (
     Destination,
+    Dismissal,
     EvaluateTask,
     EvaluationState,
     EvaluationView,
@@ -38,7 +39,6 @@ from fedjob_protocol.client_api import (
     TaskView,
     TrainingConfig,
     TrainTask,
-    TurnedAway,
 )
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig
 from fedjob_protocol.credentials import credential, pod_holder
@@ -140,10 +140,10 @@ def read_state(peer):
 CONFIG = ClientConfig(
     job_uid=UID, job_name="j", name="outside-1", model=ModelConfig(name="mlp"), data=DataConfig(name="digits")
 )
-NOTICE = TurnedAway(job_uid=UID, reason=Reason.LATE_JOINER, message="too late")
+NOTICE = Dismissal(job_uid=UID, reason=Reason.LATE_JOINER, message="too late")
 CALLS = [
     (lambda url: ConfigureClient(pod=client(url), config=CONFIG), "PUT /v1/job", CONFIG, INFO),
-    (lambda url: TurnAway(pod=client(url), notice=NOTICE), "POST /v1/turned-away", NOTICE, INFO),
+    (lambda url: Dismiss(pod=client(url), notice=NOTICE), "POST /v1/dismissal", NOTICE, INFO),
     (lambda url: ReadState(pod=aggregator(url)), "GET /v1/state", None, STATE),
     (lambda url: FetchInfo(pod=client(url)), "GET /v1/info", None, INFO),
     (lambda url: OpenRound(pod=aggregator(url), round=3, spec=SPEC), "PUT /v1/rounds/3", SPEC, VIEW),
@@ -174,7 +174,7 @@ CALLS = [
 HOLDERS = {
     "GET /v1/info": "client/0",
     "PUT /v1/job": "client/0",
-    "POST /v1/turned-away": "client/0",
+    "POST /v1/dismissal": "client/0",
     "POST /v1/rounds/3/train": "client/0",
     "POST /v1/init": "client/0",
     "POST /v1/evaluate?wait=25": "evaluator/0",
@@ -299,7 +299,7 @@ async def test_redirects_are_not_followed():
     [
         (lambda pod: ConfigureClient(pod=pod, config=CONFIG), INFO),
         (lambda pod: StartTask(pod=pod, round=3, task=TRAIN), ACCEPTED),
-        (lambda pod: TurnAway(pod=pod, notice=NOTICE), INFO),
+        (lambda pod: Dismiss(pod=pod, notice=NOTICE), INFO),
     ],
 )
 async def test_a_member_is_called_through_an_aggregator_with_the_matching_credential(action, answer):

@@ -215,7 +215,7 @@ def seen_in(outcome: Outcome) -> Iterator[str]:
         yield "a new operator"
     if any(record.attempt > 1 for record in records):
         yield "a new attempt"
-    if any(record.redraw > 0 for record in records):
+    if any(record.resample > 0 for record in records):
         yield "a new choice"
     if any(record.base is not None and record.base.round == 1 for record in records):
         yield "a round from the best model"

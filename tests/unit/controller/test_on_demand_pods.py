@@ -13,8 +13,8 @@ SCHEDULER = "0/1 nodes are available: 1 Insufficient nvidia.com/gpu."
 JOB = a_job().rounds(5).clients(8, gpus=1).policy(clientsPerRound=4).having(clientPods="PerRound")
 
 
-def drawn(number, redraw=0):
-    return select(seed=7, round_number=number, redraw=redraw, candidates=range(8), count=4)
+def drawn(number, resample=0):
+    return select(seed=7, round_number=number, resample=resample, candidates=range(8), count=4)
 
 
 ONE, TWO = drawn(1), drawn(2)
@@ -245,7 +245,7 @@ def test_after_an_attempt_without_quorum_the_next_choice_is_tried():
     what = seen().aggregator(committed=0).round(1, RoundState.ABANDONED, failed=lost)
     assert made(decided(job, what)) == set()
     again = JOB.in_round(1, *ONE)
-    assert decided(again, what).status.current_round.selected == drawn(1, redraw=1)
+    assert decided(again, what).status.current_round.selected == drawn(1, resample=1)
 
 
 def test_participants_keep_their_pods_until_the_trainer_that_raised_is_called_again():

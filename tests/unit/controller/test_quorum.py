@@ -21,16 +21,16 @@ def abandoned(attempt=1, *, reported=(1,), failed=(LATE,)):
 def in_round(*, failed_attempts=0, **policy):
     job = a_job().clients(5).policy(clientsPerRound=2, **policy)
     attempt = failed_attempts + 1
-    return job.in_round(1, 1, 3, attempt=attempt, redraw=failed_attempts).saying(failed_attempts=failed_attempts)
+    return job.in_round(1, 1, 3, attempt=attempt, resample=failed_attempts).saying(failed_attempts=failed_attempts)
 
 
 def test_an_abandoned_attempt_is_resampled():
     first = decided(in_round(), abandoned())
     current = first.status.current_round
-    assert (current.attempt, current.redraw) == (2, 1)
-    assert current.selected == select(seed=7, round_number=1, redraw=1, candidates=range(5), count=2)
+    assert (current.attempt, current.resample) == (2, 1)
+    assert current.selected == select(seed=7, round_number=1, resample=1, candidates=range(5), count=2)
     assert first.status.failed_attempts == 1
-    assert only(settled(in_round(), abandoned())[1], OpenRound).spec.redraw == 1
+    assert only(settled(in_round(), abandoned())[1], OpenRound).spec.resample == 1
 
 
 def test_after_the_last_attempt_the_job_waits_with_a_reason_and_then_resamples():
@@ -42,7 +42,7 @@ def test_after_the_last_attempt_the_job_waits_with_a_reason_and_then_resamples()
     early, _ = settled(waiting, abandoned(attempt=3), now=at(104))
     assert early.status.current_round.attempt == 3
     again, decision = settled(waiting, abandoned(attempt=3), now=at(105))
-    assert (again.status.current_round.attempt, again.status.current_round.redraw) == (4, 3)
+    assert (again.status.current_round.attempt, again.status.current_round.resample) == (4, 3)
     assert (again.status.phase, again.status.failed_attempts) == (Phase.RUNNING, 3)
     assert only(decision, OpenRound)
 
@@ -105,7 +105,7 @@ def test_a_trainer_that_raises_is_called_again_later_in_the_same_round():
         assert f"reset by peer; trying again after {pause} s" in job.status.message
         job, decision = settled(job, what, now=at(now + pause), platform=elsewhere)
         assert only(decision, OpenRound).spec.attempt == attempt + 1
-        assert (job.status.current_round.selected, job.status.current_round.redraw) == ((1, 3), 0)
+        assert (job.status.current_round.selected, job.status.current_round.resample) == ((1, 3), 0)
     job, _ = settled(job, abandoned(3, failed=failed), now=at(3000), platform=elsewhere)
     assert (job.status.phase, job.status.reason) == (Phase.FAILED, Reason.TRAINER_ERROR)
     assert "client 3: TrainerError: ConnectionError: reset by peer" in job.status.message

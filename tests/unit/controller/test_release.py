@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_operator.api.types import Phase
-from fedjob_operator.core.actions import CreatePod, DeletePod, ListReplaced, TurnAway
+from fedjob_operator.core.actions import CreatePod, DeletePod, Dismiss, ListReplaced
 from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_operator.reconcile import Observations
 from fedjob_protocol.aggregator_api import ClientReplacements, ReplacedClients
@@ -98,7 +98,7 @@ def test_the_client_that_made_a_job_fail_is_told_to_exit_and_its_pod_is_kept():
     what = AGGREGATOR.ready(0, 1, 2).round(1, RoundState.ABANDONED, reported=[0, 2], failed=[failure(1)])
     over, decision = settled(job, what, platform=CLUSTER)
     assert over.status.phase is Phase.FAILED
-    told = only(decision, TurnAway)
+    told = only(decision, Dismiss)
     assert (told.pod.incarnation, told.notice.reason) == ("client-1-0", "Failed")
     assert (ended(decision), decision.wake_at) == ({(0, 0), (2, 0)}, at(30))
     exited = what.pod(failed_pod(1, since=1))

@@ -36,8 +36,8 @@ EVERYBODY = seen().aggregator(committed=0).ready(0, 1, 2)
 def test_the_intent_contains_everything_a_successor_needs():
     job, _ = settled(a_job().clients(5).policy(clientsPerRound=2).committed(0), EVERYBODY.ready(3, 4), now=at(9))
     current = job.status.current_round
-    assert (current.number, current.attempt, current.redraw, current.boot_id) == (1, 1, 0, BOOT)
-    assert current.selected == select(seed=7, round_number=1, redraw=0, candidates=range(5), count=2)
+    assert (current.number, current.attempt, current.resample, current.boot_id) == (1, 1, 0, BOOT)
+    assert current.selected == select(seed=7, round_number=1, resample=0, candidates=range(5), count=2)
     assert (current.state, current.started_at, current.deadline) == (IntentState.OPEN, at(9), at(3609))
 
 
@@ -63,9 +63,9 @@ def test_selection_excludes_lost_clients_but_includes_temporarily_absent_ones():
     """Otherwise the model would depend on timing."""
     job = a_job().clients(5).policy(clientsPerRound=2).committed(0)
     left, _ = settled(job, seen().aggregator(committed=0).ready(0, 2, 3, 4).lost(1))
-    expected = select(seed=7, round_number=1, redraw=0, candidates=[0, 2, 3, 4], count=2)
+    expected = select(seed=7, round_number=1, resample=0, candidates=[0, 2, 3, 4], count=2)
     assert left.status.current_round.selected == expected
-    calm = select(seed=7, round_number=1, redraw=0, candidates=range(5), count=2)
+    calm = select(seed=7, round_number=1, resample=0, candidates=range(5), count=2)
     others = [index for index in range(5) if index != calm[0]]
     current = settled(job, seen().aggregator(committed=0).ready(*others).starting(calm[0]))[0].status.current_round
     assert (current.selected, current.state) == (calm, IntentState.PROVISIONING)
@@ -85,7 +85,7 @@ def test_participants_are_provisioned_before_the_deadline_starts_and_resampled_o
     assert only(decision, OpenRound)
     written, decision = settled(job, waiting, now=at(900))
     current = written.status.current_round
-    assert (current.attempt, current.redraw, current.started_at) == (2, 1, at(900))
+    assert (current.attempt, current.resample, current.started_at) == (2, 1, at(900))
     assert (written.status.failed_attempts, decision.wake_at) == (1, at(1800))
 
 
@@ -101,11 +101,11 @@ def test_lost_participants_are_not_waited_for():
 
 def test_a_round_is_opened_according_to_the_spec():
     job = a_job().evaluated().policy(deadlineSeconds=60, minReports=2).having(strategy={"weighting": "Uniform"})
-    _, decision = settled(job.in_round(1, 0, 1, 2, attempt=3, redraw=1), EVERYBODY)
+    _, decision = settled(job.in_round(1, 0, 1, 2, attempt=3, resample=1), EVERYBODY)
     action = only(decision, OpenRound)
     spec = action.spec
     assert (action.pod.url, action.round) == ("http://aggregator-0-0", 1)
-    assert (spec.term, spec.attempt, spec.redraw) == (1, 3, 1)
+    assert (spec.term, spec.attempt, spec.resample) == (1, 3, 1)
     assert (spec.base.round, spec.base.digest) == (0, chain_digest(0))
     assert (spec.clients_per_round, spec.min_reports, spec.deadline_seconds) == (3, 2, 60)
     assert (spec.weighting, spec.expects_evaluation, spec.strategy.name) == (Weighting.UNIFORM, True, "FedAvg")
@@ -177,7 +177,7 @@ def test_a_conflicting_attempt_is_retried_with_a_higher_number(code):
     refused = only(settled(job, EVERYBODY)[1], OpenRound)
     written, decision = settled(job, EVERYBODY.failing(refused, code))
     current = written.status.current_round
-    assert (current.attempt, current.redraw, current.selected) == (2, 0, (0, 1, 2))
+    assert (current.attempt, current.resample, current.selected) == (2, 0, (0, 1, 2))
     assert only(decision, OpenRound).spec.attempt == 2
 
 
@@ -286,7 +286,7 @@ def test_when_the_aggregator_was_restarted_the_same_participants_try_again():
     what = seen().aggregator(committed=0, boot="boot-b").ready(*range(5))
     first = decided(job, what, now=at(7))
     current = first.status.current_round
-    assert (current.attempt, current.redraw, current.selected, current.reported) == (2, 0, (1, 3), 0)
+    assert (current.attempt, current.resample, current.selected, current.reported) == (2, 0, (1, 3), 0)
     assert (current.boot_id, current.started_at) == ("boot-b", at(7))
     assert first.actions == ()
     _, decision = settled(job, what)

@@ -11,16 +11,16 @@ from fedjob_operator.core.context import init_seed, select, training_seed
 SEEDS = st.integers(min_value=0, max_value=2**53)
 
 
-def chosen(*, seed: int = 7, round_number: int = 1, redraw: int = 0, lost: frozenset[int] = frozenset()):
+def chosen(*, seed: int = 7, round_number: int = 1, resample: int = 0, lost: frozenset[int] = frozenset()):
     candidates = [index for index in range(20) if index not in lost]
-    return select(seed=seed, round_number=round_number, redraw=redraw, candidates=candidates, count=10)
+    return select(seed=seed, round_number=round_number, resample=resample, candidates=candidates, count=10)
 
 
 def test_ten_of_twenty_are_the_same_in_every_release():
     """Pinned: a job that is resumed with a newer release must draw the same participants."""
     assert chosen(round_number=1) == (2, 4, 5, 8, 9, 10, 14, 15, 16, 18)
     assert chosen(round_number=2) == (4, 5, 6, 7, 9, 10, 13, 15, 16, 17)
-    assert chosen(round_number=1, redraw=1) == (0, 1, 3, 4, 5, 7, 10, 13, 16, 18)
+    assert chosen(round_number=1, resample=1) == (0, 1, 3, 4, 5, 7, 10, 13, 16, 18)
     assert chosen(seed=8, round_number=1) == (0, 1, 4, 5, 6, 7, 9, 11, 13, 16)
 
 
@@ -29,10 +29,10 @@ def test_seeds_are_the_same_in_every_release():
     assert init_seed(seed=7) == 4822210330689058028
 
 
-@given(seed=SEEDS, round_number=st.integers(1, 1000), redraw=st.integers(0, 5))
-def test_the_order_of_the_candidates_does_not_matter(seed, round_number, redraw):
+@given(seed=SEEDS, round_number=st.integers(1, 1000), resample=st.integers(0, 5))
+def test_the_order_of_the_candidates_does_not_matter(seed, round_number, resample):
     def drawn(candidates):
-        return select(seed=seed, round_number=round_number, redraw=redraw, candidates=candidates, count=4)
+        return select(seed=seed, round_number=round_number, resample=resample, candidates=candidates, count=4)
 
     assert drawn(range(9)) == drawn(reversed(range(9)))
 
@@ -49,7 +49,7 @@ def test_losing_one_client_moves_no_other(seed, lost):
 
 @given(seed=SEEDS, count=st.integers(0, 30))
 def test_the_requested_number_is_selected_if_available(seed, count):
-    drawn = select(seed=seed, round_number=1, redraw=0, candidates=range(20), count=count)
+    drawn = select(seed=seed, round_number=1, resample=0, candidates=range(20), count=count)
     assert len(set(drawn)) == len(drawn) == min(count, 20)
     assert list(drawn) == sorted(drawn)
 

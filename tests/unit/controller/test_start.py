@@ -96,7 +96,7 @@ def test_the_initial_model_has_one_participant_and_no_base():
 def test_another_client_creates_the_initial_model_if_the_first_is_lost():
     lost = seen().aggregator().lost(0).round(0, RoundState.ABANDONED)
     current = settled(a_job().in_round(0, 0), lost.ready(1, 2))[0].status.current_round
-    assert (current.selected, current.attempt, current.redraw) == ((1,), 2, 1)
+    assert (current.selected, current.attempt, current.resample) == ((1,), 2, 1)
     written, decision = settled(a_job().in_round(0, 0), lost.starting(1, 2))
     current = written.status.current_round
     assert (current.selected, current.state) == ((1,), IntentState.PROVISIONING)

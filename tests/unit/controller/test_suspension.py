@@ -76,7 +76,7 @@ def test_a_resumed_job_tries_the_same_round_again_with_the_same_participants():
     assert len(of_type(decision, CreatePod)) == 5
     back, decision = settled(resumed, seen().aggregator(committed=1, boot="boot-b").ready(0, 1, 2).evaluator())
     current = back.status.current_round
-    assert (current.number, current.attempt, current.redraw, current.selected) == (2, 2, 0, (0, 1, 2))
+    assert (current.number, current.attempt, current.resample, current.selected) == (2, 2, 0, (0, 1, 2))
     assert only(decision, OpenRound).spec.attempt == 2
     assert back.status.phase is Phase.RUNNING
 

@@ -107,7 +107,7 @@ class Registration:
     is_expected: bool = False
     """True after a restart until the client is heard again. It keeps its place, but no session starts with it."""
     contested: float = -math.inf
-    """Time at which another program with this identity was turned away, in monotonic seconds."""
+    """Time at which another program with this identity was refused, in monotonic seconds."""
 
     def is_lost(self, now: float) -> bool:
         """Return whether the last poll is too old."""

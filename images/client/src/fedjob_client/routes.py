@@ -28,12 +28,12 @@ from fedjob_client.worker import Loaded
 from fedjob_protocol import routes
 from fedjob_protocol.client_api import (
     ClientInfo,
+    Dismissal,
     EvaluateTask,
     EvaluationView,
     InitTask,
     TaskView,
     TrainTask,
-    TurnedAway,
 )
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
@@ -121,14 +121,14 @@ async def take_job(request: Request) -> Response:
     return await info(request)
 
 
-@job_router.post(routes.TURNED_AWAY_PATH, **described(ClientInfo, takes=TurnedAway))
-async def turned_away(request: Request) -> Response:
+@job_router.post(routes.DISMISSAL_PATH, **described(ClientInfo, takes=Dismissal))
+async def dismiss(request: Request) -> Response:
     """Notify a client that its job ended or continues without it. A pod or local process exits with code 1."""
-    service, notice = service_of(request), await read_message(request, TurnedAway)
+    service, notice = service_of(request), await read_message(request, Dismissal)
     if notice.model is not None:
         await service.keep_model(notice.model)
     if notice.reason == Reason.LATE_JOINER:
-        _log.warning("turned away: %s: %s", notice.reason, quote(notice.message))
+        _log.warning("dismissed: %s: %s", notice.reason, quote(notice.message))
     else:
         _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
         if service.is_outside:

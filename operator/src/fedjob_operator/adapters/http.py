@@ -140,8 +140,8 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901 - one case per action
             return _HttpCall("GET", routes.INFO_PATH, ClientInfo)
         case actions.ConfigureClient():
             return _HttpCall("PUT", routes.JOB_PATH, ClientInfo, action.config, wait=LOAD_SECONDS)
-        case actions.TurnAway():
-            return _HttpCall("POST", routes.TURNED_AWAY_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
+        case actions.Dismiss():
+            return _HttpCall("POST", routes.DISMISSAL_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
         case actions.StartTask():
             path = (
                 routes.INIT_PATH

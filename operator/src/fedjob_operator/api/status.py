@@ -60,7 +60,7 @@ class CurrentRound(Answer):
     """Number of the round."""
     attempt: Amount = 1
     """Number of the attempt. It increases when the aggregator restarts or new participants are selected."""
-    redraw: Counter = 0
+    resample: Counter = 0
     """Number of earlier selections of participants for this round."""
     repeats: Counter = 0
     """Number of repetitions with the same participants because a trainer or its data failed."""
@@ -101,7 +101,7 @@ class RecentRound(Answer):
     """Digest of the checkpoint."""
     attempt: Amount = 1
     """Number of the committed attempt."""
-    redraw: Counter = 0
+    resample: Counter = 0
     """Number of earlier selections of participants."""
     reported: NumClients = 0
     """Number of updates in the model."""

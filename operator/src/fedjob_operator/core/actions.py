@@ -13,7 +13,7 @@ from fedjob_operator.api.spec import JobCheckpoint
 from fedjob_operator.api.status import Origin
 from fedjob_operator.core.observed import PodRole, PodView
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, Leadership, RoundSpec
-from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask, TurnedAway
+from fedjob_protocol.client_api import Dismissal, EvaluateTask, InitTask, TrainTask
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import pod_holder
 from fedjob_protocol.registration import ExternalGroups
@@ -118,11 +118,11 @@ class ConfigureClient(Call):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TurnAway(Call):
+class Dismiss(Call):
     """Notify a client that the job is finished or continues without it."""
 
     KEY = "turn-away/{0.pod.incarnation}"
-    notice: TurnedAway
+    notice: Dismissal
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -219,7 +219,7 @@ class RecordEvaluation(Call):
 AnyCall = (
     FetchInfo
     | ConfigureClient
-    | TurnAway
+    | Dismiss
     | ReadState
     | ListReplaced
     | Appoint

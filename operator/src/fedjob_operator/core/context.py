@@ -133,23 +133,23 @@ SEED_BITS = 63
 """Seeds fit into a signed 64-bit integer."""
 
 
-def select(*, seed: int, round_number: int, redraw: int, candidates: Iterable[int], count: int) -> tuple[int, ...]:
-    """Return the participants of a round in ascending order: the first by SHA-256 of (seed, round, redraw, index).
+def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[int], count: int) -> tuple[int, ...]:
+    """Return the participants of a round in ascending order: the first by SHA-256 of (seed, round, resample, index).
 
     Removing a candidate does not change the order of the others, so the next in rank replaces a lost client.
 
     Args:
         seed: ``spec.seed``.
         round_number: The round.
-        redraw: Number of earlier selections for this round.
+        resample: Number of earlier selections for this round.
         candidates: Client indices that are not lost.
         count: Number of participants; all candidates are selected if there are fewer.
     """
-    ranked = sorted(candidates, key=lambda index: _digest("select", seed, round_number, redraw, index))
+    ranked = sorted(candidates, key=lambda index: _digest("select", seed, round_number, resample, index))
     return tuple(sorted(ranked[:count]))
 
 
-def draw(context: "Context", *, round_number: int, redraw: int) -> tuple[int, ...]:
+def draw(context: "Context", *, round_number: int, resample: int) -> tuple[int, ...]:
     """Return the participants of a round; for round 0 one ready client, which creates the initial model."""
     spec, pods = context.spec, context.pods
     excluded = pods.lost | pods.absent | pods.joining
@@ -159,7 +159,7 @@ def draw(context: "Context", *, round_number: int, redraw: int) -> tuple[int, ..
         ready = sorted(pods.ready, key=lambda index: (pods.clients[index].relay is not None, index))
         return tuple((ready or candidates)[:1])
     count = clients_per_round(spec) + over_select(spec)
-    return select(seed=spec.seed, round_number=round_number, redraw=redraw, candidates=candidates, count=count)
+    return select(seed=spec.seed, round_number=round_number, resample=resample, candidates=candidates, count=count)
 
 
 def training_seed(*, seed: int, round_number: int, index: int) -> int:
@@ -428,7 +428,7 @@ def _declared_slots(job: FederatedJob) -> dict[PodSlot, ClientGroup | None]:
 def uninformed(job: FederatedJob, seen: Observed) -> list[PodView]:
     """Return the members that are there, and were not notified that the job is over or continues without them."""
     there = (pod for pod in member_pods(job, seen) if pod.url and pod.phase is PodPhase.READY)
-    return [pod for pod in there if pod.incarnation not in seen.turned_away]
+    return [pod for pod in there if pod.incarnation not in seen.dismissed]
 
 
 def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:

@@ -495,7 +495,7 @@ def status_error(status: FederatedJobStatus) -> str | None:
         return f"status.clients.replaced has more than {MAX_ORDINAL} pods of one client"
     current = status.current_round
     counts = [status.term, status.failed_attempts]
-    counts += [current.attempt, current.redraw, current.repeats] if current else []
+    counts += [current.attempt, current.resample, current.repeats] if current else []
     if max(counts) > MAX_COUNT:
         return f"status has an impossible number of terms or attempts: {max(counts)}"
     if current is None or not status.layout:

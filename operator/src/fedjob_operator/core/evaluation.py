@@ -288,7 +288,7 @@ def _row(record: RoundRecord, metrics: Mapping[str, float]) -> RecentRound:
         number=record.round,
         digest=record.digest,
         attempt=record.attempt,
-        redraw=record.redraw,
+        resample=record.resample,
         reported=len(record.contributors),
         contributors=tuple(sorted(item.client for item in record.contributors))[:MAX_CONTRIBUTORS],
         refused=len(record.refused),

@@ -6,7 +6,7 @@ from typing import Final
 from fedjob_operator.api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving
 from fedjob_operator.api.types import Checkpoint, ConditionType
 from fedjob_operator.api.v1alpha1 import GROUP, FederatedJob
-from fedjob_operator.core.actions import Action, DeleteJob, ServeModel, TurnAway
+from fedjob_operator.core.actions import Action, DeleteJob, Dismiss, ServeModel
 from fedjob_operator.core.conditions import aggregator_status, describe, set_condition
 from fedjob_operator.core.context import (
     Context,
@@ -19,7 +19,7 @@ from fedjob_operator.core.context import (
 )
 from fedjob_operator.core.observed import END_OF_TIME, MAX_MESSAGE, PodPhase, PodRole, after, earliest
 from fedjob_operator.core.pods import count_gpus, release_pods, serve_model
-from fedjob_protocol.client_api import ModelOrigin, TurnedAway
+from fedjob_protocol.client_api import Dismissal, ModelOrigin
 from fedjob_protocol.reasons import NO_MODEL, RAISED, Reason
 from fedjob_protocol.routes import model_path
 
@@ -52,7 +52,7 @@ def look_after(context: Context) -> Step:
     dismissed = [action.pod.incarnation for action in dismissals]
     released = release_pods(context, keep_aggregators=is_served, dismissed=dismissed)
     dismissed_at = after(finished_at, EXIT_TIME) if dismissals else None
-    pending = (action for action in dismissals if action.pod.incarnation not in seen.turned_away)
+    pending = (action for action in dismissals if action.pod.incarnation not in seen.dismissed)
     wake_at = earliest(dismissed_at, end, due, until if now < until < END_OF_TIME else None)
     return step.acting(*released, *pending, *actions).waking(wake_at)
 
@@ -153,7 +153,7 @@ def _released(job: FederatedJob, now: datetime) -> str:
     return f"{message}; the annotation {SERVE_UNTIL} is not a time within the next hour: {annotation[:40]!r}"
 
 
-def _dismissals(context: Context) -> tuple[TurnAway, ...]:
+def _dismissals(context: Context) -> tuple[Dismiss, ...]:
     """Return the calls that let clients exit whose exceptions failed the job: deleting a pod would delete its log."""
     job, (_, view) = context.job, context.last_answers()
     ended = job.status.completion_time
@@ -164,16 +164,16 @@ def _dismissals(context: Context) -> tuple[TurnAway, ...]:
     clients = (pod for pod in context.seen.pods if pod.role is PodRole.CLIENT and pod.index in causes)
     ready = sorted((pod for pod in clients if pod.phase is PodPhase.READY and pod.url), key=lambda pod: pod.index)
     notice = _final_notice(job)
-    return tuple(TurnAway(pod=pod, notice=notice) for pod in ready[: context.platform.kept_pods])
+    return tuple(Dismiss(pod=pod, notice=notice) for pod in ready[: context.platform.kept_pods])
 
 
-def _final_notice(job: FederatedJob, model_root: str | None = None) -> TurnedAway:
+def _final_notice(job: FederatedJob, model_root: str | None = None) -> Dismissal:
     """Return the notice that a job is finished, with its model if the aggregator's URL is given."""
     message, last = (job.status.message or "")[:MAX_MESSAGE], job.status.model
     model = None
     if model_root and last is not None:
         model = ModelOrigin(model_url=model_root + model_path(last.round), digest=last.digest, round=last.round)
-    return TurnedAway(job_uid=job.metadata.uid, reason=job.status.phase, message=message, model=model)
+    return Dismissal(job_uid=job.metadata.uid, reason=job.status.phase, message=message, model=model)
 
 
 def notify_members(context: Context) -> tuple[Action, ...]:
@@ -181,7 +181,7 @@ def notify_members(context: Context) -> tuple[Action, ...]:
     seen, aggregator = context.seen, newest_aggregator(context.job, context.seen.pods)
     notice = _final_notice(context.job, aggregator.url if aggregator else None)
     members = (pod for pod in uninformed(context.job, seen) if pod.incarnation in seen.infos)
-    actions = (TurnAway(pod=pod, notice=notice) for pod in members)
+    actions = (Dismiss(pod=pod, notice=notice) for pod in members)
     return tuple(action for action in actions if action.key not in seen.failures)
 
 

@@ -214,7 +214,7 @@ class Observed:
     servers: ServersSeen | None = None
     members: Mapping[int, Member] | None = None
     """By index; ``None`` until the aggregator has listed them."""
-    turned_away: frozenset[str] = frozenset()
+    dismissed: frozenset[str] = frozenset()
     """Incarnations of clients that were notified that the job is over, or continues without them."""
     replaced: Mapping[int, int] = field(default_factory=dict)
     """Requested number of replacements by client index."""

@@ -29,11 +29,11 @@ from fedjob_operator.core.actions import (
     Action,
     ConfigureClient,
     DeletePod,
+    Dismiss,
     FetchInfo,
     ListReplaced,
     OpenRound,
     ReadState,
-    TurnAway,
     WatchRound,
 )
 from fedjob_operator.core.context import (
@@ -59,7 +59,7 @@ from fedjob_operator.core.context import (
 )
 from fedjob_operator.core.observed import END_OF_TIME, Observed, PodPhase, PodRole, PodView, after, earliest
 from fedjob_protocol.aggregator_api import AggregatorState, FailedClient, RoundView
-from fedjob_protocol.client_api import TurnedAway
+from fedjob_protocol.client_api import Dismissal
 from fedjob_protocol.errors import backoff_seconds, shortened
 from fedjob_protocol.reasons import NO_QUORUM, RAISED, Reason
 from fedjob_protocol.round import DURABLE, RoundState
@@ -92,7 +92,7 @@ def plan_pods(context: Context) -> PodPlan:
     absent = _clients(state.slot for state in members if state.pod is None or state.pod.phase is PodPhase.EXITED)
     return replace(
         plan,
-        actions=(*actions, *_turned_away(context)),
+        actions=(*actions, *_late_dismissals(context)),
         wake_at=earliest(due, plan.wake_at),
         not_ready={state.slot: state.problem(seen, now) for state in awaited},
         aggregator=_leader(job, leaders),
@@ -210,7 +210,7 @@ def _introduction(seen: Observed, pod: PodView) -> list[Action]:
     return [ReadState(pod=pod) if pod.role is PodRole.AGGREGATOR else FetchInfo(pod=pod)]
 
 
-def _turned_away(context: Context) -> list[Action]:
+def _late_dismissals(context: Context) -> list[Action]:
     """Notify members that came too late, or for which the job has no index."""
     job, seen = context.job, context.seen
     if job.status.start_time is None or not has_external(job):
@@ -222,8 +222,8 @@ def _turned_away(context: Context) -> list[Action]:
         return []
     why = "refuses late joiners" if refuses else f"has no free slot: all {places} are taken"
     message = f"{job.metadata.name} started without this client and {why}"
-    notice = TurnedAway(job_uid=job.metadata.uid, reason=Reason.LATE_JOINER, message=message)
-    return [TurnAway(pod=pod, notice=notice) for pod in uninformed(job, seen) if pod.index in unwanted]
+    notice = Dismissal(job_uid=job.metadata.uid, reason=Reason.LATE_JOINER, message=message)
+    return [Dismiss(pod=pod, notice=notice) for pod in uninformed(job, seen) if pod.index in unwanted]
 
 
 def is_admitted_together(job: FederatedJob) -> bool:
@@ -344,7 +344,7 @@ def _ahead(
     running = frozenset(slot for slot, state in inventory.items() if state.is_running)
     may_create = all(slot in inventory and inventory[slot].is_ready for slot in clients)
     number, size = current.number + 1, clients_per_round(job.spec) + over_select(job.spec)
-    selected = select(seed=job.spec.seed, round_number=number, redraw=0, candidates=candidates, count=size)
+    selected = select(seed=job.spec.seed, round_number=number, resample=0, candidates=candidates, count=size)
     following = [(PodRole.CLIENT, index) for index in selected] if number <= job.spec.rounds else []
     ahead = [slot for slot in following if slot not in slots and (may_create or slot in running)]
     ahead.sort(key=lambda slot: slot not in running)

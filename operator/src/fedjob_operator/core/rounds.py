@@ -121,12 +121,12 @@ def _too_few_clients(context: Context) -> str:
 
 
 def _draw_attempt(
-    context: Context, status: FederatedJobStatus, *, number: int, attempt: int = 1, redraw: int = 0
+    context: Context, status: FederatedJobStatus, *, number: int, attempt: int = 1, resample: int = 0
 ) -> FederatedJobStatus:
     """Return the status with the intent of a new attempt with newly selected participants."""
-    selected = draw(context, round_number=number, redraw=redraw)
+    selected = draw(context, round_number=number, resample=resample)
     return _with_attempt(
-        context, status, CurrentRound(number=number, attempt=attempt, redraw=redraw, selected=selected)
+        context, status, CurrentRound(number=number, attempt=attempt, resample=resample, selected=selected)
     )
 
 
@@ -451,8 +451,8 @@ def _pause(context: Context, pause: timedelta, reason: Reason, message: str) -> 
 def _retry_with_others(context: Context, status: FederatedJobStatus, current: CurrentRound, count: int) -> Step:
     """Begin another attempt with a new selection of participants, given the number of failed attempts."""
     status = status.model_copy(update={"failed_attempts": count})
-    attempt, redraw = current.attempt + 1, current.redraw + 1
-    return Step(status=_draw_attempt(context, status, number=current.number, attempt=attempt, redraw=redraw))
+    attempt, resample = current.attempt + 1, current.resample + 1
+    return Step(status=_draw_attempt(context, status, number=current.number, attempt=attempt, resample=resample))
 
 
 def retry_delay(failed_attempts: int, max_attempts: int) -> timedelta:
@@ -498,7 +498,7 @@ def open_round(context: Context, current: CurrentRound) -> OpenRound:
         job_uid=job.metadata.uid,
         term=job.status.term,
         attempt=current.attempt,
-        redraw=current.redraw,
+        resample=current.resample,
         base=base_of_round(job, current.number),
         initial_model=initial_model(context, current.attempt) if starts_at_member else None,
         participants=_participants(context, current.selected),

@@ -51,7 +51,7 @@ def test_lost_clients_are_named_unless_they_are_very_many():
     assert len(message) < 200
 
 
-@pytest.mark.parametrize("change", [{"attempt": 2}, {"redraw": 1, "attempt": 2}])
+@pytest.mark.parametrize("change", [{"attempt": 2}, {"resample": 1, "attempt": 2}])
 def test_a_round_retry_emits_an_event(change):
     [(reason, message, _)] = told(
         status(current_round=CurrentRound(number=3, **change)), status(current_round=CurrentRound(number=3))

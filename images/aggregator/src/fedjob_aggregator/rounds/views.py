@@ -93,7 +93,7 @@ def make_record(
     return RoundRecord(
         round=attempt.round,
         attempt=spec.attempt,
-        redraw=spec.redraw,
+        resample=spec.resample,
         term=spec.term,
         parent=info.parent,
         base=spec.base if spec.base and spec.base.digest != info.parent else None,

@@ -55,8 +55,8 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
         text = f"lost clients: {shortened(lost, 20)}"
         found.append(Change(reason=Reason.CLIENT_LOST, message=text, is_warning=True))
     now, then = after.current_round, before.current_round
-    if now and then and now.number == then.number and (now.attempt, now.redraw) > (then.attempt, then.redraw):
-        text = f"retrying round {now.number}: attempt {now.attempt}, redraw {now.redraw}"
+    if now and then and now.number == then.number and (now.attempt, now.resample) > (then.attempt, then.resample):
+        text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
         found.append(Change(reason="RoundRetried", message=text, is_warning=True))
     return tuple(found)
 
