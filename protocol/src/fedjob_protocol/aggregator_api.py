@@ -27,17 +27,17 @@ from fedjob_protocol.wire import (
 SCALE_BITS = 30
 """Default fixed-point scale of the fold: deltas are rounded to multiples of 2^-30."""
 MAX_LABELS = 100
-"""Most classes for which the round log counts examples per client."""
+"""Maximum number of classes for which the round log counts examples per client."""
 MAX_EXAMPLES = 2**53
-"""Most examples that a client can claim: every JSON reader keeps the number exact."""
+"""Maximum number of examples that a client can claim: every JSON reader keeps the number exact."""
 MAX_EPOCH_METRICS = 50
-"""Most epochs of a training whose metrics are in the round log."""
+"""Maximum number of epochs of a training whose metrics are in the round log."""
 MAX_MACHINE_LENGTH = 256
 MAX_PARTICIPANTS = 10_000
 MAX_REPLICAS = 7
 MAX_TRACEBACK = 8192
 MAX_CLIENT_EVALUATIONS = 1000
-"""Most clients whose own metrics are in a record; the spread covers all."""
+"""Maximum number of clients whose own metrics are in a record; the spread covers all."""
 DEFAULT_MAX_MODEL_BYTES = 8 << 30
 
 
@@ -144,9 +144,9 @@ class Weighting(StrEnum):
     """Weights of the updates in the mean."""
 
     EXAMPLES = "Examples"
-    """Weigh each update by its number of training examples."""
+    """Weight each update by its number of training examples."""
     UNIFORM = "Uniform"
-    """Weigh all updates the same."""
+    """Weight all updates equally."""
 
 
 class StrategySettings(Message):
@@ -206,13 +206,13 @@ class RoundSpec(Message):
     clients_per_round: int = Field(ge=1)
     """Number of verified reports that closes the round."""
     min_reports: int = Field(ge=1)
-    """Fewest reports to commit with, at the deadline or when no participant is left."""
+    """Minimum number of reports for a commit, at the deadline or when no participant is left."""
     deadline_seconds: float = Field(gt=0, le=31_536_000)
     """Seconds from the opening of this attempt."""
     scale_bits: int = Field(default=SCALE_BITS, ge=0, le=52)
     weighting: Weighting = Weighting.EXAMPLES
     max_weight: int | None = Field(default=None, ge=1, le=MAX_EXAMPLES)
-    """With weighting by examples: the most examples that an update counts with."""
+    """With weighting by examples: the maximum weight of an update."""
     strategy: StrategySettings = Field(default_factory=StrategySettings)
     expects_evaluation: bool = False
     """Keep the record open for an evaluation after the commit."""
@@ -503,7 +503,7 @@ class Leadership(Message):
             raise ValueError("replicas: a name is listed twice")
         given = {self.leader is None, self.leader_boot_id is None, self.leader_url is None}
         if len(given) > 1:
-            raise ValueError("leader, leaderBootId and leaderUrl go together")
+            raise ValueError("leader, leaderBootId and leaderUrl must be set together")
         if self.leader is not None and self.leader not in self.replicas:
             raise ValueError("leader is not one of the replicas")
         return self

@@ -60,7 +60,7 @@ def either(expected: str) -> WrapValidator:
 
 
 MAX_COMPARED: Final = 1000
-"""Most updates of a round that are compared pair by pair: a million distances."""
+"""Maximum number of updates of a round that are compared pair by pair: a million distances."""
 
 Decay = Annotated[Number, Field(ge=0, lt=1)]
 """Share of a running mean that stays in each round."""
@@ -84,7 +84,7 @@ class ComparingParameters(Message):
 
     @property
     def least_updates(self) -> int:
-        """Fewest updates with which the `byzantine` ones are tolerated.
+        """Minimum number of updates with which the `byzantine` ones are tolerated.
 
         n >= 2f + 3: Blanchard et al., "Machine Learning with Adversaries", NeurIPS 2017, proves (alpha, f)-Byzantine
         resilience for 2f + 2 < n.

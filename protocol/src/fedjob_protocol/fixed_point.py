@@ -6,7 +6,7 @@ that does not depend on the other updates. The few values beyond it, such as var
 are summed in unbounded integers.
 
 Federated averaging (McMahan et al., "Communication-Efficient Learning of Deep Networks from Decentralized Data", 2017,
-algorithm 1, last line) with deltas in the place of models: w_{t+1} = w_t + sum_k (n_k / n) * delta_k. The sum, the
+algorithm 1, last line) with deltas instead of models: w_{t+1} = w_t + sum_k (n_k / n) * delta_k. The sum, the
 divisor n * 2^scaleBits, their quotient and w_{t+1} are each rounded to float64, and w_{t+1} then to the model's type.
 """
 
@@ -18,7 +18,7 @@ SUM_LIMIT: Final = 1 << 62
 LARGEST: Final = 2.0**64
 """Largest absolute value of an update: beyond it the training has diverged."""
 MAX_LARGE: Final = 16_384
-"""Most values of an update that do not fit into the sums of 64 bits."""
+"""Maximum number of values of an update that do not fit into the sums of 64 bits."""
 
 
 def factor(scale_bits: int) -> float:
@@ -36,7 +36,7 @@ def fitting(weight: int, participants: int, scale_bits: int) -> float:
 
     Args:
         weight: Weight of the update.
-        participants: Most updates that the round can have.
+        participants: Maximum number of updates that the round can have.
         scale_bits: Fixed-point scale of the round.
     """
     if weight == 0:

@@ -34,7 +34,7 @@ REQUEST_SECONDS: Final = 30.0
 LINGER_SECONDS: Final = 10.0
 """Time for which the rest of a refused body is read and dropped, so that its sender reads the answer."""
 MAX_SHOWN: Final = 10
-"""Most metrics of a model that Prometheus sees."""
+"""Maximum number of metrics of a model that Prometheus sees."""
 MAX_HEAD_BYTES: Final = 64 << 10
 GRACE_SECONDS: Final = 1
 """Time for open requests after SIGTERM."""
@@ -125,7 +125,7 @@ def server_config(app: ASGIApp, protocol: type[BoundedProtocol] = BoundedProtoco
         server_header=False,
         date_header=False,
         proxy_headers=False,
-        timeout_keep_alive=75,  # an operator returns every round
+        timeout_keep_alive=75,  # the operator reuses its connection in each round
         timeout_graceful_shutdown=GRACE_SECONDS,
     )
 

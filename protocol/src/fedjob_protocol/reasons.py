@@ -106,7 +106,7 @@ class Reason(StrEnum):
     )
     LEADER_LOST = (
         "LeaderLost",
-        "The leading aggregator is gone or does not answer; a standby is about to take its place.",
+        "The leading aggregator is gone or does not answer; a standby is about to take over.",
         "Nothing to do: a standby replaces it within seconds.",
     )
     WAITING_FOR_STANDBYS = (
@@ -405,7 +405,7 @@ class Reason(StrEnum):
     )
     PROTOCOL_MISMATCH = (
         "ProtocolMismatch",
-        "A program is of another release with another protocol version.",
+        "A program is from another release, with a different protocol version.",
         "Use programs and images of one release.",
         _FIX | _PERMANENT | Trait.NAMES_CAUSE | Trait.REPORTED,
     )

@@ -20,7 +20,7 @@ RETURN_SECONDS: Final = 7.0
 """Time for members to return after a restart; they try again after up to 5 s."""
 
 MAX_REQUESTS: Final = 8
-"""Most requests in the answer to a poll, and most that a member answers at a time; others follow with a later poll."""
+"""Limit of the requests in the answer to a poll, and of those that a member handles at once; others follow later."""
 MAX_REQUEST_CHARACTERS: Final = 64 << 10
 """Longest body of a request to a member. Parsed, it can take 50 times as much memory."""
 
@@ -175,9 +175,9 @@ class TrainingRequest(BaseModel):
     """Epochs per client and round."""
     batch_size: int | None = Field(default=None, ge=1, le=10_000_000)
     num_train_samples: int | None = Field(default=None, ge=1, le=10**9)
-    """Most training examples per client."""
+    """Maximum number of training examples per client."""
     num_validation_samples: int | None = Field(default=None, ge=1, le=10**9)
-    """Most held-out examples to evaluate models on."""
+    """Maximum number of held-out examples to evaluate models on."""
     new_model: bool = False
     """Start with a new model instead of that of the last session."""
 
@@ -189,7 +189,7 @@ class SessionRecord(Answer):
     state: ShortText
     """``Running``, ``Complete`` or ``Failed``, with the reason."""
     clients: int
-    """Places for clients."""
+    """Number of client slots."""
     rounds: int
     """Committed rounds."""
     metric: str | None = None
@@ -216,7 +216,7 @@ class SessionReport(Message):
     refused: ShortText | None = None
     """Reason why the ordered session cannot start; absent if nothing was refused since the last report."""
     is_waiting: bool = False
-    """True if the session needs more clients. Then new ones take the places of lost ones."""
+    """True if the session needs more clients. Then new ones take the slots of lost ones."""
     predictor: Url | None = None
     """URL of a program that predicts with the last session's model."""
     history: Annotated[tuple[SessionRecord, ...], Field(max_length=MAX_HISTORY)] = ()
@@ -228,6 +228,6 @@ class SessionOrder(Answer):
     session: int | None = None
     request: TrainingRequest | None = None
     clients: int = 0
-    """Clients that were connected at the time of the request; each has a place in the session."""
+    """Clients that were connected at the time of the request; each has a slot in the session."""
     stops: bool = False
     """True if the running session has to end."""

@@ -228,11 +228,11 @@ def parse_header(header: Block, total_bytes: int) -> Header:
     if len(entries) > MAX_TENSORS:
         raise Refusal(ErrorCode.TOO_LARGE, f"the file has {len(entries)} tensors, the limit is {MAX_TENSORS}")
     placements = sorted(
-        (_placement(name, entry) for name, entry in entries.items()), key=lambda place: (place.begin, place.end)
+        (_placement(name, entry) for name, entry in entries.items()), key=lambda item: (item.begin, item.end)
     )
     _check_tiling(placements, total_bytes - len(header))
     return Header(
-        schema=TensorSchema.of(place.spec for place in placements),
+        schema=TensorSchema.of(placement.spec for placement in placements),
         placements=tuple(placements),
         metadata=metadata,
         data_begin=len(header),
@@ -253,9 +253,9 @@ def decode(buffer: Block) -> tuple[dict[str, Array], Mapping[str, str]]:
     view = memoryview(buffer).toreadonly()
     header = read_header(view)
     arrays: dict[str, Array] = {}
-    for place in sorted(header.placements, key=lambda place: place.spec.name):
-        data = view[header.data_begin + place.begin : header.data_begin + place.end]
-        arrays[place.spec.name] = np.frombuffer(data, dtype=place.spec.dtype.numpy).reshape(place.spec.shape)
+    for item in sorted(header.placements, key=lambda item: item.spec.name):
+        data = view[header.data_begin + item.begin : header.data_begin + item.end]
+        arrays[item.spec.name] = np.frombuffer(data, dtype=item.spec.dtype.numpy).reshape(item.spec.shape)
     return arrays, header.metadata
 
 
@@ -331,13 +331,13 @@ def _are_counts(value: Any) -> bool:
 
 def _check_tiling(placements: list[Placement], data_bytes: int) -> None:
     position = 0
-    for place in placements:
-        if place.begin != position:
-            kind = "overlaps the one before" if place.begin < position else "leaves a gap"
+    for placement in placements:
+        if placement.begin != position:
+            kind = "overlaps the one before" if placement.begin < position else "leaves a gap"
             raise _malformed(
-                f"tensor {quote(place.spec.name)} begins at {quote(place.begin)}, not at {position}: it {kind}"
+                f"tensor {quote(placement.spec.name)} begins at {quote(placement.begin)}, not at {position}: it {kind}"
             )
-        position = place.end
+        position = placement.end
     if position != data_bytes:
         raise _malformed(f"the header describes {position} bytes of data, the file has {data_bytes}")
 
@@ -356,12 +356,12 @@ def header_bytes(schema: TensorSchema, metadata: Mapping[str, str] | None = None
     entries: dict[str, Any] = {}
     if metadata:
         entries[METADATA_KEY] = dict(sorted(metadata.items()))
-    for place in schema.placements:
-        _check_name(place.spec.name)
-        entries[place.spec.name] = {
-            "dtype": place.spec.dtype.value,
-            "shape": list(place.spec.shape),
-            "data_offsets": [place.begin, place.end],
+    for placement in schema.placements:
+        _check_name(placement.spec.name)
+        entries[placement.spec.name] = {
+            "dtype": placement.spec.dtype.value,
+            "shape": list(placement.spec.shape),
+            "data_offsets": [placement.begin, placement.end],
         }
     text = json.dumps(entries, separators=(",", ":"), ensure_ascii=False).encode()
     text += b" " * (-len(text) % ALIGNMENT)
@@ -376,8 +376,8 @@ def encode_chunks(arrays: Mapping[str, Array], metadata: Mapping[str, str] | Non
     """
     schema = TensorSchema.of_arrays(arrays)
     yield memoryview(header_bytes(schema, metadata))
-    for place in schema.placements:
-        data = np.ascontiguousarray(arrays[place.spec.name], dtype=place.spec.dtype.numpy)
+    for placement in schema.placements:
+        data = np.ascontiguousarray(arrays[placement.spec.name], dtype=placement.spec.dtype.numpy)
         view = data.reshape(-1).view(np.uint8).data.toreadonly()
         for begin in range(0, len(view), BLOCK_BYTES):
             yield view[begin : begin + BLOCK_BYTES]

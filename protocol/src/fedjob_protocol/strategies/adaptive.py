@@ -21,9 +21,9 @@ from fedjob_protocol.strategies.strategy import Floats, MeanStrategy
 from fedjob_protocol.wire import Number
 
 MEAN: Final = "momentum"
-"""Slot of the running mean, m_t."""
+"""State slot of the running mean, m_t."""
 SQUARES: Final = "squares"
-"""Slot of the running mean of squares, v_t."""
+"""State slot of the running mean of squares, v_t."""
 
 MeanDecay = Annotated[Decay, Field(description="Decay of the mean of the updates (FedAdam, FedYogi, FedAdagrad).")]
 

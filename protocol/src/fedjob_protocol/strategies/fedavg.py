@@ -11,7 +11,7 @@ from fedjob_protocol.strategies.strategy import Floats, MeanStrategy
 from fedjob_protocol.wire import Number
 
 MOMENTUM: Final = "momentum"
-"""Slot of the running mean."""
+"""State slot of the running mean."""
 
 
 @built_in("FedAvg", MeanParameters)

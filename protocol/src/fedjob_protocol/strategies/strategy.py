@@ -95,7 +95,7 @@ class RobustStrategy(ABC):
 
     @property
     def least_updates(self) -> int:
-        """Fewest updates of a round, by default 1; a job whose rounds could end with fewer is refused."""
+        """Minimum updates of a round, by default 1; a job whose rounds could end with fewer is refused."""
         return 1
 
     def select(self, updates: Updates) -> Selection:
