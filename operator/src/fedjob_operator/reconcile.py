@@ -411,7 +411,7 @@ class Reconciler:
             await self._performer.close()
 
     async def _drive(self) -> FederatedJob | None:
-        """Do what `run` does until the store raises an error."""
+        """Drive the job as `run` does, until the store raises an error."""
         loop = asyncio.get_running_loop()
         while True:
             self._woken.clear()

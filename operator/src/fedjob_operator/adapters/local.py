@@ -121,8 +121,8 @@ class JobFile:
         ask = action.ask
         newest = await asyncio.to_thread(self._newest, ask.name)
         if newest is None:
-            places = " and ".join(dict.fromkeys(map(str, self._among)))
-            message = f"there is no run of {ask.name} in {places}; run that job first, or use another one"
+            searched = " and ".join(dict.fromkeys(map(str, self._among)))
+            message = f"there is no run of {ask.name} in {searched}; run that job first, or use another one"
             return OriginSeen(attempt=action.attempt, message=message, is_final=True)
         folder, other = newest
         found = choose_checkpoint(ask, other, attempt=action.attempt)
@@ -135,13 +135,13 @@ class JobFile:
 
     def _newest(self, name: str) -> tuple[Path, FederatedJob] | None:
         runs: list[tuple[Path, FederatedJob]] = []
-        for folder in sorted({path.parent.resolve() for place in self._among for path in place.glob(f"*/{JOB_FILE}")}):
+        for folder in sorted({path.parent.resolve() for root in self._among for path in root.glob(f"*/{JOB_FILE}")}):
             if folder == self._path.parent.resolve():
                 continue
             try:
                 job = JobFile(folder / JOB_FILE).load()
             except (OSError, ValueError):
-                continue  # not a run, or one of another release
+                continue  # not a run, or one from another release
             if job.metadata.name == name:
                 runs.append((folder, job))
         return max(runs, key=lambda run: (str(run[1].metadata.creation_timestamp), str(run[0])), default=None)

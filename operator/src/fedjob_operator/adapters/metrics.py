@@ -20,7 +20,7 @@ from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.observed import PodPhase, PodRole, PodView
 
 MAX_JOB_METRICS: Final = 10
-"""Most metrics of one job's model."""
+"""Maximum number of metrics of one job's model."""
 PASS_BUCKETS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 COUNTERS: Final = CollectorRegistry()

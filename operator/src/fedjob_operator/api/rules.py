@@ -410,7 +410,7 @@ def immutable_changes(
             message = "names can only be added at the end: the position is the client's index"
             problems.append(Problem(f"spec.clientGroups[{index}].external.members", message))
         if len(members) > limits.get(group.name, len(members)):
-            message = f"{len(members)} names are more than the {limits[group.name]} places that the job started with"
+            message = f"{len(members)} names are more than the {limits[group.name]} slots that the job started with"
             problems.append(Problem(f"spec.clientGroups[{index}].external.members", message))
         limit, replicas = limits.get(group.name), group.replicas or 0
         if limit is not None and replicas > limit:

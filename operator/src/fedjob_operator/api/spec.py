@@ -87,7 +87,7 @@ class ModelSpec(ModelConfig):
     """The model to train. Immutable."""
 
     init_from: InitFrom | None = None
-    """Source of the initial model. Default: the ready client with the lowest index makes it from `seed`."""
+    """Source of the initial model. Default: the ready client with the lowest index creates it from `seed`."""
     max_bytes: Amount = DEFAULT_MAX_MODEL_BYTES
     """Maximum size of the model in bytes. Default 8589934592 (8 GiB)."""
 
@@ -216,7 +216,7 @@ class ClientGroup(Message):
     """PodTemplateSpec, merged strategically over the generated one; the container is called `client`. May be changed
     while the job is suspended. Default: none."""
     external: External | None = None
-    """Let clients register themselves, instead of replicas. Immutable. Default: none."""
+    """Clients that register themselves, instead of replicas. Immutable. Default: none."""
 
 
 class Replication(Message):

@@ -28,11 +28,11 @@ from fedjob_operator.api.types import (
 from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Identifier, Number, Path, Whole
 
 MAX_RECENT_ROUNDS = 10
-"""Most rows of `status.recentRounds`."""
+"""Maximum number of rows of `status.recentRounds`."""
 MAX_CONTRIBUTORS = 1000
-"""Most contributors in a row of `status.recentRounds`, so that the object stays small."""
+"""Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
 MAX_JUDGEMENTS = 10
-"""Most judgements in a row of `status.recentRounds`."""
+"""Maximum number of judgements in a row of `status.recentRounds`."""
 
 
 class Metric(Answer):

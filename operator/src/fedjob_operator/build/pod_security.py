@@ -132,7 +132,7 @@ def _of_hooks(container: Mapping[str, Any], where: str) -> Iterator[str]:
 
 
 def _of_context(context: Mapping[str, Any], path: str) -> Iterator[str]:
-    """Check what the security contexts of pods and containers have in common."""
+    """Check the fields that the security contexts of pods and containers share."""
     if context.get("runAsUser") == 0:
         yield f"{path}.runAsUser: 0 is not allowed"
     for key in ("seccompProfile", "appArmorProfile"):

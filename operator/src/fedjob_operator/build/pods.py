@@ -123,13 +123,13 @@ def merged(base: Mapping[str, Any], over: Mapping[str, Any]) -> Document:
 def _merged_list(keys: tuple[str, ...], below: list[Any], above: list[Any]) -> list[Any]:
     """Return the entries of `below`, merged with those of the same identity, then the new ones of `above`."""
     result = list(below)
-    places = {identity: place for place, entry in enumerate(below) if (identity := _identity(keys, entry))}
+    positions = {identity: position for position, entry in enumerate(below) if (identity := _identity(keys, entry))}
     for entry in above:
-        place = places.get(_identity(keys, entry))
-        if place is None:
+        position = positions.get(_identity(keys, entry))
+        if position is None:
             result.append(entry)
         else:
-            result[place] = merged(result[place], entry)
+            result[position] = merged(result[position], entry)
     return result
 
 

@@ -200,7 +200,7 @@ class ReportFailure(Call):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evaluate(Call):
-    """Let the evaluator or a client evaluate a committed model, and wait for the result."""
+    """Ask the evaluator or a client to evaluate a committed model, and wait for the result."""
 
     # The URL changes when the aggregator restarts: the evaluation is repeated then.
     KEY = "evaluate/{0.pod.incarnation}/{0.task.base.round}/{0.task.base.digest}/{0.task.model_url}"

@@ -31,7 +31,7 @@ TRANSITIONS: Final = MappingProxyType(
         Phase.STARTING: frozenset({Phase.RUNNING, Phase.WAITING_FOR_CLIENTS}) | TERMINAL | _STOPPED,
         Phase.RUNNING: frozenset({Phase.WAITING_FOR_CLIENTS}) | TERMINAL | _STOPPED,
         Phase.WAITING_FOR_CLIENTS: frozenset({Phase.RUNNING}) | TERMINAL | _STOPPED,
-        # The suspension may be taken back before all pods are gone.
+        # The suspension may be cancelled before all pods are gone.
         Phase.SUSPENDING: frozenset({Phase.SUSPENDED, Phase.STARTING, Phase.FAILED}),
         Phase.SUSPENDED: frozenset({Phase.STARTING, Phase.FAILED}),
         Phase.COMPLETE: frozenset[Phase](),
@@ -68,7 +68,7 @@ def _without_details(status: FederatedJobStatus) -> FederatedJobStatus:
 
 
 MAX_CONDITIONS: Final = 16
-_ORDER: Final = MappingProxyType({kind.value: place for place, kind in enumerate(ConditionType)})
+_ORDER: Final = MappingProxyType({kind.value: position for position, kind in enumerate(ConditionType)})
 
 
 def set_condition(

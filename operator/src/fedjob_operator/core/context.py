@@ -3,7 +3,7 @@
 The input includes the clients of a job, and its pods by role and index. Participants and seeds do not depend on timing,
 process or attempt, so the same manifest gives the same model whatever crashed.
 
-A pod on an unreachable node may go on running. A second client with the same index is harmless: attempts and terms keep
+A pod on an unreachable node may keep running. A second client with the same index is harmless: attempts and terms keep
 the two apart, and both upload the same bytes. Two writers on one volume are not. So the successor of a client starts at
 once, and that of a pod with a volume of its own waits until the cluster confirms that the old pod is gone.
 """
@@ -50,7 +50,7 @@ def client_name(job: FederatedJob, index: int) -> str:
 
 
 def client_title(job: FederatedJob, index: int) -> str:
-    """Return how messages call a client: by the name of a member, or its index."""
+    """Return the title of a client in messages: the name of a member, or its index."""
     return member_name(job, index) or f"client {index}"
 
 
@@ -196,7 +196,7 @@ NOT_LISTED: Final = "unknown until the aggregator answers"
 JUST_REGISTERED: Final = "was just registered"
 BEING_STOPPED: Final = "being stopped"
 ORDINARY: Final = frozenset({STARTING, NOT_CREATED, NOT_REGISTERED, NOT_LISTED, JUST_REGISTERED, BEING_STOPPED})
-"""Messages about pods that nothing is wrong with."""
+"""Messages about healthy pods."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -426,7 +426,7 @@ def _declared_slots(job: FederatedJob) -> dict[PodSlot, ClientGroup | None]:
 
 
 def uninformed(job: FederatedJob, seen: Observed) -> list[PodView]:
-    """Return the members that are there, and were not notified that the job is over or continues without them."""
+    """Return the members that are connected, and were not notified that the job is over or continues without them."""
     there = (pod for pod in member_pods(job, seen) if pod.url and pod.phase is PodPhase.READY)
     return [pod for pod in there if pod.incarnation not in seen.dismissed]
 
@@ -510,7 +510,7 @@ class PodPlan:
     released_until: datetime | None = None
     """Set while the clients have no pods because the job waited too long for some of them."""
     absent: frozenset[int] = frozenset()
-    """Members that are known to be away."""
+    """Members that are known to be disconnected."""
     joining: frozenset[int] = frozenset()
     """Members that registered, but are not ready; they are not selected."""
 

@@ -410,7 +410,7 @@ MAX_COUNT: Final = 10**12
 MAX_ORDINAL: Final = 900_000
 """Largest plausible number of a client's pods; the label with it has few digits."""
 _MAX_PROBLEMS: Final = 5
-"""Most problems in a message."""
+"""Maximum number of problems in a message."""
 
 
 def accept(context: Context) -> Step:
@@ -426,7 +426,7 @@ def accept(context: Context) -> Step:
     if not context.spec.suspend and (waiting := check_pods(context)):
         return waiting
     context = replace(context, job=as_accepted(context.job, context.platform))
-    status = without_pods(context, accepted(context), Reason.STARTING, "no pod is created yet")
+    status = without_pods(context, accepted(context), Reason.STARTING, "no pod has been created yet")
     return Step(status=suspending(context, status)) if context.spec.suspend else begin_startup(context, status)
 
 
@@ -440,7 +440,7 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
 
 
 def check_pods(context: Context) -> Step | None:
-    """Let the cluster validate the pods of the current spec; ``None`` once it would accept them.
+    """Ask the cluster to validate the pods of the current spec; ``None`` once it would accept them.
 
     After a refusal the check is repeated: the fix may be outside the spec, for example in the namespace.
     """
@@ -525,8 +525,8 @@ def _layout_problems(job: FederatedJob) -> list[Problem]:
         for name in counts
         if name not in names
     ]
-    for place, group in enumerate(job.spec.client_groups):
-        path, count = f"spec.clientGroups[{place}]", counts.get(group.name)
+    for position, group in enumerate(job.spec.client_groups):
+        path, count = f"spec.clientGroups[{position}]", counts.get(group.name)
         if count is None:
             problems.append(Problem(path, f'group "{group.name}" was added after the job was accepted; remove it'))
         elif group.external is None and (group.replicas or 0) > count:

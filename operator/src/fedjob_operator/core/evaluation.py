@@ -52,7 +52,7 @@ from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS, MAX_SAFE_INTEGER
 CLIENTS_PREFIX: Final = "clients/"
 """Prefix of the clients' metrics in a job that also has an evaluator."""
 MAX_PROBLEMS: Final = 3
-"""Most clients whose problem is in a message."""
+"""Maximum number of clients whose problem is in a message."""
 LARGEST_METRIC: Final = 1e100
 """Largest value of a client's metric. A larger one would make the combined metric infinite."""
 
@@ -252,9 +252,9 @@ def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) 
 # The adopted round
 
 MAX_NAMES: Final = 10
-"""Most metrics in a message."""
+"""Maximum number of metrics in a message."""
 MAX_NUMBERS: Final = 4
-"""Most numbers of a judgement in the status."""
+"""Maximum number of values of a judgement in the status."""
 
 
 def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:

@@ -1,4 +1,4 @@
-"""Look after a finished job: release its pods, keep its model available, serve it."""
+"""Manage a finished job: release its pods, keep its model available, serve it."""
 
 from datetime import datetime, timedelta
 from typing import Final
@@ -58,7 +58,7 @@ def look_after(context: Context) -> Step:
 
 
 def _serve(context: Context, status: FederatedJobStatus) -> Step:
-    """Return the status with the servers that the spec requests, the action that makes them, and the next check."""
+    """Return the status with the servers that the spec requests, the action that creates them, and the next check."""
     written, seen = context.status.serving, context.seen.servers
     replicas = context.spec.serve.replicas if status.holds(ConditionType.COMPLETE) else 0
     is_gone = status.serving is None or (status.serving.replicas == 0 and seen is not None and seen.replicas == 0)
@@ -68,7 +68,7 @@ def _serve(context: Context, status: FederatedJobStatus) -> Step:
         model = CommittedModel(round=best.round, digest=best.digest)
         serving = Serving(replicas=replicas, service=f"{context.job.metadata.name}-serve", model=model)
     status = status.model_copy(update={"serving": serving})
-    if written is None or written != serving:  # the status is written before anything is made
+    if written is None or written != serving:  # the status is written before anything is created
         return Step(status=status)
     due = after(seen.at, CHECK_SERVERS) if seen and seen.replicas == written.replicas else context.now
     if due <= context.now:
@@ -121,7 +121,7 @@ def _has_record(status: FederatedJobStatus) -> bool:
 
 
 def _observed(context: Context, leader: SlotState, *, is_served: bool) -> FederatedJobStatus:
-    """Return the status with what still changes in a finished job: GPUs, the aggregator, the observed generation."""
+    """Return the status with the live fields of a finished job: GPUs, the aggregator, the observed generation."""
     job, now, pod = context.job, context.now, leader.pod
     # The name outlives the pod: with standbys, only the last leader is known to hold the model.
     known = AggregatorStatus(leader=job.status.aggregator.leader) if job.status.aggregator else None
@@ -154,7 +154,7 @@ def _released(job: FederatedJob, now: datetime) -> str:
 
 
 def _dismissals(context: Context) -> tuple[Dismiss, ...]:
-    """Return the calls that let clients exit whose exceptions failed the job: deleting a pod would delete its log."""
+    """Return the calls that stop the clients whose exceptions failed the job: deleting a pod would delete its log."""
     job, (_, view) = context.job, context.last_answers()
     ended = job.status.completion_time
     is_over = ended is None or context.now >= after(ended, EXIT_TIME)

@@ -31,7 +31,7 @@ from fedjob_protocol.reasons import Reason
 SILENT_SECONDS: Final = 10.0
 """Time without a heartbeat after which a standby counts as silent, and the leader is announced to it again."""
 MAX_SILENCE: Final = 1e6
-"""Longest silence that is believed, in seconds."""
+"""Upper bound of a reported time without a heartbeat, in seconds."""
 _REFUSES_TO_LEAD: Final = frozenset({ErrorCode.WRONG_BASE, ErrorCode.WRONG_BOOT, ErrorCode.ROUND_CONFLICT})
 """Answers of an elected aggregator whose state has changed since the election."""
 
@@ -233,7 +233,7 @@ def leadership_condition(context: Context) -> tuple[bool, Reason, str]:
     if known is not None and known.boot_id is None and ready < total and is_behind:
         held = f"none of the {ready} aggregators that answer holds round {status.rounds.committed}"
         return False, Reason.WAITING_FOR_STANDBYS, f"{held}; waiting for the others{why}"
-    return False, Reason.LEADER_LOST, "the leading aggregator is gone; a standby takes its place"
+    return False, Reason.LEADER_LOST, "the leading aggregator is gone; a standby is taking over"
 
 
 def _num_ready(context: Context) -> int:

@@ -1,4 +1,4 @@
-"""Observed state of a job's pods and programs: frozen views that adapters make and the decision reads.
+"""Observed state of a job's pods and programs: frozen views that adapters create and the decision reads.
 
 A pod runs one program: it is a Kubernetes pod, or a process of ``fedjob run``.
 """

@@ -216,11 +216,11 @@ def _late_dismissals(context: Context) -> list[Action]:
     if job.status.start_time is None or not has_external(job):
         return []
     refuses = job.spec.late_joiners is LateJoiners.REFUSE
-    late, places = frozenset(job.status.clients.late_indices), len(client_indices(job.status.layout))
-    unwanted = [index for index in seen.members or () if index >= places or (refuses and index in late)]
+    late, slot_count = frozenset(job.status.clients.late_indices), len(client_indices(job.status.layout))
+    unwanted = [index for index in seen.members or () if index >= slot_count or (refuses and index in late)]
     if not unwanted:
         return []
-    why = "refuses late joiners" if refuses else f"has no free slot: all {places} are taken"
+    why = "refuses late joiners" if refuses else f"has no free slot: all {slot_count} are taken"
     message = f"{job.metadata.name} started without this client and {why}"
     notice = Dismissal(job_uid=job.metadata.uid, reason=Reason.LATE_JOINER, message=message)
     return [Dismiss(pod=pod, notice=notice) for pod in uninformed(job, seen) if pod.index in unwanted]
@@ -403,7 +403,7 @@ def with_overdue(
 ) -> FederatedJobStatus:
     """Return the status after an attempt, with clients replaced that missed the second deadline in a row.
 
-    A client that misses one deadline goes on training, and the next attempt uses its result.
+    A client that misses one deadline keeps training, and the next attempt uses its result.
     """
     missed = {item.client for item in failures if item.reason == Reason.DEADLINE_EXCEEDED}
     missed = {index for index in missed if _was_ready(context.pods.clients.get(index), current)}

@@ -74,7 +74,7 @@ MAX_RETRY_SECONDS: Final = 300.0
 _FINAL_REFUSALS: Final = frozenset(
     code for code in ErrorCode if not code.retryable and code not in (ErrorCode.STALE_TERM, ErrorCode.STALE_ATTEMPT)
 )
-"""Answers to a task that would be the same again."""
+"""Refusals of a task that a retry would not change."""
 _ROUND_REFUSALS: Final[Mapping[str, Reason]] = {
     ErrorCode.WRONG_JOB: Reason.FOREIGN_VOLUME,
     ErrorCode.WRONG_BASE: Reason.CHECKPOINT_LOST,
@@ -284,7 +284,7 @@ def _latest_opening(context: Context, current: CurrentRound) -> datetime:
 
 
 def _provisioning(context: Context, current: CurrentRound, absent: Sequence[int]) -> FederatedJobStatus:
-    """Return the status with what blocks the participants, if it is something to fix."""
+    """Return the status with the problem that blocks the participants, if the user can fix it."""
     status, title = context.status, _title(current, context.status)
     if num_available(context) < _needed_clients(context, current.number):
         message = f"{title} waits: {_too_few_clients(context)}"
@@ -540,7 +540,7 @@ def _participant(context: Context, index: int) -> Participant:
 
 
 def _info(context: Context, index: int) -> ClientInfo | None:
-    """Return what a participant reported about its data.
+    """Return a participant's report about its data.
 
     With on-demand pods most participants are not there yet, and a repeated request has to be the same: none is used.
     """
@@ -569,7 +569,7 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
 
 
 def start_task(context: Context, current: CurrentRound, *, client: PodView, view: RoundView) -> StartTask:
-    """Return the action that lets a client train, or create the initial model in round 0.
+    """Return the action that asks a client to train, or create the initial model in round 0.
 
     The deadline is the aggregator's, which closes the round. That in the status is too early if the operator was away
     between intent and opening.

@@ -1,6 +1,6 @@
 """Leader election by a Lease: its holder drives the jobs.
 
-Two operators that both believe to hold it do no harm, since terms and resource versions fence one of them off; they
+Two operators that both believe they hold it do no harm, since terms and resource versions fence one of them off; they
 would only slow each other down.
 """
 
@@ -41,7 +41,7 @@ class LeaseKeeper:
     """Acquires a Lease and keeps it."""
 
     api: KubeClient
-    """Client with its own request slots, so that a busy operator does not lose its Lease."""
+    """Client with its own concurrency limit, so that a busy operator does not lose its Lease."""
     namespace: str
     name: str
     identity: str
@@ -114,7 +114,7 @@ class LeaseKeeper:
             await self.on_change(holds)
 
     def _pause(self) -> float:
-        """Return the seconds until the next look."""
+        """Return the seconds until the next check."""
         if self.is_held:
             return RENEW_SECONDS * random.uniform(0.8, 1.0)  # noqa: S311 - jitter
         return min(WAIT_SECONDS, max(self._expires_at - self.monotonic(), 0.0))
@@ -145,7 +145,7 @@ class LeaseKeeper:
         now = self.monotonic()
         looked_at, self._looked_at = self._looked_at, now
         if version_of(lease) != self._version:
-            # Renewed since the last look, so it is valid from then on at least.
+            # Renewed since the last check, so it is valid from then on at least.
             self._version = version_of(lease)
             duration = integer(spec.get("leaseDurationSeconds")) or DURATION_SECONDS
             self._expires_at = (now if looked_at is None else looked_at) + duration

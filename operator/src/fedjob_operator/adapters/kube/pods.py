@@ -84,7 +84,7 @@ log = logging.getLogger(__name__)
 _ROOM: Final = re.compile(r"Insufficient (cpu|memory|ephemeral-storage)|Too many pods")
 """The scheduler's message if other pods occupy the needed resources."""
 MAX_GONE: Final = 4096
-"""Most remembered deletions of a job's pods."""
+"""Maximum number of deleted pods that are remembered for a job."""
 
 
 @dataclass(slots=True)
@@ -92,7 +92,7 @@ class _Entry:
     seen: PodView
     """View of its document."""
     heard: int
-    """Time of the last news, on the cache's own clock, which ticks with every document."""
+    """Time of the last update, on the cache's own clock, which ticks with every document."""
     held_up: HeldUp | None
     why: Cause | None
     """Cause of a hold-up from other sources."""
@@ -111,7 +111,7 @@ class PodCache:
     changed: Callable[[], None]
     """Called whenever a pod changes."""
     without_room: set[str]
-    """Unique ids of the pods of all jobs that wait for CPU, memory or a place on a node that other pods occupy."""
+    """Unique ids of the pods of all jobs that wait for CPU, memory or pod capacity that other pods occupy."""
 
     def __post_init__(self) -> None:
         self._entries: dict[str, _Entry] = {}
@@ -194,9 +194,9 @@ class PodCache:
 PATIENCE: Final = timedelta(seconds=10)
 """Time for a pod to start before its Events are listed."""
 PAUSE_SECONDS: Final = 15.0
-"""Pause after the first look at a job's Events; it grows by as much with each further one."""
+"""Pause after the first check of a job's Events; it grows by as much with each further one."""
 MAX_PAUSE_SECONDS: Final = 300.0
-"""Longest pause: if storage fails, a thousand jobs may look at the same time."""
+"""Longest pause: if storage fails, a thousand jobs may list Events at the same time."""
 PODS_PER_LOOK: Final = 3
 EVENTS_PER_POD: Final = 50
 _REASONS: Final = MappingProxyType(
@@ -245,7 +245,7 @@ def _relevance(event: Document) -> tuple[bool, datetime]:
 class HoldUps:
     """Finds out why pods of one job do not start, and records it in the cache.
 
-    The first to be looked at are those with the fewest looks, then aggregators, then clients in order.
+    Pods with the fewest checks come first, then aggregators, then clients in order.
     """
 
     api: KubeClient
@@ -254,11 +254,11 @@ class HoldUps:
 
     def __post_init__(self) -> None:
         self._looks: dict[str, int] = {}
-        """Number of looks at each pod that is held up."""
+        """Number of checks of each pod that is held up."""
         self._was_refused = False
 
     async def run(self) -> None:
-        """Look whenever a pod is held up; until cancelled."""
+        """Check the Events whenever a pod is held up; until cancelled."""
         while True:
             now, held = self.clock(), self.cache.held_up()
             overdue = [pod for pod in held if pod.since + PATIENCE <= now]
@@ -492,7 +492,7 @@ def _samples(job: FederatedJob) -> list[tuple[str, CreatePod]]:
     """Return one pod of each kind with the part of the spec that defines it."""
     samples = [("spec.aggregator.template", CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0))]
     for entry in job.status.layout:
-        position = next(place for place, group in enumerate(job.spec.client_groups) if group.name == entry.group)
+        position = next(number for number, group in enumerate(job.spec.client_groups) if group.name == entry.group)
         if entry.count and job.spec.client_groups[position].external is None:
             action = CreatePod(role=PodRole.CLIENT, index=entry.first, ordinal=0)
             samples.append((f"spec.clientGroups[{position}].template", action))
