@@ -334,7 +334,7 @@ def _offered(monkeypatch):
         ("Unfinished", {}, "cannot be created: TypeError: Can't instantiate abstract class Unfinished"),
         ("Hoarder", {"slots": [f"slot{number}" for number in range(9)]}, "9 slots, the limit is 8"),
         ("Hoarder", {"slots": ["../up"]}, "slot '../up' is not a valid name"),
-        ("Missing", {}, "strategy 'Missing' is not known here: Broken, FedAdagrad"),
+        ("Missing", {}, "strategy 'Missing' is not known here; available: Broken, FedAdagrad"),
     ],
 )
 def test_a_strategy_that_cannot_be_created_is_rejected_by_name(name, parameters, told):

@@ -51,17 +51,17 @@ class Settings(ServerSettings):
     max_clients_per_host: Annotated[int, Option(click.IntRange(1, 10_000))] = DEFAULT_MAX_PER_HOST
     """Maximum number of registered clients per host."""
     tls_cert: Annotated[Path | None, Option(EXISTING_FILE)] = None
-    """PEM file with the certificate; connections to --port then need TLS. A new one needs no restart."""
+    """PEM file with the certificate; connections to --port then need TLS. Reloaded on change."""
     tls_key: Annotated[Path | None, Option(EXISTING_FILE)] = None
-    """PEM file with the key of --tls-cert.  [default: --tls-cert has it too]"""
+    """PEM file with the key of --tls-cert.  [default: read from --tls-cert]"""
     sessions: Annotated[bool, Option(is_flag=True)] = False
     """Accept training requests at /training."""
     members_folder: Annotated[Path | None, Option(FOLDER, flag="members-dir")] = None
     """Folder for the registered clients.  [default: that of the checkpoints]"""
     session_clients: Annotated[int, Option(click.IntRange(0, 10_000))] = 1
-    """Fewest connected clients to start a training session with."""
+    """Minimum number of connected clients to start a training session."""
     session_places: Annotated[int, Option(click.IntRange(0, 10_000))] = 0
-    """Minimum number of places in a training session. A client keeps an index that is lower."""
+    """Minimum number of client slots per training session. A client keeps an index that is lower."""
     token: str | None = Field(default=None, repr=False)
     """Credential of the operator in the header ``Fedjob-Token``; ``None``: no request needs a credential."""
     key: str | None = Field(default=None, repr=False)

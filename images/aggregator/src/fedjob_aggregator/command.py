@@ -69,7 +69,7 @@ def main(**options: Any) -> None:
 
 
 def _open_to_all(settings: Settings) -> str | None:
-    """Return what is possible without a credential, and how to prevent it; ``None`` if nothing is."""
+    """Describe the access that needs no credential, and how to prevent it; ``None`` if there is none."""
     if settings.token is None:
         return f"anyone may use it without {TOKEN_VARIABLE}"
     if any(group.token is None and not group.external.members for group in settings.groups):
@@ -78,7 +78,7 @@ def _open_to_all(settings: Settings) -> str | None:
 
 
 def _groups(max_clients: int, *, is_job: bool) -> tuple[Group, ...]:
-    """Return who may register: in a job the clients of its external groups, otherwise every client."""
+    """Return the groups that may register: in a job the clients of its external groups, otherwise every client."""
     text = os.environ.get(EXTERNAL_GROUPS_VARIABLE)
     if not text and is_job:
         return ()

@@ -105,7 +105,7 @@ class Registration:
     token: str | None = None
     """Token of a member with a name; without it, the member is locked out."""
     is_expected: bool = False
-    """True after a restart until the client is heard again. It keeps its place, but no session starts with it."""
+    """True after a restart until the client polls again. It keeps its index, but no session starts with it."""
     contested: float = -math.inf
     """Time at which another program with this identity was refused, in monotonic seconds."""
 
@@ -114,7 +114,7 @@ class Registration:
         return now - self.heard >= LOST_SECONDS
 
     def is_connected(self, now: float) -> bool:
-        """Return whether the client is there."""
+        """Return whether the client is connected."""
         return not self.is_lost(now) and not self.is_expected
 
 
@@ -180,7 +180,7 @@ class Relay:
                 del self._polls[boot_id]
 
     def end(self, boot_id: str) -> None:
-        """Answer the poll of a program that is no member any more, so that it notices."""
+        """Answer the poll of a program that is no longer a member, so that it notices."""
         if poll := self._polls.pop(boot_id, None):
             poll.set()
 
@@ -190,14 +190,14 @@ class Relay:
             self.end(boot_id)
 
     def answer(self, request: str, answer: MemberAnswer) -> None:
-        """Take a member's answer.
+        """Accept a member's answer.
 
         Raises:
             Refusal: ``not-found``: the request is over.
         """
         waiting = self._waiting.get(answer.boot_id, {}).get(request)
         if waiting is None or waiting.answer.done():
-            raise Refusal(ErrorCode.NOT_FOUND, "the operator does not wait for this answer any more")
+            raise Refusal(ErrorCode.NOT_FOUND, "the operator no longer waits for this answer")
         waiting.answer.set_result(answer)
 
     def _new(self, boot_id: str) -> tuple[MemberRequest, ...]:
@@ -212,7 +212,7 @@ class Relay:
 class Registrations:
     """Registered clients, stored next to the manifest, and the requests to them.
 
-    After a restart a job's members keep their places, so that none is lost because the aggregator was away.
+    After a restart a job's members keep their indices, so that none is lost because the aggregator was down.
     """
 
     def __init__(
@@ -252,7 +252,7 @@ class Registrations:
         return None if boot_id is None or self._key is None else credential(self._key, member_holder(boot_id))
 
     def check_credential(self, boot_id: str, shown: str) -> None:
-        """Check that a member speaks for itself.
+        """Check that the credential of a request belongs to this member.
 
         Raises:
             Refusal: ``forbidden``.
@@ -262,7 +262,7 @@ class Registrations:
             raise Refusal(ErrorCode.FORBIDDEN, "the credential belongs to another client")
 
     def peer_of(self, headers: Mapping[str, str], host: str) -> str:
-        """Return the host that a request comes from, also if a standby passed it on."""
+        """Return the host that a request comes from, even if a standby forwarded it."""
         holder = None if self._key is None else holder_of(self._key, headers.get(PEER_HEADER, ""))
         return host if holder is None or not holder.startswith(PEER) else holder.removeprefix(PEER)
 
@@ -296,7 +296,7 @@ class Registrations:
         )
 
     def accept(self, request: RegisterRequest, *, peer: str, shown: str | None = None) -> Registration:
-        """Give a client its place, or confirm it.
+        """Assign an index to a client, or confirm it.
 
         Args:
             request: Its request.
@@ -305,7 +305,7 @@ class Registrations:
 
         Raises:
             Refusal: ``bad-request``: it names neither itself nor its address. ``bad-token``. ``unavailable``: there is
-                no room. ``replaced``: another program has taken its place.
+                no room. ``replaced``: another program has replaced it.
         """
         now, url = self._clock(), None if request.client_url is None else request.client_url.rstrip("/")
         secret = None if request.secret is None else hashlib.sha256(request.secret.encode()).hexdigest()
@@ -313,9 +313,9 @@ class Registrations:
         if not identity:
             raise Refusal(ErrorCode.BAD_REQUEST, "boot_id or client_url is missing")
         groups = self._groups_for(request.group, shown)
-        place = groups[0].member(shown)
-        if place is not None:
-            identity = f"member {place}"
+        own_index = groups[0].member(shown)
+        if own_index is not None:
+            identity = f"member {own_index}"
         if self._running.get(request.boot_id or "", identity) != identity:
             raise Refusal(ErrorCode.FORBIDDEN, "another client has this boot_id")
         before = self._entries.get(identity)
@@ -328,19 +328,19 @@ class Registrations:
         entry = Registration(
             identity=identity,
             boot_id=request.boot_id,
-            index=self._index_for(request, before, groups, now) if place is None else place,
+            index=self._index_for(request, before, groups, now) if own_index is None else own_index,
             url=url,
             peer=peer,
             heard=now,
             since=before.since if before is not None and is_same and not before.is_lost(now) else self._wall_clock(),
             replaced=None if before is None else before.replaced if is_same else before.boot_id,
-            token=None if place is None else shown,
+            token=None if own_index is None else shown,
         )
         self._put(entry)
         return entry
 
     def allow(self, groups: ExternalGroups) -> None:
-        """Take over the external groups of the job, to which members may have been added."""
+        """Update the external groups of the job, to which members may have been added."""
         known = {group.external.group: group for group in self._first_groups}
         self._groups = tuple(
             replace(known[group.group], external=group) for group in groups.groups if group.group in known
@@ -365,17 +365,17 @@ class Registrations:
         """
         if request.boot_id is None:
             return None
-        places = [item.external.first + number for item in groups for number in range(item.external.count)]
-        if before is not None and before.index in places:
+        indices = [item.external.first + number for item in groups for number in range(item.external.count)]
+        if before is not None and before.index in indices:
             return before.index
         taken = {entry.index: entry for entry in self._entries.values() if entry.index is not None}
-        if request.client in places and request.client not in taken:
+        if request.client in indices and request.client not in taken:
             return request.client
-        free = next((index for index in places if index not in taken), None)
+        free = next((index for index in indices if index not in taken), None)
         if free is not None:
             return free
-        full = f"all {len(places)} slots for registered clients are taken"
-        return self._remove_lost([taken[index] for index in places], now, full).index
+        full = f"all {len(indices)} slots for registered clients are taken"
+        return self._remove_lost([taken[index] for index in indices], now, full).index
 
     def _make_room(self, peer: str, groups: tuple[Group, ...], now: float) -> None:
         """Remove a lost client where a limit is reached, or refuse if there is none."""
@@ -391,7 +391,7 @@ class Registrations:
             self._remove_lost(self._entries.values(), now, full)
 
     def _remove_lost(self, entries: Iterable[Registration], now: float, full: str) -> Registration:
-        """Remove the client that was lost first and return it, or refuse with this reason if all are there."""
+        """Remove the client that was lost first and return it, or refuse with this reason if none is lost."""
         oldest = min((entry for entry in entries if entry.is_lost(now)), key=lambda entry: entry.heard, default=None)
         if oldest is None:
             raise Refusal(ErrorCode.UNAVAILABLE, full)
@@ -536,7 +536,7 @@ class Registrations:
         await wait_while(lambda: any(entry.is_expected for entry in self._entries.values()), self._changed, seconds)
 
     async def replace_lost(self, places: int) -> None:
-        """Let connected members without a place in the session take those of lost ones."""
+        """Give the indices of lost members to connected ones that have no slot in the session."""
         now = self._clock()
         members = [entry for entry in self._entries.values() if entry.boot_id is not None and entry.index is not None]
         lost = [entry for entry in members if (entry.index or 0) < places and entry.is_lost(now)]
@@ -564,7 +564,7 @@ class Registrations:
     # Storage
 
     def known(self) -> tuple[KnownMember, ...]:
-        """Return what another aggregator has to know of the members to lead in place of this one."""
+        """Return the members as another aggregator needs them to take over as leader."""
         return tuple(
             KnownMember(identity=entry.identity, boot_id=entry.boot_id, index=entry.index, url=entry.url)
             for entry in self._entries.values()

@@ -25,7 +25,7 @@ class TrainingDesk:
         self._registrations = registrations
         self._least, self._places = least_clients, places
         self.report = SessionReport(state=SessionState.IDLE, session=0)
-        """The driver's last one."""
+        """The driver's last report."""
         self._reported = -math.inf
         self._order: SessionOrder | None = None
         self._stopped = 0

@@ -129,7 +129,7 @@ class DeltaCheck:
         """For `VerifiedUpload.limit`, once all values were checked."""
 
     def header(self, header: Header) -> None:
-        """Refuse other tensors than expected."""
+        """Refuse unexpected tensors."""
         compare_schema(self._expected, header.schema)
 
     def values(self, header: Header, begin: int, data: memoryview) -> None:
@@ -165,25 +165,25 @@ class InitialCheck:
         """Refuse an empty model, and tensors that are not aligned."""
         if header.schema.elements == 0:
             raise Refusal(ErrorCode.MALFORMED_WEIGHTS, "the initial model has no values")
-        for place in header.placements:
-            if place.begin % place.spec.dtype.bytes:
+        for placement in header.placements:
+            if placement.begin % placement.spec.dtype.bytes:
                 raise Refusal(
                     ErrorCode.MALFORMED_WEIGHTS,
-                    f"tensor {quote(place.spec.name)} begins at byte {place.begin}, not at a multiple of its element's "
-                    "size; put the F64 tensors first",
+                    f"tensor {quote(placement.spec.name)} begins at byte {placement.begin}, not at a multiple of "
+                    "its element's size; put the F64 tensors first",
                 )
 
     def values(self, header: Header, begin: int, data: memoryview) -> None:
         """Refuse bad values; ``begin`` is an offset in the data section."""
         end = begin + len(data)
-        for place in header.placements:
-            first, last = max(begin, place.begin), min(end, place.end)
+        for placement in header.placements:
+            first, last = max(begin, placement.begin), min(end, placement.end)
             if first < last:
-                values = np.frombuffer(data[first - begin : last - begin], dtype=place.spec.dtype.numpy)
+                values = np.frombuffer(data[first - begin : last - begin], dtype=placement.spec.dtype.numpy)
                 finite = np.isfinite(values)
                 if not finite.all():
                     element = int(np.flatnonzero(~finite)[0])
-                    raise _non_finite(header, first + place.spec.dtype.bytes * element, values[element])
+                    raise _non_finite(header, first + placement.spec.dtype.bytes * element, values[element])
 
 
 Check: TypeAlias = DeltaCheck | InitialCheck
@@ -269,10 +269,10 @@ def _non_finite(header: Header, position: int, value: float) -> Refusal:
 
 def _where(header: Header, position: int) -> tuple[str, list[int]]:
     """Return the name of the tensor at an offset in the data section, and the index of the element."""
-    place = next(place for place in header.placements if place.begin <= position < place.end)
-    element = (position - place.begin) // place.spec.dtype.bytes
-    index = np.unravel_index(element, place.spec.shape) if place.spec.shape else ()
-    return quote(place.spec.name), [int(part) for part in index]
+    placement = next(placement for placement in header.placements if placement.begin <= position < placement.end)
+    element = (position - placement.begin) // placement.spec.dtype.bytes
+    index = np.unravel_index(element, placement.spec.shape) if placement.spec.shape else ()
+    return quote(placement.spec.name), [int(part) for part in index]
 
 
 # Reception

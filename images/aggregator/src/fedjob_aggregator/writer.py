@@ -87,7 +87,7 @@ class Writer:
         return future
 
     def release(self) -> None:
-        """Free what is not needed after a round."""
+        """Free the resources that are not needed after a round."""
         self._drop_initial()
         _ = self._sum(self._release)
 

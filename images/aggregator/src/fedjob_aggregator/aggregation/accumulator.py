@@ -96,25 +96,25 @@ class Accumulator:
         self._sums = np.zeros(schema.elements, dtype=np.int64)
         self._large: dict[int, int] = {}
         """By index: the sum of the values that do not fit into 64 bits."""
-        self._places: list[int] | None = None
+        self._indices: list[int] | None = None
         """The sorted indices of `_large`, once they are needed."""
 
     def reset(self) -> None:
         """Set all sums to zero."""
         self._sums.fill(0)
         self._large.clear()
-        self._places = None
+        self._indices = None
 
     def fold(
         self, kernels: Kernels, begin: int, values: Values, *, scale_bits: int, weight: int, limit: float = math.inf
     ) -> None:
         """Add weight * rint(value * 2^scaleBits) to the sums from index ``begin`` on.
 
-        Values above ``limit``, the result of `fixed_point.fitting`, are summed apart.
+        Values above ``limit``, the result of `fixed_point.fitting`, are summed separately.
         """
         if limit < math.inf:
             large = np.flatnonzero(np.abs(values) > limit)
-            self._places = None
+            self._indices = None
             for index, value in zip(large.tolist(), values[large].tolist(), strict=True):
                 self._large[begin + index] = self._large.get(begin + index, 0) + weight * quantized(value, scale_bits)
             values = values.copy()
@@ -124,9 +124,9 @@ class Accumulator:
     def quotients(self, begin: int, count: int, *, total_weight: int, scale_bits: int) -> Floats:
         """Return the mean of some consecutive elements: sum / (total weight * 2^scaleBits)."""
         quotients = self._sums[begin : begin + count].astype(np.float64)
-        if self._places is None:
-            self._places = sorted(self._large)
-        for index in self._places[bisect_left(self._places, begin) : bisect_left(self._places, begin + count)]:
+        if self._indices is None:
+            self._indices = sorted(self._large)
+        for index in self._indices[bisect_left(self._indices, begin) : bisect_left(self._indices, begin + count)]:
             quotients[index - begin] = float(int(self._sums[index]) + self._large[index])
         quotients /= divisor(total_weight, scale_bits)
         return quotients

@@ -84,10 +84,10 @@ def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[
     """
     data_begin = upload.header.data_begin
     # Tensors that follow one another in the file as well as in the model are read as one.
-    for _, run in groupby(upload.header.placements, lambda place: begins[place.spec.name] - place.begin // 4):
-        places = list(run)
-        begin = begins[places[0].spec.name]
-        for block in upload.staged.blocks(data_begin + places[0].begin, data_begin + places[-1].end):
+    for _, run in groupby(upload.header.placements, lambda item: begins[item.spec.name] - item.begin // 4):
+        placements = list(run)
+        begin = begins[placements[0].spec.name]
+        for block in upload.staged.blocks(data_begin + placements[0].begin, data_begin + placements[-1].end):
             values = np.frombuffer(block, dtype="<f4")
             yield begin, values
             begin += values.size
@@ -194,10 +194,10 @@ class Folding:
             before = None if file is None else StateFile(file)
             if before is not None and before.header.schema != tensors:
                 raise UnusableModelError(
-                    f"round {base.round} was committed with another state than the strategy has now"
+                    f"round {base.round} was committed with a state that does not match the current strategy"
                 )
-            for place, begin in product(tensors.placements, range(0, self.schema.elements, BLOCK_ELEMENTS)):
-                slot, count = place.spec, min(BLOCK_ELEMENTS, self.schema.elements - begin)
+            for placement, begin in product(tensors.placements, range(0, self.schema.elements, BLOCK_ELEMENTS)):
+                slot, count = placement.spec, min(BLOCK_ELEMENTS, self.schema.elements - begin)
                 initial = np.full(count, strategy.slots[slot.name])
                 old = initial if before is None else before.read(slot.name, begin, count)
                 with named(strategy):
@@ -260,7 +260,7 @@ class Spooling:
         self._file: IO[bytes] = tempfile.TemporaryFile(  # noqa: SIM115 - closed by `stop`
             dir=store.staging_folder, buffering=0
         )
-        self._places: dict[int, int] = {}
+        self._rows: dict[int, int] = {}
         self._weights: dict[int, int] = {}
         self._kept: list[int] = []
         """Positions of the updates that the strategy selected."""
@@ -274,11 +274,11 @@ class Spooling:
         Raises:
             OSError: It cannot be read again or stored; the attempt is lost.
         """
-        place = len(self._places)
+        spool_row = len(self._rows)
         for begin, values in pieces(upload, self._begins):
-            self._file.seek(VALUE_BYTES * (place * self._elements + begin))
+            self._file.seek(VALUE_BYTES * (spool_row * self._elements + begin))
             write_all(self._file.write, values.data.cast("B"))
-        self._places[client], self._weights[client] = place, weight
+        self._rows[client], self._weights[client] = spool_row, weight
 
     def next_model(self, _round_number: int, base: CheckpointInfo) -> tuple[Iterator[memoryview], None]:
         """Return the next model; as `Folding.next_model`."""
@@ -325,7 +325,7 @@ class Spooling:
     @cached_property
     def clients(self) -> Sequence[int]:
         """Index of each client."""
-        return sorted(self._places)
+        return sorted(self._rows)
 
     @property
     def examples(self) -> Sequence[int]:
@@ -345,8 +345,8 @@ class Spooling:
         """
         rows = np.empty((len(positions), count), dtype=np.float32)
         for row, position in zip(rows, positions, strict=True):
-            place, size = self._places[self.clients[position]], VALUE_BYTES * count
-            first = VALUE_BYTES * (place * self._elements + begin)
+            spool_row, size = self._rows[self.clients[position]], VALUE_BYTES * count
+            first = VALUE_BYTES * (spool_row * self._elements + begin)
             for block in read_blocks(self._file, first, first + size, size):
                 row[:] = np.frombuffer(block, dtype="<f4")
         return rows
@@ -404,11 +404,11 @@ def initial_data(upload: VerifiedUpload) -> Iterator[memoryview]:
         OSError: The upload cannot be read again.
     """
     header = upload.header
-    places = {place.spec.name: place for place in header.placements}
+    placements = {placement.spec.name: placement for placement in header.placements}
     for target in header.schema.placements:
-        place = places[target.spec.name]
-        if place.begin < place.end:
-            yield from upload.staged.blocks(header.data_begin + place.begin, header.data_begin + place.end)
+        placement = placements[target.spec.name]
+        if placement.begin < placement.end:
+            yield from upload.staged.blocks(header.data_begin + placement.begin, header.data_begin + placement.end)
 
 
 def next_data(
@@ -423,12 +423,12 @@ def next_data(
     with store.open(checkpoint_name(base.round)) as model:
         header = file_header(model, base.bytes)
         begins = flat_begins(header.schema)
-        for place in header.schema.placements:
-            begin, end = header.data_begin + place.begin, header.data_begin + place.end
-            element = begins[place.spec.name]
-            for block in read_blocks(model, begin, end, block_elements * place.spec.dtype.bytes):
-                values = np.frombuffer(block, dtype=place.spec.dtype.numpy)
-                yield narrowed(place.spec, change(element, values.size) + values).view(np.uint8).data
+        for placement in header.schema.placements:
+            begin, end = header.data_begin + placement.begin, header.data_begin + placement.end
+            element = begins[placement.spec.name]
+            for block in read_blocks(model, begin, end, block_elements * placement.spec.dtype.bytes):
+                values = np.frombuffer(block, dtype=placement.spec.dtype.numpy)
+                yield narrowed(placement.spec, change(element, values.size) + values).view(np.uint8).data
                 element += values.size
 
 
@@ -458,8 +458,8 @@ class StateFile:
         Raises:
             OSError: The file cannot be read.
         """
-        place = next(place for place in self.header.placements if place.spec.name == slot)
-        size = place.spec.dtype.bytes
-        first = self.header.data_begin + place.begin + size * begin
+        placement = next(placement for placement in self.header.placements if placement.spec.name == slot)
+        size = placement.spec.dtype.bytes
+        first = self.header.data_begin + placement.begin + size * begin
         (block,) = read_blocks(self._file, first, first + size * count, size * count)
-        return np.frombuffer(block, dtype=place.spec.dtype.numpy).astype(np.float64)
+        return np.frombuffer(block, dtype=placement.spec.dtype.numpy).astype(np.float64)

@@ -37,7 +37,7 @@ def load(settings: StrategySettings) -> Strategy:
     entry = offered().get(settings.name)
     if entry is None:
         names = ", ".join(sorted({*STRATEGIES, *offered()}))
-        raise Refusal(ErrorCode.BAD_REQUEST, f"strategy {quote(settings.name)} is not known here: {names} are")
+        raise Refusal(ErrorCode.BAD_REQUEST, f"strategy {quote(settings.name)} is not known here; available: {names}")
     return _custom(entry, settings.parameters)
 
 

@@ -83,7 +83,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
 
     @router.put(ANSWER_PATH, **described(None, takes=MemberAnswer, parameters=[name], status=204))
     async def take_answer(request: Request) -> Response:
-        """Take a member's answer to a request."""
+        """Accept a member's answer to a request."""
         message = await read_message(request, MemberAnswer, limit=MAX_ANSWER_BYTES)
         registrations.check_credential(message.boot_id, request.headers.get(TOKEN_HEADER, ""))
         registrations.relay.answer(request.path_params["request"], message)
@@ -119,7 +119,7 @@ def clients_routes(service: Service) -> APIRouter:
         return answer(await service.replace_client(client_of(request), which))
 
     async def ask_member(request: Request) -> Response:
-        """Pass a request on to a member, and return its answer. The member fetches it with `PUT /v1/clients`."""
+        """Forward a request to a member, and return its answer. The member fetches it with `PUT /v1/clients`."""
         query = request.url.query
         passed = MemberRequest(
             id=secrets.token_hex(16),

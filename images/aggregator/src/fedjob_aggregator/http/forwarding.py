@@ -20,7 +20,7 @@ from fedjob_protocol.routes import PEER_HEADER, REGISTER_PATH, TOKEN_HEADER
 CONNECT_SECONDS: Final = 3.0
 BLOCK_BYTES: Final = 1 << 20
 _DROPPED: Final = frozenset({b"connection", b"expect", b"host", b"keep-alive", b"transfer-encoding", b"fedjob-peer"})
-"""Headers that are not passed on."""
+"""Headers that are not forwarded."""
 _VERBATIM: Final[Any] = {"allow_redirects": False, "auto_decompress": False, "skip_auto_headers": ["Content-Type"]}
 """Options with which aiohttp changes neither request nor response."""
 
@@ -41,7 +41,7 @@ class Forwarding:
         self._session: aiohttp.ClientSession | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve a request, or let the leader serve it."""
+        """Serve a request, or forward it to the leader."""
         url = self._leader_url()
         if url == "" or not self._is_of_member(scope):
             await self._app(scope, receive, send)

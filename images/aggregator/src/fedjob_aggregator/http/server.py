@@ -218,7 +218,7 @@ class Encrypted:
 
 
 def max_connections() -> int:
-    """Return the most connections: half of the process's limit of open files."""
+    """Return the connection limit: half of the process's limit of open files."""
     if sys.platform == "win32":
         return 10_000  # sockets are not files on Windows
     import resource  # noqa: PLC0415 - not available on Windows

@@ -252,7 +252,7 @@ def _add_replication_routes(router: APIRouter, service: Service) -> None:
 
     @router.put(routes.STANDBY_PATH, **described(Holdings, takes=Progress, parameters=[name, wait]))
     async def report_standby(request: Request) -> Response:
-        """Report what a standby holds, and return what the leader holds."""
+        """Report the progress of a standby, and return that of the leader."""
         progress = await read_message(request, Progress)
         return answer(await service.report_standby(request.path_params["name"], progress, wait_seconds(request)))
 

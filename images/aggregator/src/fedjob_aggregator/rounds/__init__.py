@@ -1,1 +1,1 @@
-"""Rounds: events, rules, and what is shown of them."""
+"""Rounds: events, rules, and views."""

@@ -21,7 +21,7 @@ from fedjob_protocol.round import RoundState
 from fedjob_protocol.routes import __version__
 
 MAX_JUDGEMENTS: Final = 1000
-"""Most judgements in one record."""
+"""Maximum number of judgements in one record."""
 
 
 def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
