@@ -100,9 +100,9 @@ def identify() -> None:
 @contextmanager
 def _intercepted_start() -> Iterator[None]:
     """Replace the functions that start a strategy by ones that raise `_Started` with the arguments."""
-    places = [(kind, "start") for kind in _kinds(Strategy) if "start" in vars(kind)]
+    targets = [(kind, "start") for kind in _kinds(Strategy) if "start" in vars(kind)]
     with ExitStack() as patches:
-        for owner, name in [*places, (sys.modules[ServerApp.__module__], "start_grid")]:
+        for owner, name in [*targets, (sys.modules[ServerApp.__module__], "start_grid")]:
             patches.enter_context(patch.object(owner, name, _raiser(getattr(owner, name))))
         yield
 
@@ -247,8 +247,8 @@ def _sent(found: Start, kind: str, clients: int, rounds: int) -> list[tuple[dict
 
 def _order(names: Iterable[str]) -> list[int]:
     """Return the position of each name among the sorted ones; nothing if the names are numbers."""
-    places = {name: place for place, name in enumerate(sorted(names))}
-    return [] if all(name.isdigit() for name in places) else [places[name] for name in names]
+    positions = {name: position for position, name in enumerate(sorted(names))}
+    return [] if all(name.isdigit() for name in positions) else [positions[name] for name in names]
 
 
 def _changes(sent: Sequence[tuple[Mapping[str, Any], int]]) -> dict[str, dict[str, Any]]:
@@ -392,7 +392,7 @@ class App:
                 "the manifest again with fedjob init --flower"
             )
         by_name = sorted(params)
-        return [by_name[place] for place in self._order]
+        return [by_name[position] for position in self._order]
 
 
 def _record(params: Params, names: Sequence[str]) -> ArrayRecord:

@@ -197,7 +197,7 @@ class Membership:
         try:
             await self._transfer.send_json("PUT", url, answer.model_dump_json(by_alias=True), seconds=TRY_SECONDS)
         except TransferError as error:
-            _log.debug("the answer to %s %s was not taken: %s", request.method, request.path, error)
+            _log.debug("the answer to %s %s was not accepted: %s", request.method, request.path, error)
 
     def _log_changes(self, answer: PollAnswer) -> None:
         if (answer.round, answer.connected) != self._round:

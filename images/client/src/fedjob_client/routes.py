@@ -132,7 +132,7 @@ async def dismiss(request: Request) -> Response:
     else:
         _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
         if service.is_outside:
-            _log.info("this client waits for the server's next job; stop it if it is not to take part")
+            _log.info("this client waits for the server's next job; stop it if you do not want it to take part")
     response = await info(request)
     if service.settings.config is not None:
         response.background = BackgroundTask(exit_now, EXIT_FATAL)
@@ -263,8 +263,8 @@ async def simple_train(request: Request) -> Response:
 async def predict(request: Request) -> Response:
     """Predict with the last model of the job, or of the last simple training.
 
-    Pictures can be sent as a form: ``curl -F file=@seven.png``. For own trainers, add their size: ``?size=28x28``.
-    ``?invert=1`` swaps black and white; for digits, this happens by itself if most of a picture is light.
+    Pictures can be sent as a form: ``curl -F file=@seven.png``. For custom trainers, add their size: ``?size=28x28``.
+    ``?invert=1`` swaps black and white; for digits, this is automatic if most of a picture is light.
 
     Other inputs are divided by ``data.parameters.scale`` of the job, as the features of its files are.
     """
@@ -276,7 +276,7 @@ async def predict(request: Request) -> Response:
     else:
         wanted = _parse(PredictRequest, body)
     if (wanted.inputs is None) == (wanted.samples is None):
-        raise Refusal(ErrorCode.BAD_REQUEST, 'give {"inputs": [...]} or {"samples": 10}, one of them')
+        raise Refusal(ErrorCode.BAD_REQUEST, 'expected {"inputs": [...]} or {"samples": 10}, exactly one of them')
     if service.loaded is None:
         if wanted.inputs is None:
             raise Refusal(ErrorCode.BAD_REQUEST, 'samples require the data of a job; use {"inputs": [...]}')

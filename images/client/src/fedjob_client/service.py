@@ -31,7 +31,7 @@ _log = logging.getLogger(__name__)
 FINAL_SECONDS: Final = 50.0
 """Time limit for fetching the final model; the operator waits a little longer."""
 RECORD_FILE: Final = "record.jsonl"
-"""In the state folder: what servers asked a member for, and what they got."""
+"""File in the state folder that records the servers' requests to a member, and the data sent."""
 MAX_REFUSAL: Final = 500
 """Longest reason for a refusal, in characters; it may quote the job."""
 MODEL_SECONDS: Final = 300.0
@@ -147,7 +147,7 @@ class Service:
         )
 
     async def take_job(self, config: ClientConfig) -> None:
-        """Let an external client work for a job. Repeated requests are idempotent.
+        """Assign a job to an external client. Repeated requests are idempotent.
 
         Raises:
             Refusal: ``forbidden``: this client did not register. ``bad-request``: trainer or data cannot be used.

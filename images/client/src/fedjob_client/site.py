@@ -251,7 +251,7 @@ Note: TypeAlias = Callable[[TaskKind, int | None, str | None, int], object]
 
 
 class Entry(BaseModel):
-    """A line of the record: what the server asked for, and what it got."""
+    """A line of the record: a request of the server, and the data that it received."""
 
     at: datetime
     server: str

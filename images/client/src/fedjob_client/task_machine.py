@@ -197,7 +197,7 @@ def _refused(task: Task, event: TransferFailed) -> Next:
     if task.state is TaskState.FETCHING:
         return _failed(task, Reason.TRANSFER_FAILED, message), 0.0
     reason = Reason.NON_FINITE_UPDATE if event.code == ErrorCode.NON_FINITE else Reason.UPDATE_REFUSED
-    # Otherwise the round goes on without this client, or in another attempt.
+    # Otherwise the round continues without this client, or in another attempt.
     return _failed(task, reason, message), 0.0 if event.code in INVALID_CONTENT else None
 
 

@@ -110,7 +110,7 @@ class TaskRunner:
             self._follow(task_machine.advance(self._task, event))
 
     async def _perform(self, task: task_machine.Task, pause: float) -> task_machine.Event:
-        """Do what the state of the task requires."""
+        """Run the step that the state of the task requires."""
         target = task.posted.destination
         kind: TaskKind = "train" if isinstance(task.posted, TrainTask) else "init"
         try:

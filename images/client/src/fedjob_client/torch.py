@@ -71,7 +71,7 @@ def each_step(config: TrainConfig, parameters: Iterable[Any]) -> Iterator[None]:
 
 @contextmanager
 def reproducible() -> Any:
-    """Let PyTorch use deterministic algorithms, and warn if there is none."""
+    """Make PyTorch use deterministic algorithms, and warn if there is none."""
     os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")  # read when cuBLAS is first used
     before = torch.get_deterministic_debug_mode()
     torch.set_deterministic_debug_mode("warn")  # use_deterministic_algorithms imports for seconds

@@ -52,7 +52,7 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     """Create a trainer, its initial model and one update, and evaluate the result if the trainer can.
 
     Returns:
-        What was printed.
+        The results that were printed.
     """
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client.service import load_job  # noqa: PLC0415

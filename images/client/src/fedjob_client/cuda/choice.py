@@ -100,7 +100,7 @@ def gpu_training(device: Device, model: Model, train: Split, classes: int | None
         # Expected on a machine without a GPU; otherwise the GPU is paid for and idle.
         _log.log(logging.WARNING if cuda_available() else logging.INFO, "device: Auto: computing on the CPU: %s", error)
         return None
-    _log.info("training on %s", "Numba's CUDA simulator, in place of a GPU" if is_simulated() else "a GPU")
+    _log.info("training on %s", "Numba's CUDA simulator, instead of a GPU" if is_simulated() else "a GPU")
     return training
 
 

@@ -31,9 +31,9 @@ from fedjob_client.errors import SettingsError
 from fedjob_client.gpu import is_simulated
 
 NARROW_FEATURES: Final = 32
-"""Most features with which the weights and sums of one output fit into a thread's registers."""
+"""Maximum number of features with which the weights and sums of one output fit into a thread's registers."""
 ROWS_PER_THREAD: Final = 64
-"""Most examples that a thread of a narrow kernel sums in float32 before it continues in float64."""
+"""Maximum number of examples that a thread of a narrow kernel sums in float32 before it continues in float64."""
 NARROW_TILES: Final = 1024
 """Enough tiles to keep every multiprocessor busy."""
 PARTIAL_BYTES: Final = 32 * 2**20
@@ -135,11 +135,11 @@ def share_arrays_once() -> None:
 
     def array(self: Any, shape: Any, dtype: Any) -> Any:
         caller = sys._getframe(1)  # noqa: SLF001 - the simulator identifies arrays by their line
-        place = caller.f_code.co_filename, caller.f_lineno
+        call_site = caller.f_code.co_filename, caller.f_lineno
         with lock:
-            if place not in self._allocations:
-                self._allocations[place] = np.empty(shape, as_dtype(dtype))
-            return self._allocations[place]
+            if call_site not in self._allocations:
+                self._allocations[call_site] = np.empty(shape, as_dtype(dtype))
+            return self._allocations[call_site]
 
     FakeCUDAShared.array = array
 
@@ -242,16 +242,16 @@ def _narrow(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a 
             weights[j] = params[j, 0]
         for v in range(outputs):
             sums[v] = ZERO
-        place = begin + thread
-        while place < end:
+        position = begin + thread
+        while position < end:
             for u in range(unrolled):
-                at = min(place + u * threads, end - 1)  # rows after the end are not counted below
+                at = min(position + u * threads, end - 1)  # rows after the end are not counted below
                 row = order[at] if gathers else at
                 wanted[u] = labels[row]
                 for j in range(features):
                     read[u * features + j] = columns[j, row]
             for u in range(unrolled):
-                if place + u * threads < end:
+                if position + u * threads < end:
                     score = weights[bias]
                     for j in range(features):
                         score += weights[j] * read[u * features + j]
@@ -263,7 +263,7 @@ def _narrow(link: Any, shape: Shape, gathers: bool) -> Any:  # noqa: FBT001 - a 
                     sums[bias] += delta
                     sums[losses] += loss
                     sums[rights] += np.float32(right)
-            place += unrolled * threads
+            position += unrolled * threads
         shared = cuda.shared.array(threads, float64)
         for v in range(outputs):
             shared[thread] = float64(sums[v])

@@ -112,8 +112,8 @@ def read_table(path: Path, settings: CsvParameters) -> Split:
         raise DataError(f"{path}: has no example")
     names = tuple(columns[number] for number in features) if has_header else None
     if not np.isfinite(x).all():
-        row, place = (int(number) for number in np.argwhere(~np.isfinite(x))[0])
-        column = columns[features[place]]
+        row, position = (int(number) for number in np.argwhere(~np.isfinite(x))[0])
+        column = columns[features[position]]
         raise DataError(f"{path}: line {row + 1 + skip} has a value that is not finite in column {column}")
     image = settings.image
     if image is not None and math.prod(image) != len(features):
@@ -212,11 +212,11 @@ def _check_cells(path: Path, settings: CsvParameters, skip: int, columns: dict[i
 def _targets(cells: Array, path: Path, settings: CsvParameters, column: str) -> Array:
     classes = settings.classes
     if isinstance(classes, tuple):
-        places = {name: number for number, name in enumerate(classes)}
-        unknown = sorted({str(cell).strip() for cell in cells} - places.keys())
+        indices = {name: number for number, name in enumerate(classes)}
+        unknown = sorted({str(cell).strip() for cell in cells} - indices.keys())
         if unknown:
             raise DataError(f"{path}: has labels {', '.join(unknown[:5])}, which are not in classes")
-        return np.array([places[str(cell).strip()] for cell in cells], dtype=np.int64)
+        return np.array([indices[str(cell).strip()] for cell in cells], dtype=np.int64)
     try:
         values = cells.astype(np.float64)
     except ValueError:

@@ -36,7 +36,7 @@ class Pooled:
 
     values: Array
     """``(n, height/2, width/2, channels)``."""
-    places: Array
+    argmaxes: Array
     """Position of the largest of four pixels, 0 to 3 row by row, the first at ties; shaped like `values`."""
     patches: Array
     """Input of the convolution."""
@@ -174,9 +174,9 @@ def _layer(x: Array, weights: Array, bias: Array) -> Pooled:
     """Apply convolution, pooling and relu."""
     patches = _patches(x, len(weights))
     quads = _quads(patches @ weights.reshape(-1, weights.shape[3]))
-    places = quads.argmax(axis=3)
-    top = np.take_along_axis(quads, places[:, :, :, np.newaxis], axis=3)[:, :, :, 0] + bias
-    return Pooled(np.maximum(top, 0), places, patches)
+    argmaxes = quads.argmax(axis=3)
+    top = np.take_along_axis(quads, argmaxes[:, :, :, np.newaxis], axis=3)[:, :, :, 0] + bias
+    return Pooled(np.maximum(top, 0), argmaxes, patches)
 
 
 def _patches(x: Array, side: int) -> Array:
@@ -199,7 +199,7 @@ def _unpooled(delta: Array, layer: Pooled) -> Array:
     _, half_height, half_width, channels = delta.shape
     quads = np.zeros((count, half_height, half_width, 4, channels), dtype=delta.dtype)
     passed = (delta * (layer.values > 0))[:, :, :, np.newaxis]
-    np.put_along_axis(quads, layer.places[:, :, :, np.newaxis], passed, axis=3)
+    np.put_along_axis(quads, layer.argmaxes[:, :, :, np.newaxis], passed, axis=3)
     pixels = quads.reshape(count, half_height, half_width, 2, 2, channels).transpose(0, 1, 3, 2, 4, 5)
     full = np.zeros((count, height, width, channels), dtype=delta.dtype)
     full[:, : 2 * half_height, : 2 * half_width] = pixels.reshape(count, 2 * half_height, 2 * half_width, channels)

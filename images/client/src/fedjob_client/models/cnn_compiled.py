@@ -62,9 +62,9 @@ class _Batch:
         self.sizes = sizes
         self.middle = _zeros(count, height + 2 * edge, width + 2 * edge, sizes.first)
         """Padded with zeros."""
-        self.first_places = np.empty((count, height, width, sizes.first), dtype=np.uint8)
+        self.first_argmaxes = np.empty((count, height, width, sizes.first), dtype=np.uint8)
         self.last = _zeros(count, *sizes.last, sizes.second)
-        self.second_places = np.empty((count, *sizes.last, sizes.second), dtype=np.uint8)
+        self.second_argmaxes = np.empty((count, *sizes.last, sizes.second), dtype=np.uint8)
         self.delta = np.empty((count, sizes.last[0] * sizes.last[1] * sizes.second), dtype=np.float32)
 
     @property
@@ -133,11 +133,11 @@ class CompiledCnn(Cnn):
             kernels.columns(work.padded(x[chunk]), sizes.side, work.columns)
             np.matmul(work.columns.T, w1, out=work.wide.reshape(-1, sizes.first))
             middle = batch.middle[chunk]
-            kernels.pool_first(work.wide, params["b1"], sizes.edge, middle, batch.first_places[chunk])
+            kernels.pool_first(work.wide, params["b1"], sizes.edge, middle, batch.first_argmaxes[chunk])
             kernels.rows(middle, sizes.side, work.rows)
             np.matmul(work.shifted_rows, w2, out=work.products)
             kernels.add_rows(work.products.reshape(sizes.side, -1), work.narrow.reshape(-1))
-            kernels.pool_second(work.narrow, params["b2"], batch.last[chunk], batch.second_places[chunk])
+            kernels.pool_second(work.narrow, params["b2"], batch.last[chunk], batch.second_argmaxes[chunk])
 
     @override
     def _hidden(self, params: Params, features: Array) -> Array:
@@ -182,15 +182,15 @@ class CompiledCnn(Cnn):
         for chunk in chunks:
             work = self._workspace(sizes, chunk.stop - chunk.start)
             delta = batch.delta[chunk].reshape(-1, *sizes.last, second)
-            places = batch.second_places[chunk]
-            kernels.unpool_second(delta, places, side, work.narrow, work.delta_rows, own["b2"])
+            argmaxes = batch.second_argmaxes[chunk]
+            kernels.unpool_second(delta, argmaxes, side, work.narrow, work.delta_rows, own["b2"])
             kernels.rows(batch.middle[chunk], side, work.rows)
             narrow = work.narrow.reshape(-1, second)
             np.matmul(work.shifted_rows.transpose(0, 2, 1), narrow, out=work.second_weights)
             w2 += work.second_weights
             np.matmul(work.shifted_delta_rows, flipped, out=work.delta_products)
             kernels.add_rows(work.delta_products.reshape(side, -1), work.delta_middle.reshape(-1))
-            kernels.unpool_first(work.delta_middle, batch.first_places[chunk], work.wide, own["b1"])
+            kernels.unpool_first(work.delta_middle, batch.first_argmaxes[chunk], work.wide, own["b1"])
             kernels.columns(work.padded(x[chunk]), side, work.columns)
             np.matmul(work.columns, work.wide.reshape(-1, first), out=work.first_weights)
             w1 += work.first_weights

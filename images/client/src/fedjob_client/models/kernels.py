@@ -125,7 +125,7 @@ def logistic(columns: Array, y: Array, w: Array, b: np.float32, gradient: Array)
 # products of views that begin at row 0, 1, … k - 1 do it.
 
 DEAD: Final = np.uint8(4)
-"""The place of a pooled value that relu made 0: nothing flows back through it."""
+"""The argmax of a pooled value that relu set to 0: no gradient flows back through it."""
 
 
 @numba.njit(nogil=True, cache=True)
@@ -146,27 +146,27 @@ def columns(planes: Array, k: int, out: Array) -> None:
 
 @numba.njit(nogil=True, cache=True)
 def _pooled(first: float, second: float, third: float, fourth: float, bias: float) -> tuple[Any, Any]:
-    """Return the largest of four pixels after bias and relu, and its place: 0 to 3, the first at ties, or `DEAD`."""
-    top, place = first, np.uint8(0)
-    place = np.uint8(1) if second > top else place
+    """Return the largest of four pixels after bias and relu, and its argmax: 0 to 3, the first at ties, or `DEAD`."""
+    top, argmax = first, np.uint8(0)
+    argmax = np.uint8(1) if second > top else argmax
     top = max(top, second)
-    place = np.uint8(2) if third > top else place
+    argmax = np.uint8(2) if third > top else argmax
     top = max(top, third)
-    place = np.uint8(3) if fourth > top else place
+    argmax = np.uint8(3) if fourth > top else argmax
     top = max(top, fourth) + bias
-    return max(top, ZERO), place if top > ZERO else DEAD
+    return max(top, ZERO), argmax if top > ZERO else DEAD
 
 
 @numba.njit(nogil=True, cache=True)
-def pool_first(z: Array, bias: Array, r: int, out: Array, places: Array) -> None:
-    """Pool ``z`` (n, height, width, c) into the middle of padded ``out``; ``places`` (n, height/2, width/2, c)."""
-    n, height, width, channels = places.shape
+def pool_first(z: Array, bias: Array, r: int, out: Array, argmaxes: Array) -> None:
+    """Pool ``z`` (n, height, width, c) into the middle of padded ``out``; ``argmaxes`` (n, height/2, width/2, c)."""
+    n, height, width, channels = argmaxes.shape
     for i in range(n):
         for y in range(height):
             above, below = z[i, 2 * y], z[i, 2 * y + 1]
             for x in range(width):
                 for j in range(channels):
-                    out[i, y + r, x + r, j], places[i, y, x, j] = _pooled(
+                    out[i, y + r, x + r, j], argmaxes[i, y, x, j] = _pooled(
                         above[2 * x, j], above[2 * x + 1, j], below[2 * x, j], below[2 * x + 1, j], bias[j]
                     )
 
@@ -195,27 +195,27 @@ def add_rows(parts: Array, out: Array) -> None:
 
 
 @numba.njit(nogil=True, cache=True)
-def pool_second(z: Array, bias: Array, out: Array, places: Array) -> None:
-    """Pool ``z`` (height, n, width, c) to ``out`` and ``places`` (n, height/2, width/2, c)."""
-    n, height, width, channels = places.shape
+def pool_second(z: Array, bias: Array, out: Array, argmaxes: Array) -> None:
+    """Pool ``z`` (height, n, width, c) to ``out`` and ``argmaxes`` (n, height/2, width/2, c)."""
+    n, height, width, channels = argmaxes.shape
     for i in range(n):
         for y in range(height):
             above, below = z[2 * y, i], z[2 * y + 1, i]
             for x in range(width):
                 for j in range(channels):
-                    out[i, y, x, j], places[i, y, x, j] = _pooled(
+                    out[i, y, x, j], argmaxes[i, y, x, j] = _pooled(
                         above[2 * x, j], above[2 * x + 1, j], below[2 * x, j], below[2 * x + 1, j], bias[j]
                     )
 
 
 @numba.njit(nogil=True, cache=True)
-def unpool_second(delta: Array, places: Array, k: int, out: Array, out_rows: Array, bias: Array) -> None:
+def unpool_second(delta: Array, argmaxes: Array, k: int, out: Array, out_rows: Array, bias: Array) -> None:
     """Undo `pool_second`, add to the bias' gradient, lay rows for the product for the input's derivative.
 
     ``out`` (height, n, width, c) and ``out_rows`` (height + 2r, n, width, k · c) are overwritten.
     """
     _, n, width, channels = out.shape
-    _, half_height, half_width, _ = places.shape
+    _, half_height, half_width, _ = argmaxes.shape
     r = k // 2
     out[:] = ZERO
     out_rows[:] = ZERO
@@ -223,10 +223,10 @@ def unpool_second(delta: Array, places: Array, k: int, out: Array, out_rows: Arr
         for y in range(half_height):
             for x in range(half_width):
                 for j in range(channels):
-                    place = places[i, y, x, j]
-                    if place < DEAD:
+                    argmax = argmaxes[i, y, x, j]
+                    if argmax < DEAD:
                         value = delta[i, y, x, j]
-                        row, column = 2 * y + (place >> 1), 2 * x + (place & 1)
+                        row, column = 2 * y + (argmax >> 1), 2 * x + (argmax & 1)
                         bias[j] += value
                         out[row, i, column, j] = value
                         for dx in range(max(0, column + r - width + 1), min(k, column + r + 1)):
@@ -234,16 +234,16 @@ def unpool_second(delta: Array, places: Array, k: int, out: Array, out_rows: Arr
 
 
 @numba.njit(nogil=True, cache=True)
-def unpool_first(delta: Array, places: Array, out: Array, bias: Array) -> None:
+def unpool_first(delta: Array, argmaxes: Array, out: Array, bias: Array) -> None:
     """Undo `pool_first` from ``delta`` (height/2, n, width/2, c) to ``out`` (n, height, width, c); add to the bias."""
-    n, half_height, half_width, channels = places.shape
+    n, half_height, half_width, channels = argmaxes.shape
     out[:] = ZERO
     for i in range(n):
         for y in range(half_height):
             for x in range(half_width):
                 for j in range(channels):
-                    place = places[i, y, x, j]
-                    if place < DEAD:
+                    argmax = argmaxes[i, y, x, j]
+                    if argmax < DEAD:
                         value = delta[y, i, x, j]
                         bias[j] += value
-                        out[i, 2 * y + (place >> 1), 2 * x + (place & 1), j] = value
+                        out[i, 2 * y + (argmax >> 1), 2 * x + (argmax & 1), j] = value
