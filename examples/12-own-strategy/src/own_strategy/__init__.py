@@ -75,7 +75,7 @@ def geometric_median(parameters: Mapping[str, Any]) -> GeometricMedian:
     known: dict[str, Any] = {"steps": 8, **parameters}
     steps = known.pop("steps")
     if known:
-        raise ValueError(f"{', '.join(known)}: is no parameter; it has steps")
+        raise ValueError(f"{', '.join(known)}: unknown parameter; expected steps")
     if not isinstance(steps, int) or not 1 <= steps <= 100:
         raise ValueError(f"steps: {steps!r} is not a whole number from 1 to 100")
     return GeometricMedian(steps)
@@ -86,5 +86,5 @@ def nesterov(parameters: Mapping[str, Any]) -> Nesterov:
     known: dict[str, Any] = {"momentum": 0.5, **parameters}
     momentum = known.pop("momentum")
     if known:
-        raise ValueError(f"{', '.join(known)}: is no parameter; it has momentum")
+        raise ValueError(f"{', '.join(known)}: unknown parameter; expected momentum")
     return Nesterov(float(momentum))
