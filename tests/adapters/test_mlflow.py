@@ -62,5 +62,5 @@ def test_a_job_continues_if_the_server_does_not_respond(tmp_path):
     uri = f"http://127.0.0.1:{port}"
     done = fedjob("run", write_manifest(tmp_path, SMALL), "--dir", "run", "--mlflow", uri, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
-    assert f"{uri} does not record the job: " in done.stderr
+    assert f"{uri} cannot record the job: " in done.stderr
     assert "the job continues without it" in done.stderr

@@ -109,7 +109,7 @@ def test_a_model_as_npz_is_the_same_and_no_file_is_replaced_unasked(run):
         assert all(np.array_equal(arrays[name], array) for name, array in expected.items())
     again = invoke(*arguments, cwd=run)
     assert again.exit_code == 2
-    assert "exists; give --force" in again.stderr
+    assert "exists; use --force" in again.stderr
     assert invoke(*arguments, "--force", cwd=run).exit_code == 0
 
 

@@ -49,4 +49,4 @@ def test_local_limitations_do_not_make_a_manifest_invalid(tmp_path: Path):
     (tmp_path / "job.yaml").write_text(GOOD, encoding="utf-8")
     done = invoke("validate", "job.yaml", "--set", "spec.suspend=true", cwd=tmp_path)
     assert done.exit_code == 0
-    assert "note: not with `fedjob run`: spec.suspend: is only for clusters" in done.stdout
+    assert "note: cannot be used with `fedjob run`: spec.suspend: is only for clusters" in done.stdout

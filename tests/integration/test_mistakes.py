@@ -87,7 +87,7 @@ def test_validate_imports_the_trainer_if_its_module_is_there(tmp_path):
     missing = invoke("validate", write_job(tmp_path, "nime:Fine"), cwd=tmp_path)
     assert missing.exit_code == 0
     assert (
-        "not with `fedjob run`: spec.clientGroups[0].trainer: trainer nime:Fine: there is no module nime"
+        "cannot be used with `fedjob run`: spec.clientGroups[0].trainer: trainer nime:Fine: there is no module nime"
         in missing.stdout
     )
     wrong = invoke("validate", write_job(tmp_path, "mine:Fin"), cwd=tmp_path)

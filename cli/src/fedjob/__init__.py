@@ -24,7 +24,7 @@ _documents: Final[ContextVar[IO[str] | None]] = ContextVar("documents", default=
 
 @contextmanager
 def answers_in_json() -> Iterator[None]:
-    """Let `answer` print JSON while the block runs. Everything else goes to standard error."""
+    """Make `answer` print JSON while the block runs. Everything else goes to standard error."""
     token = _documents.set(sys.stdout)
     try:
         with redirect_stdout(sys.stderr):
@@ -43,7 +43,7 @@ def answer(document: Any, *text: "str | Table") -> None:
 
     Args:
         document: The result. It may contain pydantic models and dataclasses.
-        text: What users read.
+        text: The lines and tables for users.
     """
     if stream := _documents.get():
         from pydantic_core import to_jsonable_python  # noqa: PLC0415 - keeps `fedjob --help` fast

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 PLUGIN = "kubectl fedjob"
 LOCAL = frozenset({"run", "try", "partition", "data", "lab", "server"})
-"""Commands that do nothing with a cluster."""
+"""Commands that do not use a cluster."""
 INSECURE_VARIABLE = "FEDJOB_INSECURE"
 """As in `fedjob_protocol.process`, whose import would slow down `fedjob --help`."""
 
@@ -58,7 +58,7 @@ TENSORBOARD = click.option(
 MLFLOW = click.option(
     "--mlflow",
     metavar="URI",
-    help="Also record settings, metrics and the best model on a tracking server of MLflow. Requires mlflow.",
+    help="Also record settings, metrics and the best model on an MLflow tracking server. Requires mlflow.",
 )
 TARGET = click.argument("target", metavar="TARGET")
 CHECKPOINT = click.option(
@@ -84,8 +84,8 @@ def security_options(function: Function) -> Function:
     """Add the options for connections between clients and server."""
     file = click.Path(exists=True, dir_okay=False, path_type=Path)
     common: dict[str, Any] = {"show_envvar": True, "expose_value": False, "callback": _pass_on}
-    certificate = "PEM file with the certificate. Clients then connect with TLS. A new one needs no restart."
-    key = "PEM file with the key of --tls-cert.  [default: --tls-cert has it too]"
+    certificate = "PEM file with the certificate. Clients then connect with TLS. Reloaded on change."
+    key = "PEM file with the key of --tls-cert.  [default: read from --tls-cert]"
     insecure = "Allow connections from other machines, although clients need no token to register."
     function = click.option("--insecure", is_flag=True, envvar=INSECURE_VARIABLE, help=insecure, **common)(function)
     function = click.option("--tls-key", type=file, envvar="FEDJOB_TLS_KEY", help=key, **common)(function)
@@ -162,7 +162,7 @@ def _located(*, is_needed: bool) -> Callable[[Function], Function]:
     """
 
     def decorate(command: Function) -> Function:
-        @click.option("-n", "--namespace", help="Namespace of the job on a cluster.  [default: that of the context]")
+        @click.option("-n", "--namespace", help="Namespace of the job on a cluster.  [default: from the context]")
         @click.option("--context", help="Context of the kubeconfig.  [default: the current one]")
         @wraps(command)
         def located(*, namespace: str | None, context: str | None, **given: Any) -> None:
@@ -178,7 +178,7 @@ def _located(*, is_needed: bool) -> Callable[[Function], Function]:
                 command(**given, kubectl=Kubectl())
             except CommandError as failure:
                 hint = f" (there is runs/{target})" if Path("runs", target).exists() else ""
-                message = f"there is no folder {target}{hint}, so it is taken for a job on a cluster: {failure}"
+                message = f"there is no folder {target}{hint}, so it is treated as a job on a cluster: {failure}"
                 raise CommandError(message, exit_code=failure.exit_code) from failure
 
         return cast("Function", located)
@@ -278,8 +278,8 @@ def validate_command(file: Path, overrides: tuple[str, ...]) -> None:
 def try_command(file: Path, overrides: tuple[str, ...], index: int) -> None:
     """Run the trainer of one client for one epoch, in this terminal.
 
-    Makes the initial model, trains it on a few examples (with your own `fit`, on all) and evaluates it. Tracebacks are
-    complete, and breakpoint() works.
+    Creates the initial model, trains it on a few examples (with your own `fit`, on all) and evaluates it. Tracebacks
+    are complete, and breakpoint() works.
     """
     from fedjob.run import try_client
 
@@ -489,8 +489,8 @@ def watch_command(target: str, kubectl: "Kubectl | None") -> None:
 def open_command(targets: tuple[str, ...], has_browser: bool, kubectl: "Kubectl | None") -> None:
     """Show jobs on a page in your browser.
 
-    It has the state, curves, clients and rounds, and compares several jobs. It is served on this machine only. Without
-    TARGET it shows all runs in `runs`, with -n all jobs there.
+    The page shows state, curves, clients and rounds, and compares several jobs. It is served on this machine only.
+    Without TARGET it shows all runs in `runs`, with -n all jobs there.
     """
     from fedjob.page.serve import open_page
 
@@ -515,7 +515,7 @@ def verify_command(target: str, kubectl: "Kubectl | None") -> None:
 
     Once it is finished, also check that its models are intact.
 
-    Exit codes: 0 correct, 1 not, with the problems.
+    Exit codes: 0 correct, 1 problems were found.
     """
     from fedjob.kubectl import opened
     from fedjob.models import verify
@@ -529,7 +529,7 @@ def verify_command(target: str, kubectl: "Kubectl | None") -> None:
 def doctor_command(kubectl: "Kubectl") -> None:
     """Check whether a cluster can run jobs, and say what to fix.
 
-    Checks the resource, the operator, its images, your permissions, storage and GPUs. Exit codes: 0 ready, 1 not.
+    Checks the resource, the operator, its images, your permissions, storage and GPUs. Exit codes: 0 ready, 1 not ready.
     """
     from fedjob.doctor import examine
 

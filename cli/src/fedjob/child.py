@@ -25,7 +25,7 @@ HOST = "127.0.0.1"
 STOP_SECONDS = 3.0
 TASK_SECONDS = 600.0
 ANSWER_SECONDS = 120.0
-"""Longest silence of a program that was called."""
+"""Read timeout of a request to a program."""
 BLOCK_BYTES = 1 << 20
 QUIET_SECONDS: Final = 2.0
 """Time after which a command shows what it waits for."""
@@ -99,7 +99,7 @@ def run_module(
                 command, cwd=folder, input=text, capture_output=True, text=True, timeout=TASK_SECONDS, check=False
             )
     except subprocess.TimeoutExpired:
-        raise CommandError(f"{task} takes longer than {TASK_SECONDS:g} s") from None
+        raise CommandError(f"{task} took longer than {TASK_SECONDS:g} s") from None
     done.stderr = (done.stderr.strip().splitlines() or [f"{task} ended with exit code {done.returncode}"])[-1]
     return done
 

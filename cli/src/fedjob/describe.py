@@ -23,7 +23,7 @@ from fedjob_protocol.reasons import Reason
 UNSEEN_AFTER: Final = timedelta(seconds=20)
 """Time for the operator to react to a new job."""
 MAX_SHOWN: Final = 30
-"""Most lines of the timeline in the terminal."""
+"""Maximum number of timeline lines in the terminal."""
 _WAITING: Final = re.compile(r"waiting for client (\d+)\b(?!,)")
 """The one client that a round waits for."""
 WITH_CLIENTS: Final = frozenset({Phase.STARTING, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
@@ -65,7 +65,7 @@ def description(
         job: The job.
         target: How commands name it, with the option for its namespace if it needs one.
         now: The time.
-        is_running: False for a run on this machine that nothing executes.
+        is_running: False for a run on this machine that no process is running.
         continuation: Command that continues the run, if it is interrupted or has failed.
     """
     status = job.status
@@ -105,7 +105,7 @@ def _age(job: FederatedJob, now: datetime) -> timedelta:
 
 
 def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Iterable[Document]) -> list[Moment]:
-    """Return what happened to a job, oldest first.
+    """Return the timeline of a job, oldest first.
 
     Args:
         job: The job.
@@ -119,7 +119,7 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
     found += [
         Moment(at=item.last_transition_time, text=f"{item.type}{': ' if item.message else ''}{item.message}")
         for item in status.conditions
-        if item.status is ConditionStatus.TRUE and item.type != ConditionType.PROGRESSING  # the cause says it
+        if item.status is ConditionStatus.TRUE and item.type != ConditionType.PROGRESSING  # shown as the cause
     ]
     for row in status.recent_rounds:
         if row.committed_at:

@@ -29,7 +29,7 @@ SMALL_JOB: Final = {
     },
 }
 IMAGE_REASONS: Final = frozenset({"ErrImagePull", "ErrImageNeverPull", "ImagePullBackOff", "InvalidImageName"})
-"""Reasons of the kubelet for an image that it does not get."""
+"""Reasons of the kubelet for an image that it cannot pull."""
 GPU: Final = "nvidia.com/gpu"
 DEFAULT_CLASS: Final = "storageclass.kubernetes.io/is-default-class"
 RIGHTS: Final = {
@@ -87,7 +87,7 @@ def _resource(kubectl: Kubectl) -> Finding:
     try:
         kubectl.run("create", "--dry-run=server", "--validate=strict", "--filename=-", text=json.dumps(SMALL_JOB))
     except CommandError as error:
-        remedy = "If a field is unknown, the CRD is of another release: upgrade the chart with its CRD."
+        remedy = "If a field is unknown, the CRD is from another release: upgrade the chart with its CRD."
         return Finding(check="resource", found=error.message, remedy=remedy)
     return Finding(check="resource", found=f"a job would be accepted in namespace {kubectl.current_namespace}")
 
@@ -144,7 +144,7 @@ def images_of(operator: Document) -> set[str]:
 
 
 def _rights(kubectl: Kubectl) -> Finding:
-    """Check what the other commands need."""
+    """Check the permissions that the other commands need."""
     missing = {}
     for (verb, resource), purpose in RIGHTS.items():
         try:

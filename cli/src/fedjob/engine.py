@@ -107,7 +107,7 @@ def interruptible(work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, signal.raise_signal, signal.SIGINT)
         return await work()
 
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # shells let background jobs ignore it
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # shells make background jobs ignore it
     gc.freeze()  # modules live until the end; to search them for garbage, then as well, takes a quarter of a second
     with asyncio.Runner(loop_factory=_loop_factory()) as runner:
         return runner.run(main())

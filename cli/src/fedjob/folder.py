@@ -77,7 +77,7 @@ class RunFolder:
         return lock
 
     def is_running(self) -> bool:
-        """Return whether a process runs the job; false if that cannot be found out."""
+        """Return whether a process runs the job; false if that cannot be determined."""
         lock = FileLock(self.path / "lock")
         try:
             lock.acquire(timeout=LOOK_SECONDS)

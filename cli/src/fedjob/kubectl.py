@@ -112,7 +112,7 @@ class Kubectl:
                     timeout=CALL_SECONDS,
                 )
         except subprocess.TimeoutExpired:
-            raise CommandError(f"kubectl {arguments[0]} has not ended after {CALL_SECONDS} s") from None
+            raise CommandError(f"kubectl {arguments[0]} timed out after {CALL_SECONDS} s") from None
         except OSError as error:
             raise CommandError(f"{command[0]} cannot be run: {error.strerror or error}") from error
         if done.returncode != 0:
@@ -174,7 +174,7 @@ class Kubectl:
                 deadline = time.monotonic() + PROXY_SECONDS
                 while not socket.exists():
                     if child.poll() is not None or time.monotonic() > deadline:
-                        raise CommandError(f"kubectl proxy does not start: {log.read_text('utf-8', 'replace').strip()}")
+                        raise CommandError(f"kubectl proxy did not start: {log.read_text('utf-8', 'replace').strip()}")
                     time.sleep(0.02)
                 socket.chmod(0o600)
                 yield socket
@@ -233,7 +233,7 @@ class ClusterJob:
         kubectl: The cluster.
         name: The job.
         proxy: Socket of a `Kubectl.proxy`.
-        starts_aggregator: Start the aggregator of a finished job to read what it has.
+        starts_aggregator: Start the aggregator of a finished job to read its data.
     """
 
     def __init__(self, kubectl: Kubectl, name: str, proxy: Path, *, starts_aggregator: bool = False) -> None:

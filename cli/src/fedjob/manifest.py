@@ -84,7 +84,7 @@ class _Loader(yaml.SafeLoader):
 
     @override
     def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
-        """Read a value; refuse explicit tags, deep nesting, and aliases that expand to very much."""
+        """Read a value; refuse explicit tags, deep nesting, and aliases that expand to too many values."""
         event: Any = self.peek_event()  # type: ignore[no-untyped-call]
         before = self._size
         self._depth += 1

@@ -96,7 +96,7 @@ def pull(source: Source, *, which: str, kind: str, file: Path | None, force: boo
     number = choose_round(job, which)
     path = file or Path(f"{job.metadata.name}-round-{number}.{kind}")
     if path.exists() and not force:
-        raise CommandError(f"{path} exists; give --force to replace it, or --file another name", exit_code=EXIT_USAGE)
+        raise CommandError(f"{path} exists; use --force to replace it, or another --file", exit_code=EXIT_USAGE)
     records = source.rounds(job)
     known = next((record.digest for record in records if record.round == number), None)
     data, _, _ = _read(source, job, number, known)
@@ -115,7 +115,7 @@ def pull(source: Source, *, which: str, kind: str, file: Path | None, force: boo
 
 
 def _write(path: Path, kind: str, data: bytes, arrays: Mapping[str, Any]) -> None:
-    """Write a model, all or nothing."""
+    """Write a model atomically."""
     fresh = path.with_name(f"{path.name}.new")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -199,14 +199,14 @@ def verify(source: Source) -> None:
 
 
 def broken_links(records: Sequence[RoundRecord]) -> Iterator[str]:
-    """Yield what is wrong with the chain of rounds."""
+    """Yield the problems in the chain of rounds."""
     digests: dict[int, str] = {}
     for expected, record in enumerate(records):
         if record.round != expected:
             yield f"round {record.round} follows round {expected - 1} in the log"
             return
         if record.parent != digests.get(expected - 1):
-            yield f"round {expected} has another parent than the model of round {expected - 1}"
+            yield f"round {expected} does not descend from the model of round {expected - 1}"
         if record.base is not None and record.base.digest != digests.get(record.base.round):
             yield f"round {expected} started from a model that round {record.base.round} did not commit"
         digests[expected] = record.digest
@@ -218,15 +218,15 @@ def _wrong_ends(records: Sequence[RoundRecord], status: FederatedJobStatus) -> I
         if model and model.round >= len(records):
             yield f"round {model.round} is committed, but not in the round log"
         elif model and records[model.round].digest != model.digest:
-            yield f"the status has another digest for round {model.round} than the round log"
+            yield f"the digest of round {model.round} differs between the status and the round log"
 
 
 def _damaged(source: Source, job: FederatedJob, records: Sequence[RoundRecord]) -> Iterator[str]:
-    """Yield the models with another digest or parent than in their records."""
+    """Yield the models whose digest or parent differs from their record."""
     for record in records:
         try:
             _, path, header = _read(source, job, record.round, record.digest)
             if header.metadata.get(PARENT_KEY) != record.parent:
-                yield f"{path} names another parent than the round log"
+                yield f"{path} and the round log name different parents"
         except CommandError as error:
             yield error.message

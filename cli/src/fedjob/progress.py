@@ -37,7 +37,7 @@ MAX_NAMED_MEMBERS: Final = 20
 SLOW_WITHOUT_HISTORY: Final = 30.0
 """Time after which the first round is slow."""
 LOOK_SECONDS: Final = 0.5
-"""Interval between looks at a run on this machine."""
+"""Polling interval for a run on this machine."""
 
 
 def watch(target: str, kubectl: Kubectl | None) -> int:
@@ -172,7 +172,7 @@ def round_line(job: FederatedJob, row: RecentRound) -> str:
 
 
 def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
-    """Return what else changed: the phase, the reason for waiting, lost clients, failed evaluations, a new leader."""
+    """Return the other changes: the phase, the reason for waiting, lost clients, failed evaluations, a new leader."""
     status = job.status
     lines = []
     changed = (status.phase, status.reason) != (before.phase, before.reason)
@@ -203,7 +203,7 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
 
 
 def _has_few_members(job: FederatedJob) -> bool:
-    """Return whether each client outside that joins is worth a line."""
+    """Return whether the job has few enough external clients to print a line for each one that joins."""
     outside = [group.external.min_clients for group in job.spec.client_groups if group.external]
     return 0 < sum(outside) <= MAX_NAMED_MEMBERS
 

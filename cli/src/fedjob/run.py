@@ -63,7 +63,7 @@ class RunOptions:
     events: Path | None
     """Parent folder of TensorBoard event files."""
     mlflow: str | None
-    """Tracking server of MLflow."""
+    """MLflow tracking server."""
     listen: tuple[str, int] | None
     """Address of the aggregator; ``None`` means a free port of 127.0.0.1."""
     run_config: tuple[str, ...]
@@ -164,7 +164,7 @@ def load_for_here(file: Path, overrides: tuple[str, ...], run_config: tuple[str,
 
 
 def problems_here(job: FederatedJob) -> list[Problem]:
-    """Return what this machine does not support. Strategies may be installed as packages."""
+    """Return the features that this machine does not support. Strategies may be installed as packages."""
     is_built_in = job.spec.strategy.name in STRATEGIES
     installed = [] if is_built_in else [entry.name for entry in entry_points(group=ENTRY_POINTS)]
     return local_problems(job, [*STRATEGIES, *installed])
@@ -439,7 +439,7 @@ def validate(file: Path, overrides: tuple[str, ...]) -> None:
     answer(
         {"job": job.metadata.name, "problems": [], "notes": notes},
         f"{file}: {job.metadata.name} is valid",
-        *(f"note: not with `fedjob run`: {note}" for note in notes),
+        *(f"note: cannot be used with `fedjob run`: {note}" for note in notes),
     )
 
 

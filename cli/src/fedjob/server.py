@@ -165,7 +165,7 @@ def session_job(template: FederatedJob, request: TrainingRequest, *, places: int
     Args:
         template: The job that sessions are made from.
         request: The training request.
-        places: Number of clients.
+        places: Number of client slots.
         model: The model to start with; ``None``: a new one.
 
     Raises:
@@ -394,7 +394,7 @@ class Server:
         return None
 
     async def _load_model(self) -> None:
-        """Start a program that predicts with the last model, in place of the previous one."""
+        """Start a program that predicts with the last model, and stop the previous one."""
         if (last := self._last_model()) is None:
             return
         job, file = last
@@ -489,4 +489,4 @@ def _check_model(template: FederatedJob, folder: RunFolder) -> None:
         return
     shown = f"{before.name} {json.dumps(dict(before.parameters))}"
     message = f"{folder.path.parent} has sessions of another model: {shown}, exclude {list(before.exclude)}"
-    raise CommandError(f"{message}; use that model, or give --dir another folder", exit_code=EXIT_USAGE)
+    raise CommandError(f"{message}; use that model, or --dir for another folder", exit_code=EXIT_USAGE)

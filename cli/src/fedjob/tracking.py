@@ -24,12 +24,12 @@ from fedjob_protocol.process import utc_now
 MAX_CLIENTS: Final = 50
 """Limit of the clients with curves of their own, the first by index."""
 LOOK_SECONDS: Final = 1.0
-"""Interval between looks for new rounds."""
+"""Polling interval for new rounds."""
 MAX_PARAMETER: Final = 500
 """Longest value of a parameter, in characters."""
 MAX_PARAMETERS: Final = 100
 MAX_METRICS: Final = 1000
-"""Most metrics in a request; these are MLflow's own limits."""
+"""Maximum number of metrics in a request; these are MLflow's own limits."""
 LAST_SECONDS: Final = 30.0
 """Timeout for the last rounds and the model, after the job has ended."""
 
@@ -49,7 +49,7 @@ class EventFile:
         from tensorboardX.record_writer import RecordWriter  # noqa: PLC0415 - optional
 
         now = utc_now().timestamp()
-        # An absolute path: tensorboardX takes "s3:" and "gs:" at the beginning for a bucket.
+        # An absolute path: tensorboardX treats the prefixes "s3:" and "gs:" as buckets.
         self._path = folder.absolute() / f"events.out.tfevents.{int(now)}.{socket.gethostname()}.{os.getpid()}"
         with file_errors(folder, exit_code=EXIT_USAGE):
             folder.mkdir(parents=True, exist_ok=True)
@@ -87,7 +87,7 @@ class EventFile:
 
 
 class MlflowRun:
-    """A run on a tracking server of MLflow, with the spec and the digest of the job; created with the first round.
+    """A run on an MLflow tracking server, with the spec and the digest of the job; created with the first round.
 
     Args:
         uri: The tracking server; empty means the variable ``MLFLOW_TRACKING_URI``.
@@ -151,7 +151,7 @@ class MlflowRun:
             yield
         except Exception as error:
             reason = "it does not answer" if "Max retries exceeded" in str(error) else str(error).partition("\n")[0]
-            raise CommandError(f"{self._uri or 'MLflow'} does not record the job: {reason}") from error
+            raise CommandError(f"{self._uri or 'MLflow'} cannot record the job: {reason}") from error
 
 
 Tracker: TypeAlias = EventFile | MlflowRun

@@ -62,7 +62,7 @@ def test_a_missing_folder_falls_back_to_a_cluster_job(monkeypatch):
     monkeypatch.setenv("PATH", "/nowhere")
     done = CliRunner().invoke(cli, ["rounds", "j"])
     assert done.stderr == (
-        "fedjob: there is no folder j, so it is taken for a job on a cluster: "
+        "fedjob: there is no folder j, so it is treated as a job on a cluster: "
         "kubectl is not on PATH; commands for a cluster need it\n"
     )
     assert "j has no run" in CliRunner().invoke(cli, ["rounds", "./j"]).stderr

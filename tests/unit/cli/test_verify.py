@@ -27,7 +27,7 @@ def test_a_chain_without_gaps_is_correct():
         (chain(0, 1, 3), "round 3 follows round 1 in the log"),
         (chain(0, 1, 1), "round 1 follows round 1 in the log"),
         (chain(1, 2), "round 1 follows round -1 in the log"),
-        (chain(0, 1, parent=chain_digest(7)), "round 1 has another parent than the model of round 0"),
+        (chain(0, 1, parent=chain_digest(7)), "round 1 does not descend from the model of round 0"),
         (
             chain(0, 1, 2, base=ModelReference(round=0, digest=chain_digest(1))),
             "round 2 started from a model that round 0 did not commit",

@@ -19,7 +19,7 @@ from fedjob_protocol.process import utc_now
 
 Row = dict[str, Any]
 MAX_NAMED: Final = 20
-"""Most clients that a row names."""
+"""Maximum number of clients that a row names."""
 MAX_MOMENTS: Final = 100
 ROUNDS_AT_ONCE: Final = 10
 READ_SECONDS: Final = 0.2
@@ -49,7 +49,7 @@ class JobPage:
             source, problem = self._source, None
             is_running = source.is_running()  # read first: the last change comes before the end
             job = source.load()
-            if job.metadata.uid != self._uid:  # a new job took the place of a deleted one
+            if job.metadata.uid != self._uid:  # the job was deleted and created again
                 self._uid, self._rounds = job.metadata.uid, Rounds()
             failures = []
             try:

@@ -227,7 +227,7 @@ async function read(index) {
   const job = jobs[index] ?? { rounds: [], isShown: true, data: { uid: "" } };
   const data = await get(`jobs/${index}?uid=${encodeURIComponent(job.data.uid)}&since=${job.rounds.length}`);
   if (!data) return;
-  if (data.uid !== job.data.uid) job.rounds = [];  // a new job in the place of a deleted one
+  if (data.uid !== job.data.uid) job.rounds = [];  // the job was deleted and created again
   for (const row of data.rounds) job.rounds.push(row);
   job.data = data;
   jobs[index] = job;

@@ -85,7 +85,7 @@ class PageServer(ThreadingHTTPServer):
 
     @override
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Ignore clients that disconnect early or send nonsense: the terminal shows the job."""
+        """Ignore clients that disconnect early or send invalid requests: the terminal shows the job."""
 
     def close(self) -> None:
         """Stop serving."""
@@ -104,7 +104,7 @@ class _Handler(BaseHTTPRequestHandler):
         path, _, query = self.path.removeprefix("/").partition("?")
         token, *parts = path.split("/")
         is_ours = secrets.compare_digest(token.encode(), self.server.token.encode())
-        # The name of another site may lead here.
+        # Another site's name may resolve to this address (DNS rebinding).
         if not (is_ours and parts and self.headers.get("Host") in self.server.hosts):
             self._send(HTTPStatus.NOT_FOUND, "text/plain", b"wrong address; it ends with a slash\n")
             return
