@@ -25,7 +25,7 @@ TABLES: Final = {
 """By table: the package whose modules declare its entries."""
 HEAD: Final = '''"""Names and parameters of the built-in strategies, models and data sets.
 
-Made by `make generate` from the places that declare them with `fedjob_protocol.declaration.built_in`: change those.
+Made by `make generate` from the classes and functions marked with `fedjob_protocol.declaration.built_in`: change those.
 """
 '''
 TABLE: Final = '''BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {ROWS}

@@ -80,8 +80,8 @@ spec:
                     x-kubernetes-list-type: atomic
                     default: []
                   initFrom:
-                    description: 'Source of the initial model. Default: the ready client with the lowest index makes it from
-                      `seed`.'
+                    description: 'Source of the initial model. Default: the ready client with the lowest index creates it
+                      from `seed`.'
                     type: object
                     properties:
                       federatedJob:
@@ -933,7 +933,7 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     external:
-                      description: 'Let clients register themselves, instead of replicas. Immutable. Default: none.'
+                      description: 'Clients that register themselves, instead of replicas. Immutable. Default: none.'
                       type: object
                       properties:
                         minClients:

@@ -1,6 +1,6 @@
 """Names and parameters of the built-in strategies, models and data sets.
 
-Made by `make generate` from the places that declare them with `fedjob_protocol.declaration.built_in`: change those.
+Made by `make generate` from the classes and functions marked with `fedjob_protocol.declaration.built_in`: change those.
 """
 
 from collections.abc import Mapping
