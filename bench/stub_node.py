@@ -1,6 +1,6 @@
 """A node that serves all its pods from one process, so that one machine can host a thousand jobs.
 
-Aggregators and clients use the real state machines behind their HTTP APIs; nothing is trained or stored.
+Aggregators and clients are those of the simulation in the tests; nothing is trained.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
 from tests.support.cluster.access import Access, path
 from tests.support.cluster.kubelet import Kubelet
 from tests.support.memory_network import Request
-from tests.support.world.aggregator import Disk, SimulatedAggregator
+from tests.support.world.aggregator import SimulatedAggregator, Volume
 from tests.support.world.clients import Habits, SimulatedClient
 from tests.support.world.cluster import ready_status, serve
 from tests.support.world.network import Network
@@ -31,14 +31,14 @@ class StubNode(Kubelet):
 
     Args:
         access: Credentials with full permissions.
-        folder: Not used; nothing is stored.
+        folder: Not used.
     """
 
     def __init__(self, access: Access, folder: Path, **_: Any) -> None:
         super().__init__(access, folder)
         self._time = _Now(SEED)
         self._network = Network(self._time, no_faults(self._time.rng))
-        self._disks: dict[str, Disk] = {}
+        self._volumes: dict[str, Volume] = {}
         self._pods: dict[str, tuple[str, Any]] = {}
         """Address and program of each pod, by unique id."""
         self._programs: dict[tuple[str, int], Any] = {}
@@ -98,14 +98,9 @@ class StubNode(Kubelet):
                 trained=lambda _: None,
                 raises=lambda: False,
             )
-        return SimulatedAggregator(
-            self._time,
-            no_faults(self._time.rng),
-            self._disks.setdefault(job_uid, Disk()),
-            boot_id=pod_uid,
-            committed=lambda _: None,
-            admitted=lambda _: None,
-        )
+        if job_uid not in self._volumes:
+            self._volumes[job_uid] = Volume(job_uid)
+        return SimulatedAggregator(self._time, no_faults(self._time.rng), self._volumes[job_uid], boot_id=pod_uid)
 
     def _do(self, work: Any) -> None:
         asyncio.get_running_loop().create_task(work).add_done_callback(self._ended)

@@ -65,11 +65,6 @@ def digest_of(*parts: object) -> str:
     return "sha256:" + sha256("/".join(str(part) for part in parts).encode()).hexdigest()
 
 
-def model_digest(parent: str | None, contributors: Iterable[int]) -> str:
-    """Return a model digest that depends only on the parent and the contributors."""
-    return digest_of("model", parent, *sorted(contributors))
-
-
 def chain_digest(round_number: int) -> str:
     """Return a placeholder digest for a round's model."""
     return digest_of("round", round_number)

@@ -1,64 +1,202 @@
-"""The aggregator's real round machine over a disk that survives it."""
+"""The real aggregator in a simulation: its service, sums, checkpoints and follower.
 
-from collections.abc import Callable
-from dataclasses import dataclass, field
+Only the edges are replaced: the HTTP layer, the writer's thread, fsync, and the connection to the leader.
+"""
 
-from fedjob_aggregator.rounds.machine import (
-    Attempt,
-    Claim,
-    Command,
-    CommitFailed,
-    Committed,
-    DeadlinePassed,
-    Evaluate,
-    Event,
-    Fold,
-    Folded,
-    KeepRecord,
-    Offer,
-    Open,
-    RecordClosed,
-    ReportFailure,
-    StartAttempt,
-    State,
-    Step,
-    StopUploads,
-    TaskReference,
-    UploadRefused,
-    WriteCheckpoint,
-    admit,
-    restored,
-)
-from fedjob_aggregator.rounds.machine import step as real_step
-from fedjob_aggregator.rounds.views import committed_view, current_view, make_record, overview
+import asyncio
+import shutil
+import tempfile
+import weakref
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import Executor, Future
+from contextlib import ExitStack, contextmanager
+from functools import cache, partial
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+import numpy as np
+
+from fedjob_aggregator import app, follower, service, uploads, writer
+from fedjob_aggregator.metrics import MetricsRecorder
+from fedjob_aggregator.replica import Replica
+from fedjob_aggregator.rounds.machine import Committed, Event, TaskReference
+from fedjob_aggregator.storage import checkpoints
+from fedjob_aggregator.storage.disk import Disk
 from fedjob_protocol.aggregator_api import (
     CheckpointInfo,
-    Contribution,
     EvaluationReport,
     FailureReport,
-    RefusedUpdate,
+    Holdings,
+    Leadership,
+    Progress,
+    RoundLog,
     RoundRecord,
     RoundSpec,
     RoundView,
+    checkpoint_name,
 )
 from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.round import RoundState
-from tests.support.builders import XXH3, model_digest
-from tests.support.world.network import Reply
+from fedjob_protocol.tensors import decode, encode, sha256_of, xxh3_of
+from tests.support.world.invariants import Fence, Invariants
+from tests.support.world.network import Network, Reply
 from tests.support.world.simulation import Faults, Simulation
 
-Machine = Callable[[State, Event], Step]
 WATCH_SECONDS = 5.0
+STEP_SECONDS = 0.03
+"""Longest step of the writer."""
+UPLOAD_SECONDS = 0.1
+MAX_CLIENTS = 32
+"""Size of the model. Client i adds 1 to value i, so a model shows whose updates it contains."""
+MEMORY_FOLDER = "/dev/shm" if Path("/dev/shm").is_dir() else None
+
+_shared_metrics = cache(MetricsRecorder)
 
 
-@dataclass(slots=True)
-class Disk:
-    """Persistent state: committed rounds and the number of closed records."""
+class Volume:
+    """An aggregator's folder, with the fence that spans its restarts. Removed with this object."""
 
-    job_uid: str | None = None
-    term: int = 0
-    records: list[RoundRecord] = field(default_factory=list)
-    closed: int = 0
+    def __init__(self, name: str) -> None:
+        self.folder = Path(tempfile.mkdtemp(prefix="fedjob-world-", dir=MEMORY_FOLDER))
+        weakref.finalize(self, shutil.rmtree, self.folder, ignore_errors=True)
+        self.fence = Fence(name)
+        self.store: checkpoints.CheckpointStore | None = None
+        """The store of the last aggregator that opened the folder."""
+
+    def records(self) -> list[RoundRecord]:
+        """Return the records of all stored rounds."""
+        if self.store is None or self.store.record is None:
+            return []
+        return [*map(self.store.log.record, range(self.store.last_round)), self.store.record]
+
+
+class FaultyDisk(Disk):
+    """A disk on which any write may fail."""
+
+    def __init__(self) -> None:
+        self.is_full: Callable[[], bool] = lambda: False
+
+    def sync(self, descriptor: int) -> None:
+        if self.is_full():
+            raise OSError("No space left on device")
+
+
+class Blocked(BaseException):
+    """A step of a `VirtualThread` has to wait. It is called again once the future is done."""
+
+    def __init__(self, future: asyncio.Future[Any]) -> None:
+        self.future = future
+
+
+class VirtualThread(Executor):
+    """Runs steps on the event loop, in order, each after a random delay."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._steps: list[tuple[Future[Any], Callable[[], Any]]] = []
+        self._is_stopped = False
+
+    def submit(self, action: Callable[[], Any]) -> Future[Any]:
+        future: Future[Any] = Future()
+        self._steps.append((future, action))
+        if self._is_stopped:
+            self.shutdown()
+        elif len(self._steps) == 1:
+            self._simulation.soon(self._run, most=STEP_SECONDS)
+        return future
+
+    def _run(self) -> None:
+        if self._is_stopped:
+            return
+        future, action = self._steps[0]
+        if not future.cancelled():
+            try:
+                future.set_result(action())
+            except Blocked as blocked:
+                blocked.future.add_done_callback(lambda _: self._run())
+                return
+            except Exception as error:  # noqa: BLE001 - raised where the future is awaited
+                future.set_exception(error)
+        del self._steps[0]
+        if self._steps:
+            self._simulation.soon(self._run, most=STEP_SECONDS)
+
+    def shutdown(self, **_: bool) -> None:
+        self._is_stopped = True
+        for future, _action in self._steps:
+            future.cancel()
+
+
+class SimulatedPeer:
+    """A follower's connection to its leader. Reports pass through the network; files are read directly."""
+
+    def __init__(self, network: Network, url: str, _token: str | None) -> None:
+        self._network, self._url = network, url
+        self._answer: asyncio.Future[Holdings | str] | None = None
+
+    def report(self, name: str, progress: Progress, wait_seconds: float) -> Holdings:
+        if self._answer is None:
+            self._answer = asyncio.get_running_loop().create_future()
+            self._network.call(
+                self._url,
+                lambda leader, reply: leader.report_standby(name, progress, wait_seconds, reply),
+                answered=self._resolve,
+                failed=lambda _, message: self._resolve(message),
+            )
+            raise Blocked(self._answer)
+        answer, self._answer = self._answer.result(), None
+        if isinstance(answer, str):
+            raise follower.PeerError(answer)
+        return answer
+
+    def _resolve(self, answer: Holdings | str) -> None:
+        if self._answer is not None and not self._answer.done():
+            self._answer.set_result(answer)
+
+    def records(self, since: int) -> RoundLog:
+        lines, more = self._leader().records(since, follower.PAGE_ROUNDS)
+        return RoundLog(rounds=[RoundRecord.model_validate_json(line) for line in lines], more=more)
+
+    def file(self, name: str, info: CheckpointInfo) -> Iterator[bytes]:
+        content = (self._leader().store.folder / name).read_bytes()
+        if sha256_of(content) != info.digest:
+            raise follower.PeerError(f"{name} has another digest")
+        yield content
+
+    def close(self) -> None:
+        self._resolve("closed")
+
+    def _leader(self) -> service.Service:
+        leader = self._network.program_at(self._url)
+        if leader is None:
+            raise follower.PeerError("connection refused")
+        return leader.service
+
+
+@contextmanager
+def simulated_edges(network: Network) -> Iterator[None]:
+    """Give all aggregators the time of the event loop, and a network."""
+    clock = SimpleNamespace(monotonic=lambda: asyncio.get_running_loop().time())
+    with ExitStack() as stack:
+        for module in (service, uploads, writer):
+            stack.enter_context(patch.object(module, "time", clock))
+        stack.enter_context(patch.object(writer, "SMALL_MODEL_BYTES", 0))  # folding takes time
+        stack.enter_context(patch.object(checkpoints, "LOCK_SECONDS", 0))  # two writers on one volume are an error
+        stack.enter_context(patch.object(follower, "Peer", partial(SimulatedPeer, network)))
+        yield
+
+
+class ObservedService(service.Service):
+    """Reports each event that the machine accepts, and whether it had an effect."""
+
+    observe: Callable[[Event, bool], None]
+
+    def _apply(self, event: Event) -> list[asyncio.Future[Any]]:
+        before = self.state
+        futures = super()._apply(event)
+        self.observe(event, bool(futures) or self.state != before)
+        return futures
 
 
 class SimulatedAggregator:
@@ -67,252 +205,126 @@ class SimulatedAggregator:
     Args:
         simulation: The virtual clock.
         faults: Faults to inject.
-        disk: State persisted by earlier runs.
+        volume: State persisted by earlier runs.
         boot_id: Identity of this run.
-        committed: Called with every record that becomes durable.
-        admitted: Called with the term of every admitted upload.
-        machine: The rules; a test may break them.
+        invariants: Check every committed round.
+        replica: Its name, if the job has several aggregators.
     """
 
     def __init__(
         self,
         simulation: Simulation,
         faults: Faults,
-        disk: Disk,
+        volume: Volume,
         *,
         boot_id: str,
-        committed: Callable[[RoundRecord], None],
-        admitted: Callable[[int], None],
-        machine: Machine = real_step,
+        invariants: Invariants | None = None,
+        replica: str | None = None,
     ) -> None:
         self.alive = True
         self._simulation = simulation
-        self._faults = faults
-        self._disk = disk
-        self._report = committed
-        self._admitted = admitted
-        self._machine = machine
-        self._watchers: list[tuple[int, Reply]] = []
-        self._state = restored(
-            State(boot_id=boot_id, job_uid=disk.job_uid, term=disk.term),
-            disk.records[-1] if disk.records else None,
-            is_closed=disk.closed == len(disk.records),
-            best=best_of(disk.records),
-        )
+        self._volume = volume
+        self._invariants = invariants
+        self._requests: dict[asyncio.Task[None], Reply] = {}
+        disk, clock = FaultyDisk(), lambda: simulation.seconds
+        with (
+            patch.multiple(app, Service=ObservedService, Replica=partial(Replica, clock=clock)),
+            patch.object(writer, "ThreadPoolExecutor", lambda **_: VirtualThread(simulation)),
+            patch.object(checkpoints, "Disk", lambda: disk),
+        ):
+            settings = app.Settings(folder=volume.folder, replica=replica)
+            self.service = app.create_service(
+                settings, boot_id=boot_id, wall_clock=lambda: simulation.now, metrics=_shared_metrics()
+            )
+        self.service.observe = self._observe
+        volume.store = store = self.service.store
+        disk.is_full = partial(faults.strikes, "storage full")
+        if replica is None and invariants is not None and store.last_round == len(invariants.records):
+            self._committed(store.record)  # the previous run ended before it noticed
+
+    def _observe(self, event: Event, has_effect: bool) -> None:
+        self._volume.fence.applied(event, has_effect=has_effect)
+        if isinstance(event, Committed) and self.alive:
+            self._committed(event.record)
+
+    def _committed(self, record: RoundRecord) -> None:
+        if self._invariants is not None:
+            arrays, _ = decode((self._volume.folder / checkpoint_name(record.round)).read_bytes())
+            self._invariants.committed(record, arrays["counts"])
 
     # Endpoints
 
     def read_state(self, reply: Reply) -> None:
         """``GET /v1/state``."""
-        committed = checkpoint(self._disk.records[-1]) if self._disk.records else None
-        reply(overview(self._state, committed=committed, now=self._simulation.seconds))
+        reply(self.service.overview())
 
     def open_round(self, number: int, spec: RoundSpec, reply: Reply) -> None:
         """``PUT /v1/rounds/{r}``."""
-        self._try(reply, lambda: self._open(number, spec))
+        self._serve(self.service.open_round(number, spec), reply)
 
-    def _open(self, number: int, spec: RoundSpec) -> RoundView:
-        self._claim(spec.job_uid, spec.term)
-        event = Open(round=number, spec=spec, now=self._simulation.seconds, at=self._simulation.now)
-        commands = self._apply(event)
-        if any(isinstance(command, KeepRecord) for command in commands):
-            self._check_closed()
-            self._apply(event)
-        return self._view(number)
-
-    def _check_leads(self) -> None:
-        """Do nothing: a single aggregator is always the leader."""
-
-    def _check_closed(self) -> None:
-        if self._disk.closed < len(self._disk.records):
-            raise Refusal(ErrorCode.STORAGE_FULL, "the record cannot be written; try again")
-
-    def watch_round(self, number: int, reply: Reply) -> None:
+    def watch_round(self, number: int, settled: int | None, reply: Reply) -> None:
         """``GET /v1/rounds/{r}?wait=…``."""
-        if not self._is_watched(number):
-            self._try(reply, lambda: self._view(number))
-            return
-        waiting = (number, reply)
-        self._watchers.append(waiting)
-        self._simulation.later(WATCH_SECONDS, lambda: self._stop_watching(waiting))
+        self._serve(self.service.wait(number, WATCH_SECONDS, settled), reply)
+
+    def record_evaluation(self, number: int, evaluation: EvaluationReport, reply: Reply) -> None:
+        """``PUT /v1/rounds/{r}/evaluation``."""
+        self._serve(self.service.evaluate(number, evaluation), reply)
+
+    def appoint(self, leadership: Leadership, reply: Reply) -> None:
+        """``PUT /v1/leadership``."""
+        self._serve(self.service.appoint(leadership), reply)
+
+    def report_standby(self, name: str, progress: Progress, wait_seconds: float, reply: Reply) -> None:
+        """``PUT /v1/replication/standbys/{name}?wait=…``."""
+        self._serve(self.service.report_standby(name, progress, wait_seconds), reply)
 
     def report_failure(self, number: int, client: int, report: FailureReport, reply: Reply) -> None:
         """``PUT /v1/rounds/{r}/failures/{client}``."""
 
-        def perform() -> RoundView:
-            self._check_leads()
-            self._apply(ReportFailure(round=number, client=client, report=report))
-            return self._view(number)
+        async def perform() -> RoundView:
+            self.service.report_failure(number, client, report)
+            return self.service.view(number)
 
-        self._try(reply, perform)
-
-    def record_evaluation(self, number: int, evaluation: EvaluationReport, reply: Reply) -> None:
-        """``PUT /v1/rounds/{r}/evaluation``."""
-
-        def perform() -> RoundView:
-            self._check_leads()
-            self._claim(evaluation.job_uid, evaluation.term)
-            self._apply(Evaluate(round=number, evaluation=evaluation))
-            self._check_closed()
-            return self._view(number)
-
-        self._try(reply, perform)
+        self._serve(perform(), reply)
 
     def serve_model(self, number: int, reply: Reply) -> None:
-        """``GET /v1/models/{r}``."""
-        if number >= len(self._disk.records):
-            reply(Refusal(ErrorCode.NOT_FOUND, f"there is no model {number}"))
-        else:
-            reply(self._disk.records[number].digest)
+        """``GET /v1/models/{r}``; the reply is the model's digest."""
+        info = self.service.find(str(number))
+        reply(Refusal(ErrorCode.NOT_FOUND, f"there is no model {number}") if info is None else info.digest)
 
-    def upload(
-        self, number: int, client: int, reference: TaskReference, code: ErrorCode | None, examples: int, reply: Reply
-    ) -> None:
-        """``PUT /v1/rounds/{r}/updates/{client}``; ``code`` is the update's defect."""
+    def upload(self, number: int, client: int, task: TaskReference, value: float, reply: Reply) -> None:
+        """``PUT /v1/rounds/{r}/updates/{client}``, with an update that changes the client's own value."""
+        counts = np.zeros(MAX_CLIENTS, dtype=np.float32)
+        counts[client] = value if number else 0 * value
+        body = encode({"counts": counts})
+        fields = {"job-uid": task.job_uid, "term": task.term, "attempt": task.attempt, "boot-id": task.boot_id}
+        fields |= {"digest": xxh3_of(body), "examples": 100}
+        headers = {f"fedjob-{name}": str(text) for name, text in fields.items()} | {"content-length": str(len(body))}
+
+        async def read() -> bytes:
+            self._volume.fence.taken("an upload", task.term, has_effect=True)
+            return await asyncio.sleep(self._simulation.rng.random() * UPLOAD_SECONDS, body)
+
+        request = uploads.RequestBody(read=read, move=None)
+        self._serve(self.service.upload(number, client, uploads.UploadHeaders.model_validate(headers), request), reply)
+
+    def _serve(self, request: Coroutine[Any, Any, Any], reply: Reply) -> None:
+        task = asyncio.create_task(request)
+        self._requests[task] = reply
+        task.add_done_callback(self._answer)
+
+    def _answer(self, task: asyncio.Task[Any]) -> None:
+        """Reply to a request. Unexpected errors go to the event loop's exception handler."""
+        reply = self._requests.pop(task)
         try:
-            self._check_leads()
-            admitted = admit(self._state, number, client, reference, XXH3)
+            reply(None if task.cancelled() else task.result())
         except Refusal as refusal:
             reply(refusal)
-            return
-        if isinstance(admitted, Contribution):
-            reply(None)
-            return
-        self._admitted(reference.term)
-        update = Contribution(
-            client=client,
-            name=admitted.participants[client].name,
-            examples=examples,
-            bytes=100,
-            digest=XXH3,
-            received_seconds=0.0,
-            transfer_seconds=0.1,
-        )
-        self._later(0.1, lambda: self._received(number, reference.attempt, update, code, reply))
-
-    def _received(self, number: int, attempt: int, update: Contribution, code: ErrorCode | None, reply: Reply) -> None:
-        if code is None:
-            self._try(reply, lambda: self._apply(Offer(round=number, attempt=attempt, update=update)))
-            return
-        refused = RefusedUpdate(client=update.client, code=code, detail="it is bad", bytes=100, attempt=attempt)
-        self._apply(UploadRefused(round=number, refused=refused))
-        reply(Refusal(code, "it is bad"))
 
     def kill(self) -> None:
-        """Simulate SIGKILL: memory is lost and pending requests get no response."""
+        """Simulate SIGKILL: memory is lost, and pending requests get no response."""
         self.alive = False
-        for _, reply in self._watchers:
-            reply(None)
-
-    # Internals
-
-    def _claim(self, job_uid: str, term: int) -> None:
-        self._apply(Claim(job_uid=job_uid, term=term))
-        self._disk.job_uid, self._disk.term = job_uid, term
-
-    def _try(self, reply: Reply, perform: Callable[[], object]) -> None:
-        try:
-            reply(perform())
-        except Refusal as refusal:
-            reply(refusal)
-
-    def _apply(self, event: Event) -> tuple[Command, ...]:
-        step = self._machine(self._state, event)
-        self._state = step.state
-        for command in step.commands:
-            self._perform(command)
-        self._answer_watchers()
-        return step.commands
-
-    def _perform(self, command: Command) -> None:
-        match command:
-            case StartAttempt():
-                self._watch_deadline(command.attempt)
-            case Fold():
-                event = Folded(
-                    round=command.round,
-                    attempt=command.attempt,
-                    client=command.client,
-                    now=self._simulation.seconds,
-                )
-                self._later(0.01, lambda: self._apply(event))
-            case WriteCheckpoint():
-                self._later(0.05, lambda: self._commit(command.attempt), after=command.after_seconds)
-            case KeepRecord():
-                self._keep(command.record)
-            case StopUploads():
-                pass  # the machine refuses their offers
-
-    def _watch_deadline(self, attempt: Attempt) -> None:
-        event = DeadlinePassed(round=attempt.round, attempt=attempt.spec.attempt)
-        self._later(0.0, lambda: self._apply(event), after=attempt.spec.deadline_seconds)
-
-    def _later(self, most: float, effect: Callable[[], object], *, after: float = 0.0) -> None:
-        self._simulation.later(after + self._simulation.rng.random() * most, lambda: effect() if self.alive else None)
-
-    def _commit(self, attempt: Attempt) -> None:
-        if self._state.current is None or self._state.current.spec.attempt != attempt.spec.attempt:
-            return
-        if self._faults.strikes("storage full"):
-            self._apply(CommitFailed(round=attempt.round, attempt=attempt.spec.attempt, message="No space left"))
-            return
-        parent = self._disk.records[-1].digest if self._disk.records else None
-        digest = model_digest(parent, attempt.folded if attempt.round else ())
-        info = CheckpointInfo(round=attempt.round, digest=digest, parent=parent, bytes=1000)
-        record = make_record(attempt, info, committed_at=self._simulation.now, commit_seconds=0.0, fingerprint={})
-        self._disk.records.append(record)
-        self._made_durable(record)
-
-    def _made_durable(self, record: RoundRecord) -> None:
-        self._report(record)
-        self._apply(Committed(record=record))
-
-    def _keep(self, record: RoundRecord) -> None:
-        if self._faults.strikes("storage full"):
-            return  # closed at the latest when the next round opens
-        self._disk.records[-1] = record
-        self._disk.closed = len(self._disk.records)
-        self._apply(RecordClosed(record=record))
-
-    def _view(self, number: int) -> RoundView:
-        state = self._state
-        if number <= state.committed:
-            assert state.last is not None
-            is_last = number == state.last.record.round
-            return committed_view(
-                state.boot_id,
-                self._disk.records[number],
-                state.last.state if is_last else RoundState.EVALUATED,
-            )
-        if state.current is None or state.current.round != number:
-            raise Refusal(ErrorCode.NOT_FOUND, f"round {number} is neither open nor committed")
-        return current_view(state, state.current, self._simulation.seconds)
-
-    def _answer_watchers(self) -> None:
-        for waiting in list(self._watchers):
-            if not self._is_watched(waiting[0]):
-                self._stop_watching(waiting)
-
-    def _is_watched(self, number: int) -> bool:
-        """Return whether a round is open or being committed."""
-        current = self._state.current
-        return current is not None and current.round == number and current.state in _WATCHED
-
-    def _stop_watching(self, waiting: tuple[int, Reply]) -> None:
-        if self.alive and waiting in self._watchers:
-            self._watchers.remove(waiting)
-            number, reply = waiting
-            self._try(reply, lambda: self._view(number))
-
-
-_WATCHED = frozenset({RoundState.OPEN, RoundState.COMMITTING})
-
-
-def best_of(records: list[RoundRecord]) -> CheckpointInfo | None:
-    """Return the checkpoint most recently marked as the best."""
-    return next((checkpoint(record) for record in reversed(records) if record.best), None)
-
-
-def checkpoint(record: RoundRecord) -> CheckpointInfo:
-    """Return the model of a record."""
-    return CheckpointInfo(round=record.round, digest=record.digest, parent=record.parent, bytes=record.model_bytes)
+        self.service.stop()
+        self.service.store.close()
+        for task in self._requests:
+            task.cancel()

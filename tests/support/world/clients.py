@@ -1,5 +1,6 @@
 """Clients with their real task machine, and an evaluator."""
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -140,10 +141,10 @@ class SimulatedClient:
         reference = TaskReference(
             job_uid=task.posted.job_uid, term=target.term, attempt=target.attempt, boot_id=target.boot_id
         )
-        code = ErrorCode.NON_FINITE if self._index in self._habits.poisonous else None
+        value = math.nan if self._index in self._habits.poisonous else 1.0
         self._call(
             target.upload_url,
-            lambda aggregator, reply: aggregator.upload(task.round, self._index, reference, code, 100, reply),
+            lambda aggregator, reply: aggregator.upload(task.round, self._index, reference, value, reply),
         )
 
     def _report(self, task: Task) -> None:

@@ -2,7 +2,7 @@
 
 The operator runs as assembled by `fedjob_operator.service.serve`, with its HTTP adapters and aiohttp, on a
 `tests.support.memory_network.MemoryLoop`. Three parts that need threads are replaced: watch events are delivered
-without kopf, and health and metrics are read without HTTP. Aggregators and clients use their real state machines.
+without kopf, and health and metrics are read without HTTP. Aggregators are real; clients use their task machine.
 """
 
 import asyncio
@@ -10,7 +10,6 @@ import contextlib
 import json
 from collections.abc import Callable, Coroutine, Iterator
 from datetime import datetime
-from functools import partial
 from random import Random
 from types import SimpleNamespace
 from typing import Any
@@ -36,14 +35,14 @@ from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL,
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.driver import Supervisor
 from fedjob_operator.service import OperatorSettings
-from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ReplacedClients, RoundRecord, RoundSpec
+from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ReplacedClients, RoundSpec
 from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
 from tests.support.builders import JobBuilder
 from tests.support.memory_network import Answer, MemoryLoop, Request, Server, Weather
 from tests.support.virtual_time import now
-from tests.support.world.aggregator import Disk, SimulatedAggregator
+from tests.support.world.aggregator import SimulatedAggregator, Volume, simulated_edges
 from tests.support.world.clients import Habits, SimulatedClient, SimulatedEvaluator
 from tests.support.world.invariants import Invariants
 from tests.support.world.network import Network
@@ -58,6 +57,8 @@ EVENT_SECONDS = 0.05
 AFTERMATH_SECONDS = 0.5
 """Extra time for them to finish: aiohttp does not wait for the cancelled task that writes a body."""
 OWN_TASKS = frozenset({"operator", "heart", "events", "lease", "key"})
+AGGREGATOR_TASKS = ("Service.", "SimulatedAggregator.")
+"""Prefixes of the names of coroutines that belong to aggregators."""
 """Tasks that may run while the Lease is not held."""
 
 
@@ -156,7 +157,7 @@ class SimulatedCluster:
         loop.set_exception_handler(lambda _, context: self.problems.append(repr(context)))
         self._simulation = Simulation(rng.getrandbits(32))
         self._network = Network(self._simulation, no_faults(rng))
-        self._disks: dict[str, tuple[Disk, Invariants]] = {}
+        self._volumes: dict[str, tuple[Volume, Invariants]] = {}
         self._pods: dict[str, tuple[tuple[str, int], Any]] = {}
         """Address and program of each pod that runs, by unique id."""
         self._boots = 0
@@ -206,7 +207,7 @@ class SimulatedCluster:
         if kind.plural == PODS.plural:
             self._see(document, is_gone)
         elif is_gone:
-            self._disks.pop(uid_of(document), None)
+            self._volumes.pop(uid_of(document), None)
         if kind.plural in (PODS.plural, JOBS.plural) and self.watches is not None:
             self.watches.hear(kind, document, is_gone)
 
@@ -256,22 +257,15 @@ class SimulatedCluster:
                 trained=lambda _: None,
                 raises=lambda: False,
             )
-        if job_uid not in self._disks:
+        if job_uid not in self._volumes:
             job = next(job for job in self.api.objects.values() if uid_of(job) == job_uid)
             parsed = FederatedJob.from_document(job)
-            self._disks[job_uid] = Disk(), Invariants(parsed, num_clients=parsed.spec.client_groups[0].replicas or 0)
+            num_clients = parsed.spec.client_groups[0].replicas or 0
+            self._volumes[job_uid] = Volume("the aggregator"), Invariants(parsed, num_clients=num_clients)
+        volume, invariants = self._volumes[job_uid]
         return SimulatedAggregator(
-            self._simulation,
-            no_faults(self.rng),
-            self._disks[job_uid][0],
-            boot_id=f"boot-{self._boots}",
-            committed=partial(self._committed, job_uid),
-            admitted=lambda _: None,
+            self._simulation, no_faults(self.rng), volume, boot_id=f"boot-{self._boots}", invariants=invariants
         )
-
-    def _committed(self, job_uid: str, record: RoundRecord) -> None:
-        if job_uid in self._disks:  # else the job was deleted
-            self._disks[job_uid][1].committed(record)
 
     # The operator
 
@@ -328,13 +322,15 @@ class SimulatedCluster:
             patch.object(OperatorMetrics, "serve", lambda *_: lambda: None),
             patch("os._exit", lambda code: self.problems.append(f"the operator exited with code {code}")),
             patch("aiohttp.connector.monotonic", self.loop.time),
+            simulated_edges(self._network),
         ):
             yield
 
     def job_tasks(self) -> list[asyncio.Task[Any]]:
         """Tasks that drive jobs."""
         tasks = asyncio.all_tasks(self.loop) - {self._main}
-        return [task for task in tasks if task.get_name() not in OWN_TASKS]
+        others = (task for task in tasks if task.get_name() not in OWN_TASKS)
+        return [task for task in others if not task.get_coro().__qualname__.startswith(AGGREGATOR_TASKS)]
 
     def check_ended(self, tasks: list[asyncio.Task[Any]]) -> None:
         """Report tasks that continue without the Lease."""
@@ -436,7 +432,8 @@ def serve(program: Any, request: Request, answer: Answer) -> None:
         case ["GET", "info"]:
             program.read_info(reply)
         case ["GET", "rounds", number]:
-            program.watch_round(int(number), reply)
+            settled = request.query.get("settled")
+            program.watch_round(int(number), None if settled is None else int(settled), reply)
         case ["PUT", "rounds", number]:
             program.open_round(int(number), RoundSpec.model_validate_json(body), reply)
         case ["PUT", "rounds", number, "failures", client]:

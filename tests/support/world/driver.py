@@ -212,7 +212,7 @@ def _serve(program: Any, action: Action, reply: Reply) -> None:
         case actions.OpenRound():
             program.open_round(action.round, action.spec, reply)
         case actions.WatchRound():
-            program.watch_round(action.round, reply)
+            program.watch_round(action.round, action.settled, reply)
         case actions.ReportFailure():
             program.report_failure(action.round, action.client, action.report, reply)
         case actions.RecordEvaluation():

@@ -1,6 +1,10 @@
 """Invariants of every schedule, regardless of faults."""
 
-from fedjob_aggregator.rounds.machine import Claim, Evaluate, Event, Open, ReportFailure, State, Step
+from collections.abc import Callable
+
+import numpy as np
+
+from fedjob_aggregator.rounds.machine import Claim, Evaluate, Event, Open, ReportFailure
 from fedjob_operator.api.resolve import clients_per_round, over_select
 from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -8,8 +12,6 @@ from fedjob_operator.core.actions import Action, OpenRound, StartTask
 from fedjob_operator.core.conditions import TERMINAL, TRANSITIONS
 from fedjob_operator.core.context import select
 from fedjob_protocol.aggregator_api import RoundRecord
-from tests.support.builders import model_digest
-from tests.support.world.aggregator import Machine
 
 SUSPENDED_SECONDS = 10.0
 """Time after which a suspended job must have no pods, including any that were being created."""
@@ -28,20 +30,25 @@ class Invariants:
     Args:
         job: The job.
         num_clients: Number of clients that the job declares.
+        on_commit: Called with the record of each committed round.
     """
 
-    def __init__(self, job: FederatedJob, *, num_clients: int) -> None:
+    def __init__(
+        self, job: FederatedJob, *, num_clients: int, on_commit: Callable[[RoundRecord], None] = lambda _: None
+    ) -> None:
+        self._on_commit = on_commit
         self._job = job
         self._num_clients = num_clients
         self._late: tuple[int, ...] = ()
         self._intents: dict[Intent, tuple[int, ...]] = {}
         self._drawn: dict[tuple[int, int], tuple[int, ...]] = {}
         self._trained: set[tuple[str, int, int]] = set()
+        self._models: list[np.ndarray] = []
         self.records: list[RoundRecord] = []
 
     # Aggregator commits
 
-    def committed(self, record: RoundRecord) -> None:
+    def committed(self, record: RoundRecord, model: np.ndarray) -> None:
         """Check that a durable round follows and builds on the previous one, and includes only its contributors."""
         if self._job.spec.aggregator.replicas > 1 and self.records and record.digest == self.records[-1].digest:
             return  # a new leader confirms its predecessor's commits
@@ -53,11 +60,15 @@ class Invariants:
             known = start < number and self.records[start].digest == record.base.digest
             self._check(known, f"round {number} started from round {start} with {record.base.digest}")
         clients = [contribution.client for contribution in record.contributors]
-        made = model_digest(parent, clients if number else ())
-        self._check(record.digest == made, f"round {number} of {clients} has digest {record.digest}")
+        if number > 0:
+            change = model - self._models[number - 1 if record.base is None else record.base.round]
+            mean = np.bincount(clients, minlength=model.size) / len(clients)
+            self._check(np.allclose(change, mean, atol=1e-3), f"round {number} of {clients} added {change}")
         self._check(len(set(clients)) == len(clients), f"round {number} counts a client twice: {clients}")
         self._check(set(clients) <= set(record.participants), f"round {number} counts strangers: {clients}")
         self.records.append(record)
+        self._models.append(model)
+        self._on_commit(record)
 
     # Operator actions
 
@@ -159,18 +170,10 @@ class Fence:
             raise BrokenInvariantError(f"{self._program}: {command} of term {term} had an effect {later}")
         self._highest = max(self._highest, term)
 
-
-def fenced(machine: Machine, fence: Fence) -> Machine:
-    """Wrap the aggregator's rules in a fencing check. Terms are durable, so the check spans restarts."""
-
-    def step(state: State, event: Event) -> Step:
-        following = machine(state, event)
-        term = _term_of(event)
-        if term is not None:
-            fence.taken(type(event).__name__, term, has_effect=bool(following.commands) or following.state != state)
-        return following
-
-    return step
+    def applied(self, event: Event, *, has_effect: bool) -> None:
+        """Check an event that the aggregator's machine accepted."""
+        if (term := _term_of(event)) is not None:
+            self.taken(type(event).__name__, term, has_effect=has_effect)
 
 
 def _term_of(event: Event) -> int | None:

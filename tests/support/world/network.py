@@ -56,6 +56,10 @@ class Network:
         """Detach the program from an address."""
         self._hosts.pop(host, None)
 
+    def program_at(self, url: str) -> Any:
+        """Return the program that has the address of a URL, if any."""
+        return self._hosts.get(url.removeprefix("http://").partition("/")[0])
+
     def call(
         self,
         url: str,
@@ -66,25 +70,24 @@ class Network:
     ) -> None:
         """Send a request; ``serve`` is the handler at the receiving end."""
         exchange = Exchange(answered, failed)
-        host = url.removeprefix("http://").partition("/")[0]
         soon, later = self._simulation.soon, self._simulation.later
         if self._faults.strikes("request lost"):
             later(TIMEOUT_SECONDS, lambda: exchange.fail("no answer"))
             return
         if self._faults.strikes("request duplicated"):
-            later(self._delay(), lambda: self._deliver(host, serve, None))
+            later(self._delay(), lambda: self._deliver(url, serve, None))
         if self._faults.strikes("request delayed"):
             later(TIMEOUT_SECONDS, lambda: exchange.fail("no answer in time"))
-            later(self._delay(), lambda: self._deliver(host, serve, exchange))
+            later(self._delay(), lambda: self._deliver(url, serve, exchange))
             return
-        soon(lambda: self._deliver(host, serve, exchange))
+        soon(lambda: self._deliver(url, serve, exchange))
 
     def _delay(self) -> float:
         rng = self._simulation.rng
         return rng.random() * rng.choice((0.1, 2.0, MAX_DELAY_SECONDS))
 
-    def _deliver(self, host: str, serve: Callable[[Any, Reply], None], exchange: Exchange | None) -> None:
-        program = self._hosts.get(host)
+    def _deliver(self, url: str, serve: Callable[[Any, Reply], None], exchange: Exchange | None) -> None:
+        program = self.program_at(url)
         if exchange is None:
             if program is not None:
                 serve(program, lambda _: None)

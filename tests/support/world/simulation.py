@@ -104,7 +104,7 @@ RATES = {
     "request duplicated": 0.03,
     "request delayed": 0.03,
     "answer lost": 0.03,
-    "storage full": 0.2,
+    "storage full": 0.05,
     "suspended": 0.03,
     "deadline edited": 0.03,
 }

@@ -8,7 +8,8 @@ from random import Random
 from typing import Any
 from unittest.mock import patch
 
-from fedjob_aggregator.rounds.machine import step as real_step
+from fedjob_aggregator import service
+from fedjob_aggregator.rounds import machine as round_machine
 from fedjob_operator import reconcile
 from fedjob_operator.api.resolve import has_on_demand_pods
 from fedjob_operator.api.status import FederatedJobStatus
@@ -21,13 +22,12 @@ from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.reasons import Reason
 from tests.support.virtual_time import run
-from tests.support.world.aggregator import Machine, SimulatedAggregator
+from tests.support.world.aggregator import SimulatedAggregator, Volume, simulated_edges
 from tests.support.world.clients import Habits, SimulatedClient, SimulatedEvaluator
 from tests.support.world.driver import Driver, Store
-from tests.support.world.invariants import Fence, Invariants, fenced
+from tests.support.world.invariants import Invariants
 from tests.support.world.network import Network
 from tests.support.world.pods import SimulatedPods
-from tests.support.world.replica import ReplicaDisk, SimulatedReplica
 from tests.support.world.simulation import Fault, Faults, Simulation, draw_faults, exactly, no_faults, shrunk
 
 MAX_STEPS = 5_000
@@ -99,7 +99,7 @@ class World:
         seed: int,
         *,
         faults: Callable[[Random], Faults] | None = None,
-        machine: Machine = real_step,
+        machine: Callable[..., round_machine.Step] = round_machine.step,
         decide_: Decide = decide,
         store: type[Store] = Store,
     ) -> None:
@@ -109,14 +109,13 @@ class World:
         self.faults = (faults or setting.faults)(Random(f"faults of {seed}"))
         self._moments = Random(f"moments of {seed}")
         self.setting = setting
-        self.disks = [ReplicaDisk() for _ in range(setting.job.spec.aggregator.replicas)]
+        self.volumes = [self._new_volume(index) for index in range(setting.job.spec.aggregator.replicas)]
         self.network = Network(self.simulation, self.faults)
-        self.invariants = Invariants(setting.job, num_clients=setting.num_clients)
+        self.invariants = Invariants(setting.job, num_clients=setting.num_clients, on_commit=self._committed)
         self.store = store(setting.job, self.faults, written=self.invariants.written, edited=self._edited)
         self.pods = SimulatedPods(
             self.simulation, self.network, begin=self._begin, changed=self._pods_changed, gpus=setting.gpus
         )
-        self._fences = [Fence(name) for name in self._names()]
         self._machine = machine
         self._lost: set[int] = set()
         """Aggregators that lost their volume and do not hold everything yet."""
@@ -135,7 +134,11 @@ class World:
             AssertionError: An invariant was violated.
         """
         random.seed(self._seed)  # the loop's back-off has jitter
-        with patch.object(reconcile, "decide", self._decide):
+        with (
+            patch.object(reconcile, "decide", self._decide),
+            patch.object(service, "step", self._machine),
+            simulated_edges(self.network),
+        ):
             return run(self._run())
 
     async def _run(self) -> Outcome:
@@ -145,10 +148,11 @@ class World:
         )
         self._over = loop.create_future()
         if self.simulation.rng.random() < 0.75:
-            self.pods.begin_ready(self._places())
+            self.pods.begin_ready(self._slots())
         self._start_operator()
         self._strike()
         finished, _ = await asyncio.wait({self._over}, timeout=LIMIT_SECONDS)
+        self.pods.end_all()
         for done in finished:
             done.result()
         return self.outcome(finished=bool(finished))
@@ -168,8 +172,8 @@ class World:
         else:
             self._over.set_exception(error)
 
-    def _places(self) -> Iterator[tuple[PodRole, int]]:
-        for index in range(len(self.disks)):
+    def _slots(self) -> Iterator[tuple[PodRole, int]]:
+        for index in range(len(self.volumes)):
             yield PodRole.AGGREGATOR, index
         if has_on_demand_pods(self.setting.job.spec):
             return
@@ -189,8 +193,8 @@ class World:
 
     def _kept(self) -> list[RoundRecord]:
         """Return the leader's state, or the most complete replica's if the leader just lost its volume."""
-        leader = self.disks[leading_index(self.store.read())]
-        return max((leader, *self.disks), key=lambda disk: len(disk.records)).records
+        leader = self.volumes[leading_index(self.store.read())]
+        return max((volume.records() for volume in (leader, *self.volumes)), key=len)
 
     # Operators
 
@@ -219,7 +223,14 @@ class World:
         self._boots += 1
         match role:
             case PodRole.AGGREGATOR:
-                return self._aggregator(index)
+                return SimulatedAggregator(
+                    self.simulation,
+                    self.faults,
+                    self.volumes[index],
+                    boot_id=f"boot-{self._boots}",
+                    invariants=self.invariants,
+                    replica=self._replica_name(index),
+                )
             case PodRole.CLIENT:
                 return SimulatedClient(
                     self.simulation,
@@ -232,33 +243,14 @@ class World:
             case PodRole.EVALUATOR:
                 return SimulatedEvaluator(self.simulation, self.setting.habits)
 
-    def _names(self) -> list[str]:
-        """Return the names of the aggregators as used in messages."""
-        return ["the aggregator"] if len(self.disks) == 1 else [replica_name(index) for index in range(len(self.disks))]
+    def _replica_name(self, index: int) -> str | None:
+        return None if self.setting.job.spec.aggregator.replicas == 1 else replica_name(index)
 
-    def _aggregator(self, index: int) -> SimulatedAggregator:
-        disk, boot_id = self.disks[index], f"boot-{self._boots}"
-        fence = self._fences[index]
-        options: dict[str, Any] = {
-            "boot_id": boot_id,
-            "committed": self._committed,
-            "admitted": lambda term: fence.taken("an upload", term, has_effect=True),
-            "machine": fenced(self._machine, fence),
-        }
-        if len(self.disks) == 1:
-            return SimulatedAggregator(self.simulation, self.faults, disk, **options)
-        return SimulatedReplica(
-            self.simulation,
-            self.faults,
-            disk,
-            name=replica_name(index),
-            network=self.network,
-            **options,
-        )
+    def _new_volume(self, index: int) -> Volume:
+        return Volume(self._replica_name(index) or "the aggregator")
 
     def _committed(self, record: RoundRecord) -> None:
         self.faults.quiet_rounds -= 1
-        self.invariants.committed(record)
         if record.round == 1 and self.setting.raised_to is not None:
             self.store.edit(rounds=self.setting.raised_to)
 
@@ -290,10 +282,9 @@ class World:
                 self.pods.restart_in_place(view)
             elif self._may_lose(view.index) and self.faults.strikes("volume lost"):
                 self.pods.kill(view)
-                self.disks[view.index] = ReplicaDisk()
-                self._fences[view.index] = Fence(self._names()[view.index])  # terms are durable on the volume only
+                self.volumes[view.index] = self._new_volume(view.index)
                 self._lost.add(view.index)
-            elif len(self.disks) > 1 and self.faults.strikes("aggregator frozen"):
+            elif len(self.volumes) > 1 and self.faults.strikes("aggregator frozen"):
                 self.pods.freeze(view, self.simulation.rng.random() * 60.0)
         limit = self.setting.job.spec.client_groups[0].backoff_limit
         for view in self.pods.running(PodRole.CLIENT):
@@ -309,13 +300,14 @@ class World:
                 self.pods.kill(view)
 
     def _may_lose(self, index: int) -> bool:
-        """Return whether a volume may be lost. The guarantee covers one loss at a time, until it is restored."""
-        chain = [record.digest for record in self.invariants.records]
-        self._lost = {place for place in self._lost if self._digests(place)[: len(chain)] != chain}
-        return len(self.disks) > 1 and self._lost <= {index}
+        """Return whether a volume may be lost. The guarantee covers one loss at a time, until it is restored.
 
-    def _digests(self, place: int) -> list[str]:
-        return [record.digest for record in self.disks[place].records]
+        Restoring includes a round that is not committed yet, since the lost volume may have acknowledged it.
+        """
+        held = [volume.store and volume.store.manifest.committed for volume in self.volumes]
+        newest = max(filter(None, held), key=lambda info: info.round, default=None)
+        self._lost = {lost for lost in self._lost if held[lost] != newest}
+        return len(self.volumes) > 1 and self._lost <= {index}
 
     def _double_operator(self) -> None:
         """Start a second operator while the first keeps running for a while, unaware of the takeover."""

@@ -1,4 +1,4 @@
-"""Model check of the real operator loop and the aggregator and client state machines under random faults.
+"""Model check of the real operator loop, the real aggregator and the task machine of clients under random faults.
 
 Everything runs in virtual time. A schedule's seed determines its faults and their timing: the operator is killed
 between any two effects, is duplicated (the old one continues with stale state), or loses a race for the status; the
@@ -355,7 +355,7 @@ def test_an_operator_that_resamples_after_a_restart_is_detected():
     assert is_found(SETTINGS[1], within=100, decide_=fickle)
 
 
-def test_a_client_that_trains_again_forevery_task_is_detected(monkeypatch):
+def test_a_client_that_trains_again_for_every_task_is_detected(monkeypatch):
     real = clients.accept
     monkeypatch.setattr(clients, "accept", lambda _, new: real(None, new))
     assert is_found(SETTINGS[0], within=100)
