@@ -150,7 +150,7 @@ def networks() -> list[Section]:
     for batch in BATCHES:
         began = time.perf_counter()
         ways = {"fedjob": ours(IMAGES, batch, "cuda"), "plain PyTorch": plain(IMAGES, batch, "cuda")}
-        rates, losses = in_turns(ways, IMAGES)
+        rates, losses = alternate(ways, IMAGES)
         compare_losses(losses)
         rows = [Row(name=name, unit="img/s", values=tuple(values)) for name, values in rates.items()]
         value = rows[0].median / rows[1].median
@@ -162,7 +162,7 @@ def networks() -> list[Section]:
     return sections
 
 
-def in_turns(ways: dict[str, Callable[[], float]], images: int) -> tuple[dict[str, list[float]], list[float]]:
+def alternate(ways: dict[str, Callable[[], float]], images: int) -> tuple[dict[str, list[float]], list[float]]:
     """Return each implementation's images per second for the epochs after a warm-up, and its first loss."""
     losses = [epoch() for epoch in ways.values()]
     rates: dict[str, list[float]] = {name: [] for name in ways}
@@ -224,8 +224,8 @@ def job() -> Section:
                 process.terminate()
                 sys.exit(f"bench: the job took more than {JOB_SECONDS:g} s")
             query = [smi, "--query-gpu=utilization.gpu", "--format=csv,noheader,nounits"]
-            told = subprocess.run(query, capture_output=True, text=True, check=True, timeout=20).stdout
-            used.append(float(told.splitlines()[0]))
+            output = subprocess.run(query, capture_output=True, text=True, check=True, timeout=20).stdout
+            used.append(float(output.splitlines()[0]))
             time.sleep(SAMPLE_SECONDS)
     if process.returncode:
         sys.exit(f"bench: the job ended with exit code {process.returncode}")

@@ -82,9 +82,9 @@ def main() -> None:
         wait_until_idle()
     with tempfile.TemporaryDirectory(prefix="fedjob-bench-") as folder, _cluster(Path(folder)) as cluster:
         began, others = time.perf_counter(), Others()
-        always, turns = _measure(cluster, "always"), _measure(cluster, "turns", clientPods="PerRound")
+        per_job, per_round = _measure(cluster, "always"), _measure(cluster, "turns", clientPods="PerRound")
         seconds, load = time.perf_counter() - began, others.cores()
-    section = dataclasses.replace(_section(always, turns), seconds=seconds, others=load)
+    section = dataclasses.replace(_section(per_job, per_round), seconds=seconds, others=load)
     print(f"\n{section.text()}", flush=True)
     if options.json:
         write_json(options.json, machine, [section])
@@ -113,9 +113,9 @@ def _measure(cluster: Cluster, name: str, **spec: Any) -> Meter:
     return meter
 
 
-def _section(always: Meter, turns: Meter) -> Section:
+def _section(per_job: Meter, per_round: Meter) -> Section:
     rows = []
-    for title, meter in (("PerJob", always), ("PerRound", turns)):
+    for title, meter in (("PerJob", per_job), ("PerRound", per_round)):
         rounds = (meter.last or 0.0) - (meter.first or 0.0)
         rows += [
             Row(name=f"{title}: GPU-seconds of the job", unit="s", values=(meter.gpu_seconds,)),
@@ -123,8 +123,8 @@ def _section(always: Meter, turns: Meter) -> Section:
             Row(name=f"{title}: a round, 2 to {ROUNDS}", unit="s", values=(rounds / (ROUNDS - 1),)),
             Row(name=f"{title}: most pods at a time", unit="", values=(float(meter.most),)),
         ]
-    whole = 100.0 * turns.gpu_seconds / always.gpu_seconds
-    rounds = 100.0 * turns.in_rounds / always.in_rounds
+    whole = 100.0 * per_round.gpu_seconds / per_job.gpu_seconds
+    rounds = 100.0 * per_round.in_rounds / per_job.in_rounds
     return Section(
         name="gpu-seconds",
         title=f"GPU-seconds held, {PER_ROUND} of {CLIENTS} clients per round, {ROUNDS} rounds of 5 to 15 s of training",

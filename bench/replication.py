@@ -115,7 +115,7 @@ def failover(folder: Path, *, quick: bool) -> Section:
     seconds: list[float] = []
     with _run(folder) as run:
         for _ in range(kills):
-            status = _until(run, folder, _is_calm)
+            status = _until(run, folder, _is_in_sync)
             leader = _leader_process(run, status["aggregator"]["leader"])
             began = time.perf_counter()
             leader.kill()
@@ -167,7 +167,7 @@ def _until(run: "subprocess.Popen[bytes]", folder: Path, holds: Callable[[dict[s
     raise RuntimeError(f"the run ended, or hangs: {(folder / 'run.log').read_text(encoding='utf-8')[-2000:]}")
 
 
-def _is_calm(status: dict[str, Any]) -> bool:
+def _is_in_sync(status: dict[str, Any]) -> bool:
     """Return whether a leader and both standbys are up and nearly in sync."""
     known, committed = status.get("aggregator", {}), status["rounds"]["committed"]
     standbys = [item["committed"] for item in known.get("standbys", [])]

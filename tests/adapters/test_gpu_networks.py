@@ -59,12 +59,12 @@ def assert_close(found, expected):
 )
 def test_it_takes_the_steps_that_the_cpu_takes(both, batch_size, optimizer, mu):
     reference, network = both
-    told = {"cpu": [], "torch": []}
+    reported = {"cpu": [], "torch": []}
 
     def config(where):
         return TrainConfig(
             round=1, seed=9, epochs=2, batch_size=batch_size, learning_rate=0.05, optimizer=optimizer, proximal_mu=mu,
-            on_epoch=lambda epoch, metrics: told[where].append((epoch, metrics)),
+            on_epoch=lambda epoch, metrics: reported[where].append((epoch, metrics)),
         )  # fmt: skip
 
     params = reference.init(3)
@@ -74,7 +74,7 @@ def test_it_takes_the_steps_that_the_cpu_takes(both, batch_size, optimizer, mu):
     assert_close(found, expected.params)
     assert_close(params, kept)  # untouched
     assert metrics == pytest.approx(expected.metrics, rel=CLOSE)
-    for (epoch, by_torch), (number, by_cpu) in zip(told["torch"], told["cpu"], strict=True):
+    for (epoch, by_torch), (number, by_cpu) in zip(reported["torch"], reported["cpu"], strict=True):
         assert epoch == number
         assert by_torch == pytest.approx(by_cpu, rel=CLOSE)
 
@@ -184,7 +184,7 @@ def test_the_benchmarked_implementations_agree(monkeypatch):
     monkeypatch.syspath_prepend(str(ROOT / "bench"))
     gpu, compared = importlib.import_module("gpu"), importlib.import_module("gpu_networks")
     ways = {"fedjob": compared.ours(120, 50, DEVICE), "plain": compared.plain(120, 50, DEVICE)}
-    rates, losses = gpu.in_turns(ways, 120)
+    rates, losses = gpu.alternate(ways, 120)
     gpu.compare_losses(losses)
     assert [len(values) for values in rates.values()] == [gpu.REPEATS, gpu.REPEATS]
     assert ways["fedjob"]() == pytest.approx(ways["plain"](), rel=gpu.LARGEST_LOSS_DIFFERENCE)

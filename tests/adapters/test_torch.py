@@ -253,11 +253,11 @@ def test_a_model_without_trainable_parameters_is_refused():
 
 
 def test_progress_is_reported_after_each_epoch():
-    told = []
+    reported = []
     trainer = trainer_of(perceptron)
-    config = TrainConfig(round=1, epochs=2, on_epoch=lambda epoch, metrics: told.append((epoch, sorted(metrics))))
+    config = TrainConfig(round=1, epochs=2, on_epoch=lambda epoch, metrics: reported.append((epoch, sorted(metrics))))
     trainer.train(trainer.init(7), config)
-    assert told == [(1, ["accuracy", "loss"]), (2, ["accuracy", "loss"])]
+    assert reported == [(1, ["accuracy", "loss"]), (2, ["accuracy", "loss"])]
 
 
 def test_resnet18_round_trips_bit_for_bit():
@@ -305,7 +305,7 @@ def test_a_mean_not_representable_in_bfloat16_leaves_untrained_tensors_unchanged
 
 
 @pytest.mark.parametrize(
-    ("change", "told"),
+    ("change", "message"),
     [
         (lambda params: params.pop("0.bias"), r"missing \['0.bias'\]"),
         (lambda params: params.update({"extra": np.zeros(1, np.float32)}), r"unknown \['extra'\]"),
@@ -313,11 +313,11 @@ def test_a_mean_not_representable_in_bfloat16_leaves_untrained_tensors_unchanged
     ],
     ids=["missing", "unknown", "shape"],
 )
-def test_a_model_of_another_architecture_is_reported(change, told):
+def test_a_model_of_another_architecture_is_reported(change, message):
     trainer = trainer_of(perceptron)
     params = trainer.init(7)
     change(params)
-    with pytest.raises(TrainerError, match=told):
+    with pytest.raises(TrainerError, match=message):
         trainer.train(params, TrainConfig(round=1))
 
 
@@ -373,15 +373,15 @@ def test_the_guide_takes_a_script_to_a_job_and_the_model_back_to_the_script(guid
     # `fedjob open` serves its page until it is interrupted.
     typed = [command[1:] for command in commands if command[0] == "fedjob" and command[1] != "open"]
     assert [command[0] for command in typed] == ["try", "run", "model"]
-    told = {}
+    stdouts = {}
     for command in typed:
         done = fedjob(*command, cwd=tmp_path)
         assert done.returncode == 0, done.stderr
-        told[command[0]] = done.stdout
+        stdouts[command[0]] = done.stdout
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(str(tmp_path))
-    printed = told["run"].partition("as net:\n")[2]
+    printed = stdouts["run"].partition("as net:\n")[2]
     file = np.load("data/held-out.npz")
     for code in (back, f"net = wear.make_net()\n{textwrap.dedent(printed)}"):
         scope = {"torch": torch}

@@ -50,9 +50,9 @@ def test_a_job_from_its_submission_to_its_model(cluster, home, call, tmp_path):
     assert card["digest"] == status["best"]["digest"]
     assert [link["round"] for link in card["chain"]] == list(range(status["best"]["round"] + 1))
 
-    told = call("rounds", "j", "-n", home, "--tensorboard", tmp_path / "curves", "-o", "json")
-    assert told.returncode == 0, told.stderr
-    assert [record["round"] for record in json.loads(told.stdout)] == [0, 1, 2, 3]
+    result = call("rounds", "j", "-n", home, "--tensorboard", tmp_path / "curves", "-o", "json")
+    assert result.returncode == 0, result.stderr
+    assert [record["round"] for record in json.loads(result.stdout)] == [0, 1, 2, 3]
     (curves,) = (tmp_path / "curves" / "j").iterdir()
     assert b"metrics/loss" in curves.read_bytes()
 
@@ -84,8 +84,8 @@ def test_a_job_is_suspended_and_resumed(cluster, home, call, folder, tmp_path):
 def test_a_clients_error_is_readable_after_its_job_has_failed(cluster, home, call, folder):
     cluster.submit(home, a_steered_job("j", folder, parameters={"fail": 1}, roundPolicy={"maxAttempts": 1}))
     status = cluster.until_phase(home, "j", "Failed")
-    told = "client 1: TrainerError: ValueError: the sensor of this client is broken (steady.py, line"
-    assert told in status["message"]
+    expected_error = "client 1: TrainerError: ValueError: the sensor of this client is broken (steady.py, line"
+    assert expected_error in status["message"]
 
     eventually(
         lambda: set(cluster.pod_names(home, "j")) == {"j-aggregator-0-0", "j-client-1-0"}, "the end of client 0's pod"
@@ -133,8 +133,8 @@ def test_a_finished_job_reports_its_deleted_volume(cluster, home, call):
     cluster.api.delete("persistentvolumeclaims", home, claim.partition("/")[2])
     eventually(lambda: not cluster.leftovers(home, ["persistentvolumeclaims"]), "the end of the volume")
 
-    told = call("rounds", "j", "-n", home)
-    assert (told.returncode, "VolumeUnavailable" in told.stderr) == (1, True), told.stderr
+    result = call("rounds", "j", "-n", home)
+    assert (result.returncode, "VolumeUnavailable" in result.stderr) == (1, True), result.stderr
     assert cluster.leftovers(home, ["persistentvolumeclaims"]) == []
 
 

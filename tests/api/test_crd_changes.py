@@ -10,7 +10,7 @@ from tests.unit.controller.api_samples import document
 
 JOBS = "/apis/fedjob.dev/v1alpha1/namespaces/default/federatedjobs"
 NUMBERS = count(1)
-THE_WHOLE_LIST = ("name", "gpus", "image", "template", "replicas")
+REPORTED_ON_LIST = ("name", "gpus", "image", "template", "replicas")
 """Fields of a group whose rules need the other groups, or the whole job: their errors name the list."""
 
 
@@ -50,7 +50,7 @@ def field_of(line):
     for free_form in ("parameters", "template"):
         path = path.partition(f".{free_form}.")[0] + (f".{free_form}" if f".{free_form}." in path else "")
     group, _, name = path.rpartition(".")
-    return "spec.clientGroups" if group == "spec.clientGroups[0]" and name in THE_WHOLE_LIST else path
+    return "spec.clientGroups" if group == "spec.clientGroups[0]" and name in REPORTED_ON_LIST else path
 
 
 @pytest.mark.parametrize("change", ALLOWED, ids=str)

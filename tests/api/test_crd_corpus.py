@@ -17,7 +17,7 @@ from tests.unit.controller.api_samples import document
 CORPUS = ROOT / "tests/data/manifests"
 VALID = sorted((CORPUS / "valid").glob("*.yaml"))
 INVALID = sorted((CORPUS / "invalid").glob("*.yaml"))
-OTHER_WORDS = {
+SERVER_MESSAGES = {
     "api-version-unknown": 'no matches for kind "FederatedJob" in version "fedjob.dev/v1"',
     "kind-unknown": 'no matches for kind "FederatedLearningJob"',
     "name-missing": "resource name may not be empty",
@@ -94,7 +94,7 @@ def test_an_invalid_manifest_is_refused_by_both_naming_the_field(refused, path):
     with pytest.raises(ManifestError) as caught:
         load_manifest(path)
     (problem,) = caught.value.problems
-    assert OTHER_WORDS.get(path.stem, problem.path) in refused.refusal(path)
+    assert SERVER_MESSAGES.get(path.stem, problem.path) in refused.refusal(path)
 
 
 def test_no_invalid_manifest_is_accepted(refused):

@@ -47,37 +47,37 @@ def schema():
     return crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
 
 
-def places(node, value, above=()):
+def field_paths(node, value, above=()):
     """Yield the path and schema of each field that has a value, without descending into free-form maps."""
     if "properties" in node:
         for name, field in node["properties"].items():
             if name in value:
                 yield (*above, name), field
-                yield from places(field, value[name], (*above, name))
+                yield from field_paths(field, value[name], (*above, name))
     for index, item in enumerate(value) if "properties" in node.get("items", {}) else ():
-        yield from places(node["items"], item, (*above, index))
+        yield from field_paths(node["items"], item, (*above, index))
 
 
 SCHEMA = schema()
 
 
-def parent(spec, place):
-    for part in place[:-1]:
+def parent(spec, path):
+    for part in path[:-1]:
         spec = spec[part]
     return spec
 
 
-def without(spec, place):
+def without(spec, path):
     changed = copy.deepcopy(spec)
-    del parent(changed, place)[place[-1]]
+    del parent(changed, path)[path[-1]]
     return changed
 
 
-def with_another(spec, place, field):
+def with_another(spec, path, field):
     """Return the spec with another value of the same type at one place."""
     changed = copy.deepcopy(spec)
-    holder = parent(changed, place)
-    holder[place[-1]] = another(holder[place[-1]], field)
+    holder = parent(changed, path)
+    holder[path[-1]] = another(holder[path[-1]], field)
     return changed
 
 
@@ -99,22 +99,22 @@ def another(value, field):
             return {**value, "more": 1}
 
 
-def is_sound(spec):
+def is_valid(spec):
     return not refusal(spec, spec)
 
 
-def disagreements(server, old, news):
+def disagreements(server, old, candidates):
     """Return the changes to a job on which the API server and pydantic disagree."""
     name = f"every-field-{next(NUMBERS)}"
     made = server.request("POST", JOBS, a_document(old, name)).ok()
-    for place, new in news:
+    for path, new in candidates:
         wanted = a_document(new, name)
         wanted["metadata"]["resourceVersion"] = made["metadata"]["resourceVersion"]
         answer = server.request("PUT", f"{JOBS}/{name}?dryRun=All&fieldValidation=Strict", wanted)
         assert answer.status in {200, 400, 422}, answer.message
         expected = refusal(old, new)
         if (answer.status == 200) == bool(expected):
-            yield place, answer.message, expected
+            yield path, answer.message, expected
 
 
 @pytest.fixture(
@@ -126,20 +126,20 @@ def whole(request):
 
 
 def test_changing_a_field(api_server, whole):
-    fields = places(SCHEMA, whole)
-    changes = [(place, with_another(whole, place, field)) for place, field in fields if "properties" not in field]
+    fields = field_paths(SCHEMA, whole)
+    changes = [(path, with_another(whole, path, field)) for path, field in fields if "properties" not in field]
     assert len(changes) > 50
     assert list(disagreements(api_server, whole, changes)) == []
 
 
 def test_removing_a_field(api_server, whole):
-    changes = [(place, without(whole, place)) for place, _ in places(SCHEMA, whole)]
+    changes = [(path, without(whole, path)) for path, _ in field_paths(SCHEMA, whole)]
     assert list(disagreements(api_server, whole, changes)) == []
 
 
 def test_adding_a_field(api_server, whole):
-    smaller = [(place, without(whole, place)) for place, _ in places(SCHEMA, whole)]
-    sound = [(place, spec) for place, spec in smaller if is_sound(spec)]
-    assert len(sound) > 40
-    found = [difference for place, spec in sound for difference in disagreements(api_server, spec, [(place, whole)])]
+    smaller = [(path, without(whole, path)) for path, _ in field_paths(SCHEMA, whole)]
+    valid = [(path, spec) for path, spec in smaller if is_valid(spec)]
+    assert len(valid) > 40
+    found = [difference for path, spec in valid for difference in disagreements(api_server, spec, [(path, whole)])]
     assert found == []

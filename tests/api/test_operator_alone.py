@@ -34,9 +34,9 @@ def test_the_writes_of_a_job_keep_to_a_budget_and_events_come_after_their_status
     assert written.total() <= MAX_WRITES, written
     assert (written - settled).total() <= 2, "only the counts of pods that have just gone"
     calls = [call for call in proxy.calls if call.namespace == namespace]
-    told = [call for call in calls if call.resource == "events"]
-    assert told
-    for event in told:
+    event_calls = [call for call in calls if call.resource == "events"]
+    assert event_calls
+    for event in event_calls:
         version = event.body["involvedObject"]["resourceVersion"]
         (status,) = [call for call in calls if call.resource == "federatedjobs/status" and call.version == version]
         assert status.at < event.at

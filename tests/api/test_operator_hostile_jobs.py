@@ -53,7 +53,7 @@ def test_jobs_of_a_megabyte_each_take_little_memory(cluster, operators, namespac
     assert peak_kib < 256 << 10, "the chart's limit is 512 MiB"
 
 
-def forged(job, real, ip):
+def impostor(job, real, ip):
     """Build a pod and its status in another namespace that impersonate a newer client of a job."""
     labels = {**real["metadata"]["labels"], "fedjob.dev/ordinal": "999"}
     # An owner of a kind that does not exist: the garbage collector cannot look it up, and leaves the pod alone.
@@ -84,7 +84,7 @@ def test_a_pod_of_another_namespace_gets_no_call_and_no_slot(cluster, operators,
     [real] = cluster.pods(namespace, "j", "client")
     ip = f"127.251.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
     with socket.create_server((ip, CLIENT_PORT)) as listener:
-        pod, status = forged(job, real, ip)
+        pod, status = impostor(job, real, ip)
         cluster.api.create("pods", other, pod)
         cluster.api.patch("pods", other, "forged", {"status": status}, "status")
         cluster.until_committed(namespace, "j", cluster.committed(namespace, "j") + 20)

@@ -42,10 +42,10 @@ def test_a_client_with_a_volume_of_its_own_waits_for_the_lost_node(cluster, home
     cluster.lose_node_of((home, "j-client-0-0"))
     ask_to_end(cluster, home, "j-client-0-0")
 
-    def says_so():
+    def reports_waiting():
         return "must not have two writers" in cluster.condition(home, "j", "ClientsReady").get("message", "")
 
-    eventually(says_so, "that the volume is waited for")
+    eventually(reports_waiting, "that the volume is waited for")
     assert "j-client-0-1" not in cluster.pod_names(home, "j")
     cluster.collect((home, "j-client-0-0"))
     release(folder, 2)

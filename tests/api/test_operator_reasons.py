@@ -31,7 +31,7 @@ def until(cluster, namespace, reason, name="j"):
 def test_unschedulable_pods(cluster, home):
     cluster.submit(home, a_job("j", group=in_template(nodeSelector={"disk": "fast"})))
     assert "didn't match Pod's node affinity/selector" in until(cluster, home, "Unschedulable")
-    cluster.mend(home, "j", template=None)
+    cluster.fix_group(home, "j", template=None)
     cluster.until_phase(home, "j", "Complete")
 
 
@@ -86,7 +86,7 @@ def test_an_invalid_template_is_reported_before_anything_is_created(cluster, hom
     cluster.submit(home, a_job("j", group=group))
     assert re.search(message, until(cluster, home, "InvalidPodTemplate"))
     assert cluster.leftovers(home, [*OWNED, "persistentvolumeclaims"]) == []
-    cluster.mend(home, "j", template=None, gpus=None)
+    cluster.fix_group(home, "j", template=None, gpus=None)
     cluster.until_phase(home, "j", "Complete")
 
 
@@ -138,5 +138,5 @@ def test_a_client_of_another_release(cluster, home, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(code, encoding="utf-8")
     cluster.submit(home, a_job("j", group=in_container(env=[{"name": "PYTHONPATH", "value": str(tmp_path)}])))
     until(cluster, home, "ProtocolMismatch")
-    cluster.mend(home, "j", template=None)
+    cluster.fix_group(home, "j", template=None)
     cluster.until_phase(home, "j", "Complete")

@@ -68,16 +68,16 @@ def test_valid_and_invalid_warm_start_sources(cluster, home):
 
     cluster.until_phase(home, "again", "Complete")
     cluster.until_phase(home, "claim", "Complete")
-    told = {name: cluster.until_phase(home, name, "Failed") for name in ("best", "gone", "other")}
+    statuses = {name: cluster.until_phase(home, name, "Failed") for name in ("best", "gone", "other")}
 
-    assert {name: status["reason"] for name, status in told.items()} == {
+    assert {name: status["reason"] for name, status in statuses.items()} == {
         "best": "InitialModelLost",
         "gone": "InitialModelLost",
         "other": "ArchitectureMismatch",
     }
-    assert "has no best model" in told["best"]["message"]
-    assert "does not keep the checkpoint of round 9" in told["gone"]["message"]
-    assert "does not fit the model" in told["other"]["message"]
+    assert "has no best model" in statuses["best"]["message"]
+    assert "does not keep the checkpoint of round 9" in statuses["gone"]["message"]
+    assert "does not fit the model" in statuses["other"]["message"]
     # No pod of the job that begins with the other's model has credentials of the other job.
     uid = cluster.job(home, "again")["metadata"]["uid"]
     (aggregator,) = cluster.pods(home, "again", "aggregator")

@@ -15,12 +15,12 @@ from tests.support.repository import ROOT
 
 GOLDEN = ROOT / "tests/chart/golden"
 ACCOUNT = "fedjob-operator"
-ABROAD = "elsewhere"
+OTHER_NAMESPACE = "elsewhere"
 """A namespace that a namespaced operator has nothing to do with."""
 ALLOWED = {"fedjob": "allowed"}
 """Labels of the namespaces that jobs run in."""
 
-RARELY_ASKED = {
+RARELY_USED = {
     ("get", "pods"),
     ("get", "services"),
     ("get", "persistentvolumeclaims"),
@@ -85,7 +85,7 @@ def test_the_chart_test_may_only_create_read_and_delete_jobs(helm):
 @pytest.fixture(scope="module")
 def cluster(api_server: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """An API server with a fake node, and the chart for two namespaces."""
-    for name in (NAMESPACE, ABROAD):
+    for name in (NAMESPACE, OTHER_NAMESPACE):
         api_server.create_namespace(name)
     api_server.create_namespace("jobs", ALLOWED)
     Helm(api_server.kubeconfig(api_server.folder / "helm.kubeconfig")).install(
@@ -103,11 +103,13 @@ def can(server: ApiServer, namespace: str) -> list[str]:
     shown = server.kubectl("auth", "can-i", "--list", f"--as={who}", f"--namespace={namespace}", "--no-headers")
     assert shown.returncode == 0, shown.stderr
     lines = [" ".join(line.split()) for line in shown.stdout.splitlines()]
-    everybodys = ("[", "selfsubject", "clustertrustbundles")
-    return sorted(line for line in lines if line and not line.startswith(everybodys))
+    default_rules = ("[", "selfsubject", "clustertrustbundles")
+    return sorted(line for line in lines if line and not line.startswith(default_rules))
 
 
-@pytest.mark.parametrize(("namespace", "file"), [(NAMESPACE, "own.txt"), ("jobs", "jobs.txt"), (ABROAD, "abroad.txt")])
+@pytest.mark.parametrize(
+    ("namespace", "file"), [(NAMESPACE, "own.txt"), ("jobs", "jobs.txt"), (OTHER_NAMESPACE, "abroad.txt")]
+)
 def test_can_i_matches_the_golden_file(cluster, namespace, file):
     """If a change is intended, update the golden file."""
     assert can(cluster.server, namespace) == (GOLDEN / file).read_text().splitlines()
@@ -133,9 +135,9 @@ def test_a_job_needs_every_right_and_no_other(cluster, helm, tmp_path: Path):
         finally:
             operators.close()
     assert refused == []
-    of_the_api = {(verb, resource) for verb, resource in asked if not resource.startswith("/")}
-    assert of_the_api - granted == set()
-    assert granted - of_the_api <= RARELY_ASKED
+    resource_requests = {(verb, resource) for verb, resource in asked if not resource.startswith("/")}
+    assert resource_requests - granted == set()
+    assert granted - resource_requests <= RARELY_USED
 
 
 LABELS = {"app.kubernetes.io/managed-by": "fedjob-operator"}
@@ -188,7 +190,7 @@ def test_the_operators_account_can_write_objects_of_jobs_only(cluster, as_admin)
     assert "with the label" in create("jobs", "pods", a_pod(labels={}))
     for owners in ([], [OWNER | {"controller": False}], [OWNER | {"kind": "Job"}], [OWNER | {"apiVersion": "v1"}]):
         assert "that a FederatedJob controls" in create("jobs", "pods", a_pod(ownerReferences=owners))
-    for namespace in ("kube-system", ABROAD, NAMESPACE):
+    for namespace in ("kube-system", OTHER_NAMESPACE, NAMESPACE):
         assert f"may not run in namespace {namespace}" in create(namespace, "pods", a_pod())
     assert create("jobs", "persistentvolumeclaims", a_claim(labels=LABELS)) == ""
     assert "with the label" in create("jobs", "persistentvolumeclaims", a_claim())
@@ -213,7 +215,7 @@ def test_an_operator_of_some_namespaces_is_refused_in_others(cluster):
     api = Api(cluster.access.who(cluster.server.service_account_token(NAMESPACE, ACCOUNT)))
     jobs = "/apis/fedjob.dev/v1alpha1/namespaces/{}/federatedjobs"
     assert api.request("GET", jobs.format("jobs")).status == 200
-    assert api.request("GET", jobs.format(ABROAD)).status == 403
+    assert api.request("GET", jobs.format(OTHER_NAMESPACE)).status == 403
     assert api.request("GET", "/apis/fedjob.dev/v1alpha1/federatedjobs").status == 403
     assert api.request("GET", "/api/v1/namespaces/jobs/secrets").status == 403
     api.close()

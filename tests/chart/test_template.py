@@ -42,16 +42,16 @@ def test_images_default_to_the_chart_version(helm):
     assert plain.operator()["image"] == f"fedjob.invalid/operator:{version}"
     assert jobs(plain).client.image == f"fedjob.invalid/client:{version}"
     assert jobs(plain).aggregator.image == f"fedjob.invalid/aggregator:{version}"
-    told = helm.template(
+    rendered = helm.template(
         registry="registry.example.org:5000/fedjob",
         operator__image__tag="7",
         jobs__client__image__digest=DIGEST,
         jobs__client__image__tag="not-this",
         jobs__aggregator__image__repository="mine",
     )
-    assert told.operator()["image"] == "registry.example.org:5000/fedjob/operator:7"
-    assert jobs(told).client.image == f"registry.example.org:5000/fedjob/client@{DIGEST}"
-    assert jobs(told).aggregator.image == f"registry.example.org:5000/fedjob/mine:{version}"
+    assert rendered.operator()["image"] == "registry.example.org:5000/fedjob/operator:7"
+    assert jobs(rendered).client.image == f"registry.example.org:5000/fedjob/client@{DIGEST}"
+    assert jobs(rendered).aggregator.image == f"registry.example.org:5000/fedjob/mine:{version}"
 
 
 def test_the_operator_receives_its_namespaces(helm):
@@ -64,7 +64,7 @@ def test_the_operator_receives_the_defaults_of_jobs(helm):
     assert plain.aggregator.resources == {"requests": {"cpu": "50m", "memory": "192Mi"}}
     assert (plain.fs_group, plain.service_accounts, plain.ttl_seconds_after_finished) == (10001, None, None)
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"nodeSelector": {"a": '$(b) $$ "c" ü\n'}}}
-    told = jobs(
+    job_defaults = jobs(
         helm.template(
             jobs__client__resources=None,
             jobs__template=template,
@@ -73,10 +73,10 @@ def test_the_operator_receives_the_defaults_of_jobs(helm):
             jobs__ttlSecondsAfterFinished=0,
         )
     )
-    assert told.client.resources == {}
-    assert told.template == template
-    assert told.service_accounts == frozenset()
-    assert (told.active_deadline_seconds, told.ttl_seconds_after_finished) == (2592000, 0)
+    assert job_defaults.client.resources == {}
+    assert job_defaults.template == template
+    assert job_defaults.service_accounts == frozenset()
+    assert (job_defaults.active_deadline_seconds, job_defaults.ttl_seconds_after_finished) == (2592000, 0)
 
 
 def test_openshift_assigns_users_and_groups(helm):
@@ -86,7 +86,7 @@ def test_openshift_assigns_users_and_groups(helm):
 
 
 def test_pod_values_apply_to_the_operator_pod(helm):
-    told = helm.template(
+    rendered = helm.template(
         operator__nodeSelector={"disk": "ssd"},
         operator__tolerations=[{"key": "a", "operator": "Exists"}],
         operator__affinity={"nodeAffinity": {}},
@@ -101,23 +101,23 @@ def test_pod_values_apply_to_the_operator_pod(helm):
         operator__securityContext={"runAsUser": 5},
         commonLabels={"team": "ml"},
     )
-    template = told.one("Deployment")["spec"]["template"]
+    template = rendered.one("Deployment")["spec"]["template"]
     spec = template["spec"]
     assert spec["nodeSelector"] == {"disk": "ssd"}
     assert spec["tolerations"] == [{"key": "a", "operator": "Exists"}]
     assert spec["affinity"] == {"nodeAffinity": {}}
     assert spec["priorityClassName"] == "high"
     assert spec["imagePullSecrets"] == [{"name": "pull"}]
-    assert {"name": "HTTPS_PROXY", "value": "http://proxy"} in told.operator()["env"]
-    assert told.operator()["args"][-1] == "--key-secret=other"
+    assert {"name": "HTTPS_PROXY", "value": "http://proxy"} in rendered.operator()["env"]
+    assert rendered.operator()["args"][-1] == "--key-secret=other"
     assert {"name": "ca", "configMap": {"name": "ca"}} in spec["volumes"]
-    assert {"name": "ca", "mountPath": "/ca"} in told.operator()["volumeMounts"]
+    assert {"name": "ca", "mountPath": "/ca"} in rendered.operator()["volumeMounts"]
     assert template["metadata"]["annotations"]["a"] == "b"
     assert template["metadata"]["labels"]["c"] == "d"
-    assert told.operator()["securityContext"]["runAsUser"] == 5
-    assert told.operator()["securityContext"]["readOnlyRootFilesystem"] is True
+    assert rendered.operator()["securityContext"]["runAsUser"] == 5
+    assert rendered.operator()["securityContext"]["readOnlyRootFilesystem"] is True
     assert all(
-        document["metadata"]["labels"]["team"] == "ml" for document in told.documents if document["kind"] != "Pod"
+        document["metadata"]["labels"]["team"] == "ml" for document in rendered.documents if document["kind"] != "Pod"
     )
 
 
@@ -181,16 +181,17 @@ def test_every_pod_is_restricted_small_and_writes_to_volumes_only(helm):
 def test_monitors_are_created_on_request(helm):
     plain = helm.template()
     assert plain.of("ServiceMonitor") + plain.of("PodMonitor") == []
-    told = helm.template(metrics__serviceMonitor__labels={"release": "prometheus"}, **MONITORING)
-    monitor = told.one("ServiceMonitor")
+    rendered = helm.template(metrics__serviceMonitor__labels={"release": "prometheus"}, **MONITORING)
+    monitor = rendered.one("ServiceMonitor")
     assert monitor["metadata"]["labels"]["release"] == "prometheus"
-    service = told.one("Service")
+    service = rendered.one("Service")
     selector = monitor["spec"]["selector"]["matchLabels"]
     assert selector.items() <= service["metadata"]["labels"].items()
     assert (
-        service["spec"]["selector"].items() <= told.one("Deployment")["spec"]["template"]["metadata"]["labels"].items()
+        service["spec"]["selector"].items()
+        <= rendered.one("Deployment")["spec"]["template"]["metadata"]["labels"].items()
     )
-    assert told.one("PodMonitor")["spec"]["namespaceSelector"] == {"any": True}
+    assert rendered.one("PodMonitor")["spec"]["namespaceSelector"] == {"any": True}
     named = helm.template(watchNamespaces=["a"], **MONITORING)
     assert named.one("PodMonitor")["spec"]["namespaceSelector"] == {"matchNames": ["a"]}
 

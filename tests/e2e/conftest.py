@@ -125,9 +125,9 @@ def diagnose(tool: Kubectl, operator_namespace: str) -> None:
         (tool.within(operator_namespace), ("get", "pods", "-o", "wide")),
         (tool.within(operator_namespace), ("logs", "--tail=200", "-l", OPERATOR_SELECTOR)),
     ]
-    for kubectl_there, arguments in looks:
-        print(f"--- kubectl -n {kubectl_there.namespace} {' '.join(arguments)}")
+    for scoped, arguments in looks:
+        print(f"--- kubectl -n {scoped.namespace} {' '.join(arguments)}")
         try:
-            print(kubectl_there(*arguments))
+            print(scoped(*arguments))
         except (CommandError, subprocess.TimeoutExpired) as error:
             print(error)

@@ -47,7 +47,7 @@ def client_selector(name: str) -> str:
     return f"{job_selector(name)},fedjob.dev/role=client"
 
 
-def mend(kubectl: Kubectl, name: str, group: dict) -> None:
+def fix_group(kubectl: Kubectl, name: str, group: dict) -> None:
     """Suspend a job, change its pod settings, and resume it. They are mutable only while suspended."""
     kubectl.patch(RESOURCE, name, {"spec": {"suspend": True}})
     kubectl.wait_for_job(name, lambda status: status.get("phase") == "Suspended", "Suspended", 60)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.jobs import JOB_SECONDS
-from tests.e2e.test_outsiders import post
+from tests.e2e.test_external_clients import post
 from tests.integration.test_docs_lab import (
     AGGREGATOR,
     CLIENTS,

@@ -93,10 +93,10 @@ def test_pods_get_the_node_runtime_priority_and_scheduler_of_the_template(kubect
         assert {by[pod["metadata"]["name"]] for pod in pods} == {scheduler}
         (aggregator,) = kubectl.names("pods", f"{job_selector('job')},fedjob.dev/role=aggregator")
         assert by[aggregator] == "default-scheduler"
-        told = kubectl.wait_for_job(
+        waiting = kubectl.wait_for_job(
             "without", lambda status: "untolerated taint" in str(status), "why it waits", REASON_SECONDS
         )
-        assert committed(told) < 0
+        assert committed(waiting) < 0
 
 
 @pytest.fixture
@@ -168,8 +168,8 @@ def test_client_state_persists_on_its_volume_between_turns(kubectl, gpus):
 
 @pytest.mark.slow
 def test_pods_of_the_next_round_start_early_if_there_is_capacity(kubectl, gpus):
-    turns = {"clientPods": "PerRound", "roundPolicy": {"clientsPerRound": 2}}
-    kubectl.apply(digits("job", clients=4, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **turns))
+    on_demand = {"clientPods": "PerRound", "roundPolicy": {"clientsPerRound": 2}}
+    kubectl.apply(digits("job", clients=4, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **on_demand))
     kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     seen: list[Document] = []
 

@@ -16,10 +16,10 @@ from tests.e2e.jobs import (
     REASON_SECONDS,
     client_selector,
     digits,
+    fix_group,
     is_complete,
     is_ending,
     job_selector,
-    mend,
     running,
     uids_of,
 )
@@ -129,7 +129,7 @@ def test_requesting_more_gpus_than_a_node_has_is_reported_and_fixable(kubectl, g
     status = kubectl.wait_for_job("greedy", waits, "GpuUnavailable", REASON_SECONDS)
     assert f"Insufficient {GPU}" in status["message"]
     assert status["gpus"] == {"requested": 6, "held": 0, "waiting": 6}
-    mend(kubectl, "greedy", {"gpus": 1})
+    fix_group(kubectl, "greedy", {"gpus": 1})
     kubectl.wait_for_job("greedy", is_complete, "Complete", JOB_SECONDS)
     wait_until(lambda: not running(kubectl, client_selector("greedy")), "the return of the GPUs", 30)
 
@@ -154,7 +154,7 @@ def watched(kubectl: Kubectl, name: str) -> Iterator[list[tuple[int, int]]]:
         looking.join()
 
 
-TURNS = {
+SAMPLED = {
     "rounds": 2,
     "clients": 8,
     "roundPolicy": {"clientsPerRound": 4, "deadlineSeconds": 300},
@@ -165,27 +165,27 @@ TURNS = {
 
 
 @pytest.fixture(scope="module")
-def learned(installation: Installation) -> Iterator[str]:
+def baseline_digest(installation: Installation) -> Iterator[str]:
     """Digest of the model of a job whose clients take no turns and have no GPU."""
     kubectl = Kubectl("always")
     make_namespace(kubectl)
-    kubectl.apply(digits("always", **TURNS))
+    kubectl.apply(digits("always", **SAMPLED))
     yield kubectl.wait_for_job("always", is_complete, "Complete", JOB_SECONDS)["model"]["digest"]
     kubectl("delete", "namespace", kubectl.namespace, "--wait=false")
 
 
-def test_eight_clients_share_two_gpus_and_train_the_same_model_as_without_gpus(kubectl, gpus, learned):
-    kubectl.apply(digits("turns", clientPods="PerRound", group={"gpus": 1}, **TURNS))
+def test_eight_clients_share_two_gpus_and_train_the_same_model_as_without_gpus(kubectl, gpus, baseline_digest):
+    kubectl.apply(digits("turns", clientPods="PerRound", group={"gpus": 1}, **SAMPLED))
     with watched(kubectl, "turns") as seen:
-        turns = kubectl.wait_for_job("turns", is_complete, "Complete", JOB_SECONDS)
+        on_demand = kubectl.wait_for_job("turns", is_complete, "Complete", JOB_SECONDS)
     assert max(held for _, held in seen) == 2
     assert max(pods for pods, _ in seen) <= 4
-    assert turns["model"]["digest"] == learned
+    assert on_demand["model"]["digest"] == baseline_digest
 
 
 @pytest.mark.slow
-def test_a_job_suspended_between_two_waves_releases_its_gpus_and_repeats_the_round(kubectl, gpus, learned):
-    kubectl.apply(digits("job", clientPods="PerRound", group={"gpus": 1}, **TURNS))
+def test_a_job_suspended_between_two_waves_releases_its_gpus_and_repeats_the_round(kubectl, gpus, baseline_digest):
+    kubectl.apply(digits("job", clientPods="PerRound", group={"gpus": 1}, **SAMPLED))
 
     def second_wave(status: dict) -> bool:
         """Return whether two clients of round 2 have finished and two others hold their GPUs."""
@@ -202,7 +202,7 @@ def test_a_job_suspended_between_two_waves_releases_its_gpus_and_repeats_the_rou
     kubectl("delete", RESOURCE, "other", "--wait=false")
     kubectl.patch(RESOURCE, "job", {"spec": {"suspend": False}})
     resumed = kubectl.wait_for_job("job", is_complete, "Complete", JOB_SECONDS)
-    assert resumed["model"]["digest"] == learned
+    assert resumed["model"]["digest"] == baseline_digest
 
 
 def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
@@ -210,8 +210,8 @@ def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
     kubectl.apply(digits("job", clients=2, rounds=2, group={"gpus": 1}))
 
     def refused(status: dict) -> bool:
-        told = condition(status, "ClientsReady")
-        return told.get("reason") == "GpuUnavailable" and "can be given" in told["message"]
+        clients_ready = condition(status, "ClientsReady")
+        return clients_ready.get("reason") == "GpuUnavailable" and "can be given" in clients_ready["message"]
 
     kubectl.wait_for_job("job", refused, "the kubelet's refusal", REASON_SECONDS)
     gpus.set(2)
@@ -228,17 +228,20 @@ def test_a_client_reports_an_unusable_gpu(kubectl, gpus):
         )
 
     def on_the_cpu(status: dict) -> bool:
-        told = condition(status, "ClientsReady")
-        return (told.get("status"), told.get("reason")) == ("True", "GpuUnavailable") and committed(status) >= 1
+        clients_ready = condition(status, "ClientsReady")
+        return (clients_ready.get("status"), clients_ready.get("reason")) == ("True", "GpuUnavailable") and committed(
+            status
+        ) >= 1
 
     auto = kubectl.wait_for_job("auto", on_the_cpu, "a round on the CPU", JOB_SECONDS)
     assert "requested a GPU but computing on the CPU: client 0" in condition(auto, "ClientsReady")["message"]
 
     def waits(status: dict) -> bool:
-        told = condition(status, "ClientsReady")
-        return (told.get("status"), told.get("reason")) == ("False", "GpuUnavailable") and "no NVIDIA driver" in told[
-            "message"
-        ]
+        clients_ready = condition(status, "ClientsReady")
+        return (clients_ready.get("status"), clients_ready.get("reason")) == (
+            "False",
+            "GpuUnavailable",
+        ) and "no NVIDIA driver" in clients_ready["message"]
 
     kubectl.wait_for_job("gpu", waits, "GpuUnavailable", REASON_SECONDS)
     assert committed(kubectl.status("gpu")) < 1

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from fedjob_protocol.reasons import Reason
-from tests.e2e.jobs import JOB_SECONDS, REASON_SECONDS, digits, is_complete, job_selector, mend
+from tests.e2e.jobs import JOB_SECONDS, REASON_SECONDS, digits, fix_group, is_complete, job_selector
 from tests.support.kubectl import Kubectl
 from tests.support.runs import fedjob
 
@@ -13,16 +13,18 @@ def wait_for_reason(kubectl: Kubectl, name: str, reason: str) -> str:
     """Wait until a job shows a reason, which `fedjob describe` explains; return its message."""
     status = kubectl.wait_for_job(name, lambda status: status.get("reason") == reason, reason, REASON_SECONDS)
     described = fedjob("describe", name, "-n", kubectl.namespace, "-o", "json", cwd=Path.cwd())
-    told = json.loads(described.stdout)
-    assert told["cause"]
-    assert told["remedy"] == Reason(told["reason"]).remedy.replace("NAME", f"{name} -n {kubectl.namespace}")
+    description = json.loads(described.stdout)
+    assert description["cause"]
+    assert description["remedy"] == Reason(description["reason"]).remedy.replace(
+        "NAME", f"{name} -n {kubectl.namespace}"
+    )
     return status["message"]
 
 
 def test_a_bad_image_is_reported_and_fixable(kubectl, loaded_images):
     kubectl.apply(digits("image", rounds=2, group={"image": "registry.invalid/nowhere/client:1"}))
     assert "registry.invalid/nowhere/client:1" in wait_for_reason(kubectl, "image", "ImagePullFailed")
-    mend(kubectl, "image", {"image": loaded_images["client"]})
+    fix_group(kubectl, "image", {"image": loaded_images["client"]})
     kubectl.wait_for_job("image", is_complete, "Complete", JOB_SECONDS)
 
 
@@ -33,7 +35,7 @@ def test_a_client_without_enough_memory_is_reported_and_fixable(kubectl):
 
     kubectl.apply(digits("small", rounds=2, clients=2, group={**limited("40Mi"), "backoffLimit": 100}))
     assert "137" in wait_for_reason(kubectl, "small", "OOMKilled")
-    mend(kubectl, "small", {"template": limited("1Gi")["template"]})
+    fix_group(kubectl, "small", {"template": limited("1Gi")["template"]})
     kubectl.wait_for_job("small", is_complete, "Complete", JOB_SECONDS)
 
 

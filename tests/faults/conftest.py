@@ -79,7 +79,7 @@ def disturbed(
         fault_class: str,
         job: Job,
         *faults: Fault,
-        calm: Job | None = None,
+        baseline: Job | None = None,
         log: Callable[[], tuple[RoundRecord, ...]] | None = None,
         **how: Any,
     ) -> Outcome:
@@ -87,11 +87,11 @@ def disturbed(
         allowance = ALLOWANCES[fault_class]
         outcome = run(programs, tmp_path, job, *faults, **how)
         assert outcome.exit == (0 if allowance.end is None else 1), outcome.output
-        before, after = undisturbed(calm or job).evidence, outcome.evidence
+        before, after = undisturbed(baseline or job).evidence, outcome.evidence
         after = replace(after, rounds=log()) if log else after
-        told = violations(before, after, allowance)
-        count(request.node, fault_class, before, after, told, happened=bool(outcome.happened or how))
-        assert not told, "\n".join([*told, outcome.output])
+        problems = violations(before, after, allowance)
+        count(request.node, fault_class, before, after, problems, happened=bool(outcome.happened or how))
+        assert not problems, "\n".join([*problems, outcome.output])
         return outcome
 
     return outcome_of

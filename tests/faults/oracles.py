@@ -22,7 +22,11 @@ def converges(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) ->
     """O1: the job ends in the same state."""
     if allowance.end is not None:
         seen = (str(faulted.status.phase), str(faulted.status.reason))
-        return [] if seen == allowance.end else [f"the job ended as {_words(seen)}, not as {_words(allowance.end)}"]
+        return (
+            []
+            if seen == allowance.end
+            else [f"the job ended as {_format_end(seen)}, not as {_format_end(allowance.end)}"]
+        )
     before, after = _end(undisturbed.status), _end(faulted.status)
     if allowance.same_reporters:
         before |= _learned(undisturbed.status)
@@ -50,7 +54,7 @@ def nothing_left(_undisturbed: Evidence, faulted: Evidence, _allowance: Allowanc
     return [f"{name} is still there after the job was deleted" for name in faulted.leftovers]
 
 
-def never_back(_undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
+def monotonic(_undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
     """O4: the committed round and the term in the status never decrease, and the status stays small."""
     problems = [] if faulted.history else ["no version of the status was seen"]
     for before, after in pairwise(faulted.history):
@@ -74,7 +78,7 @@ def few_writes(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -
     return [f"{faulted.writes} writes, {undisturbed.writes} ± {margin:g} are expected"]
 
 
-def nothing_told(_undisturbed: Evidence, faulted: Evidence, _allowance: Allowance) -> list[str]:
+def no_leaks(_undisturbed: Evidence, faulted: Evidence, _allowance: Allowance) -> list[str]:
     """O6: neither tokens nor weights are in logs and Events."""
     if not faulted.texts or not faulted.secrets:
         return [f"{len(faulted.texts)} texts were searched for {len(faulted.secrets)} secrets: nobody looked"]
@@ -91,9 +95,9 @@ ORACLES: Final[Mapping[str, Oracle]] = MappingProxyType(
         "O1 converges": converges,
         "O2 rounds once": rounds_once,
         "O3 nothing left": nothing_left,
-        "O4 never back": never_back,
+        "O4 never back": monotonic,
         "O5 few writes": few_writes,
-        "O6 nothing told": nothing_told,
+        "O6 nothing told": no_leaks,
     }
 )
 """All oracles, by the names used in reports."""
@@ -101,7 +105,7 @@ ORACLES: Final[Mapping[str, Oracle]] = MappingProxyType(
 
 def violations(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
     """Run all oracles. Each violation starts with the name of its oracle."""
-    return [f"{name}: {told}" for name, ask in ORACLES.items() for told in ask(undisturbed, faulted, allowance)]
+    return [f"{name}: {line}" for name, check in ORACLES.items() for line in check(undisturbed, faulted, allowance)]
 
 
 def lost_rounds(evidence: Evidence) -> int:
@@ -183,10 +187,10 @@ def _recorded(faulted: Evidence) -> list[str]:
         if record is None:
             problems.append(f"the status has round {row.number}, the round log has not")
             continue
-        told = (row.digest, row.attempt, row.resample, list(row.contributors))
+        recorded = (row.digest, row.attempt, row.resample, list(row.contributors))
         truth = (record.digest, record.attempt, record.resample, _clients(record.contributors))
-        if told != truth:
-            problems.append(f"the status says {told} of round {row.number}, the round log {truth}")
+        if recorded != truth:
+            problems.append(f"the status says {recorded} of round {row.number}, the round log {truth}")
     return problems
 
 
@@ -218,5 +222,5 @@ def _clients(contributions: Iterable[Contribution]) -> list[int]:
     return sorted(item.client for item in contributions)
 
 
-def _words(end: tuple[str, str]) -> str:
+def _format_end(end: tuple[str, str]) -> str:
     return f"{end[0]} ({end[1]})"

@@ -38,7 +38,7 @@ def count(
     fault_class: str,
     before: Evidence,
     after: Evidence,
-    told: list[str],
+    problems: list[str],
     *,
     happened: bool = True,
     where: str = "local",
@@ -50,7 +50,7 @@ def count(
         happened=happened,
         lost=lost_rounds(after),
         repeated=repeated_work(after),
-        violations=len(told),
+        violations=len(problems),
         more_writes=after.writes - before.writes,
     )
     test.user_properties.append(as_property(run))
@@ -70,7 +70,7 @@ class Collector:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Record the result of a test phase."""
-        self._failed[_place(report.nodeid)] += report.failed
+        self._failed[_platform(report.nodeid)] += report.failed
         if report.when == "call":
             self._runs += [FaultRun(**value) for name, value in report.user_properties if name == PROPERTY]
 
@@ -83,9 +83,9 @@ class Collector:
         self._path.write_text(json.dumps(document, indent=1, sort_keys=True) + "\n", encoding="utf-8")
 
 
-def _place(test: str) -> str:
+def _platform(test: str) -> str:
     """Return a test's platform, based on its folder."""
-    return next((place for place in ("api", "e2e") if f"/{place}/" in test), "local")
+    return next((platform for platform in ("api", "e2e") if f"/{platform}/" in test), "local")
 
 
 def as_property(run: FaultRun) -> tuple[str, dict[str, object]]:

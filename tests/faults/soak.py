@@ -47,7 +47,7 @@ TRAINING_SECONDS: Final = 0.4
 """Training time, long enough for faults to hit rounds in progress."""
 ROUND_SECONDS: Final = 0.9
 """Approximate duration of a disturbed round, used to choose the number of rounds."""
-CALM_SECONDS: Final = 300.0
+BASELINE_SECONDS: Final = 300.0
 LAST_SECONDS: Final = 300.0
 """Timeout for the jobs that are still running when the time is up."""
 SETTLED: Final = (15.0, 30.0)
@@ -152,7 +152,7 @@ class Soak:
         self.complete = 0
         self.resumes = 0
         self._seen: set[psutil.Process] = set()
-        self._calm = {kind.name: self._undisturbed(kind) for kind in KINDS}
+        self._baseline = {kind.name: self._undisturbed(kind) for kind in KINDS}
         self.alone = Soaked(folder / "alone", self._slow(ALL_OF_THREE).having(rounds=1_000_000))
 
     def soak(self) -> None:
@@ -161,19 +161,19 @@ class Soak:
         next_fault, next_look = began + FAULT_SECONDS, began
         while True:
             now = time.monotonic()
-            goes_on = now < began + self._seconds and not self.problems
+            is_active = now < began + self._seconds and not self.problems
             if now > began + self._seconds + LAST_SECONDS:
                 self.problems.append(f"{len(self.running)} jobs did not end within {LAST_SECONDS:g} s")
                 break
             self._collect()
-            while len(self.running) < BESIDE and (goes_on or self._lacks_jobs()):
+            while len(self.running) < BESIDE and (is_active or self._lacks_jobs()):
                 self._begin()
             if not self.running:
                 break
             self._wake(now)
-            if goes_on and now >= next_fault:
+            if is_active and now >= next_fault:
                 next_fault += FAULT_SECONDS
-                self._strike(now)
+                self._inject_fault(now)
             if now >= next_look:
                 next_look += 1.0
                 self._look(now)
@@ -192,9 +192,9 @@ class Soak:
 
     def _undisturbed(self, kind: Job) -> list[str]:
         root = self._folder / f"calm-{kind.name}"
-        calm = Soaked(root, kind.having(rounds=self._rounds))
-        assert calm.run.finish(CALM_SECONDS) == 0, calm.run.output
-        return calm.run.folder.digests()
+        baseline = Soaked(root, kind.having(rounds=self._rounds))
+        assert baseline.run.finish(BASELINE_SECONDS) == 0, baseline.run.output
+        return baseline.run.folder.digests()
 
     def _begin(self) -> None:
         kind = KINDS[self._started % len(KINDS)]
@@ -217,12 +217,12 @@ class Soak:
             self.problems.append(f"{name} ended with exit code {code}: {soaked.run.output[-1000:]}")
             return
         self.complete += 1
-        if soaked.run.folder.digests() != self._calm[soaked.job.name]:
+        if soaked.run.folder.digests() != self._baseline[soaked.job.name]:
             self.problems.append(f"{name} ended in other models than an undisturbed run")
         strays = stray_files(soaked.run.folder.path)
         self.problems += [f"{name} left {stray} behind" for stray in strays]
 
-    def _strike(self, now: float) -> None:
+    def _inject_fault(self, now: float) -> None:
         fault = self._random.choice(FAULTS)
         soaked = self._random.choice(self.running)
         who, _, what = fault.partition(" ")

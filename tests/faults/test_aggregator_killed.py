@@ -46,7 +46,7 @@ STEPS = {
 }
 """By job and point: the side of the call, and the call count of an undisturbed run (a minimum for chunks)."""
 
-STRIKES = [
+KILL_POINTS = [
     pytest.param(job, point, when, nth, id=f"{job}-{when}-{point}-{nth}".replace(" ", "-"))
     for job, points in STEPS.items()
     for point, (sides, count) in points.items()
@@ -55,7 +55,7 @@ STRIKES = [
 ]
 
 
-@pytest.mark.parametrize(("job", "point", "when", "nth"), STRIKES)
+@pytest.mark.parametrize(("job", "point", "when", "nth"), KILL_POINTS)
 def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
     disturbed, undisturbed, job, point, when, nth
 ):
@@ -67,6 +67,8 @@ def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
 
 @pytest.mark.parametrize("job", STEPS)
 def test_every_step_of_an_undisturbed_round_is_covered(undisturbed, job):
-    calm = undisturbed(JOBS[job])
-    seen = {point: calm.count(point, program="aggregator") for point in STEPS[job] if point not in ("piece", "answer")}
+    baseline = undisturbed(JOBS[job])
+    seen = {
+        point: baseline.count(point, program="aggregator") for point in STEPS[job] if point not in ("piece", "answer")
+    }
     assert seen == {point: STEPS[job][point][1] for point in seen}

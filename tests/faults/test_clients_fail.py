@@ -48,19 +48,19 @@ def test_a_crash_looping_client_is_lost_and_the_others_continue(disturbed, phase
     job = ALL_OF_TEN.policy(minReports=9).group(backoffLimit=2).having(minClients=9)
     point, when, _ = PHASES[phase]
     fault = Fault(program="client-3", point=point, when=when, times=100)
-    outcome = disturbed("client lost", job, fault, calm=ALL_OF_TEN)
+    outcome = disturbed("client lost", job, fault, baseline=ALL_OF_TEN)
     assert outcome.happened == 3
     assert outcome.evidence.status.clients.lost_indices == (3,)
 
 
 def test_a_client_that_is_stopped_is_not_waited_for_beyond_the_deadline(disturbed):
-    def go_on(live):
+    def resume(live):
         live.until(lambda: live.folder.committed() >= 2, "the commit of the round without it")
         (stopped,) = live.living("client-1")
         stopped.resume()
 
     fault = Fault(program="client-1", point="train", nth=2, action="stop")
-    outcome = disturbed("client stopped or slow", IMPATIENT, fault, calm=ALL_OF_THREE, meanwhile=go_on)
+    outcome = disturbed("client stopped or slow", IMPATIENT, fault, baseline=ALL_OF_THREE, meanwhile=resume)
     assert outcome.happened == 1
     without = outcome.evidence.rounds[2]
     assert (without.close_reason, [item.client for item in without.contributors]) == ("Deadline", [0, 2])
@@ -72,14 +72,14 @@ def test_a_client_that_is_slow_is_not_waited_for_beyond_the_deadline(disturbed):
         live.until(lambda: live.folder.committed() >= 2, "the commit of the round without it")
         release(live.root, "2-2")
 
-    outcome = disturbed("client stopped or slow", IMPATIENT, calm=ALL_OF_THREE, meanwhile=slow_down)
+    outcome = disturbed("client stopped or slow", IMPATIENT, baseline=ALL_OF_THREE, meanwhile=slow_down)
     without = outcome.evidence.rounds[2]
     assert (without.close_reason, [item.client for item in without.contributors]) == ("Deadline", [0, 1])
 
 
 def test_a_late_update_is_rejected_and_never_aggregated(disturbed):
     fault = Fault(program="client-1", point="upload", when="late", nth=2)
-    outcome = disturbed("upload sent late", IMPATIENT, fault, calm=ALL_OF_THREE)
+    outcome = disturbed("upload sent late", IMPATIENT, fault, baseline=ALL_OF_THREE)
     (answer,) = outcome.answers("upload when the round was closed")
     # The client also reports its own timeout, so the reason depends on which the aggregator sees first.
     assert answer in ("round-closed", "already-reported")

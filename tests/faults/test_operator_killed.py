@@ -23,7 +23,7 @@ def most(point, job):
     return found if isinstance(found, int) else found[job]
 
 
-STRIKES = [
+KILL_POINTS = [
     pytest.param(job, point, when, nth, id=f"{job}-{when}-{point}-{nth}".replace(" ", "-"))
     for job in (ALL_OF_THREE.name, THREE_OF_SIX.name)
     for point in MOST
@@ -33,7 +33,7 @@ STRIKES = [
 ]
 
 
-@pytest.mark.parametrize(("job", "point", "when", "nth"), STRIKES)
+@pytest.mark.parametrize(("job", "point", "when", "nth"), KILL_POINTS)
 def test_a_job_whose_operator_is_killed_is_resumed_as_if_nothing_had_happened(
     disturbed, undisturbed, job, point, when, nth
 ):
@@ -44,5 +44,5 @@ def test_a_job_whose_operator_is_killed_is_resumed_as_if_nothing_had_happened(
 
 @pytest.mark.parametrize("job", [ALL_OF_THREE.name, THREE_OF_SIX.name])
 def test_every_call_of_an_undisturbed_run_is_covered(undisturbed, job):
-    calm = undisturbed(JOBS[job])
-    assert {point: calm.count(point) for point in MOST if calm.count(point) > most(point, job)} == {}
+    baseline = undisturbed(JOBS[job])
+    assert {point: baseline.count(point) for point in MOST if baseline.count(point) > most(point, job)} == {}

@@ -33,35 +33,35 @@ def counted(tmp_path, *reports):
 
 
 def test_runs_are_summed_by_class(tmp_path):
-    told = counted(
+    summary = counted(
         tmp_path,
         Report(a_run()),
         Report(a_run(lost=1, violations=2)),
         Report(a_run(fault_class="operator killed", repeated=3)),
     )
     counts = ("runs", "notReached", "lost", "repeated", "violations")
-    sums = {kind: [found[name] for name in counts] for kind, found in told["classes"].items()}
+    sums = {kind: [found[name] for name in counts] for kind, found in summary["classes"].items()}
     assert sums == {"client killed": [2, 0, 1, 0, 2], "operator killed": [1, 0, 0, 3, 0]}
 
 
 def test_the_largest_differences_in_writes_are_kept(tmp_path):
-    told = counted(tmp_path, Report(a_run(more_writes=4)), Report(a_run(more_writes=-3)), Report(a_run()))
-    found = told["classes"]["client killed"]
+    summary = counted(tmp_path, Report(a_run(more_writes=4)), Report(a_run(more_writes=-3)), Report(a_run()))
+    found = summary["classes"]["client killed"]
     assert (found["mostWritesMore"], found["mostWritesFewer"]) == (4, 3)
 
 
 def test_a_run_whose_fault_did_not_trigger_is_not_counted(tmp_path):
-    told = counted(tmp_path, Report(a_run(happened=False)))
-    assert told["classes"]["client killed"]["runs"] == 0
-    assert told["classes"]["client killed"]["notReached"] == 1
+    summary = counted(tmp_path, Report(a_run(happened=False)))
+    assert summary["classes"]["client killed"]["runs"] == 0
+    assert summary["classes"]["client killed"]["notReached"] == 1
 
 
 def test_a_test_that_fails_anywhere_is_counted_and_its_run_only_once(tmp_path):
-    told = counted(
+    summary = counted(
         tmp_path, Report(a_run(), when="setup"), Report(a_run(), failed=True), Report(a_run(), when="teardown")
     )
-    assert told["failedTests"] == 1
-    assert told["classes"]["client killed"]["runs"] == 1
+    assert summary["failedTests"] == 1
+    assert summary["classes"]["client killed"]["runs"] == 1
 
 
 def test_platforms_are_counted_separately_and_those_not_run_are_kept(tmp_path):
@@ -69,9 +69,9 @@ def test_platforms_are_counted_separately_and_those_not_run_are_kept(tmp_path):
     file.write_text(json.dumps({"e2e": {"failedTests": 0, "classes": {}}}))
     here, there = Report(a_run()), Report(a_run(where="api"), failed=True, nodeid="tests/faults/api/test_x.py::test_it")
     assert counted(tmp_path, here, there)["failedTests"] == 0
-    told = json.loads(file.read_text())
-    assert sorted(told) == ["api", "e2e", "local"]
-    assert told["api"]["failedTests"] == 1
+    summary = json.loads(file.read_text())
+    assert sorted(summary) == ["api", "e2e", "local"]
+    assert summary["api"]["failedTests"] == 1
 
 
 @pytest.mark.parametrize(
@@ -82,6 +82,6 @@ def test_percentiles_use_the_nearest_rank(count, share, expected):
 
 
 def test_the_document_of_recoveries_has_each_goal():
-    told = rows({name: [1.0, 2.0, 3.0] for name in GOALS}, GOALS)
-    assert [row["goalSeconds"] for row in told.values()] == list(GOALS.values())
-    assert {(row["times"], row["p50Seconds"], row["p95Seconds"]) for row in told.values()} == {(3, 2.0, 3.0)}
+    summary = rows({name: [1.0, 2.0, 3.0] for name in GOALS}, GOALS)
+    assert [row["goalSeconds"] for row in summary.values()] == list(GOALS.values())
+    assert {(row["times"], row["p50Seconds"], row["p95Seconds"]) for row in summary.values()} == {(3, 2.0, 3.0)}

@@ -18,6 +18,6 @@ try:
     check_gpu()
 except GpuUnavailableError as error:
     MISSING = str(error)
-REMAINS = "test_machine.py"
+ALWAYS_COLLECTED = "test_machine.py"
 HERE = Path(__file__).parent
-collect_ignore_glob = [path.name for path in HERE.glob("test_*.py") if path.name != REMAINS] if MISSING else []
+collect_ignore_glob = [path.name for path in HERE.glob("test_*.py") if path.name != ALWAYS_COLLECTED] if MISSING else []

@@ -124,11 +124,11 @@ def test_data_that_do_not_fit_are_streamed(examples, monkeypatch):
 def test_running_out_of_memory_mid_epoch_retries_with_the_same_result(monkeypatch):
     case = a_case("logistic", 64, 3)
     gradient = case.gradient()
-    calm, out = case.empty(), case.empty()
-    expected = gradient(case.params, calm)
+    baseline, out = case.empty(), case.empty()
+    expected = gradient(case.params, baseline)
     failing(monkeypatch, "gradient_kernel", OUT_OF_MEMORY, times=1)
     assert gradient(case.params, out) == expected
-    assert all(np.array_equal(out[name], calm[name]) for name in out)
+    assert all(np.array_equal(out[name], baseline[name]) for name in out)
     assert gradient._is_streamed
 
 

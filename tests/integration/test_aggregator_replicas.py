@@ -106,13 +106,13 @@ def test_a_returning_leader_discards_unreplicated_state(three):
     leader.kill()
     for standby in (second, third):
         standby.process.send_signal(signal.SIGCONT)
-    three.appoint(None, term=2, told=[second, third])
-    three.appoint(third, term=2, committed=base_of(committed), told=[second, third])
+    three.appoint(None, term=2, recipients=[second, third])
+    three.appoint(third, term=2, committed=base_of(committed), recipients=[second, third])
     for number in (3, 4):
         third.round(number, delta(-number), term=2, attempt=2)
     leader.start()
     assert leader.newest()["digest"] == lost
-    three.appoint(third, term=2, committed=base_of(third.state()["committed"]), told=[leader])
+    three.appoint(third, term=2, committed=base_of(third.state()["committed"]), recipients=[leader])
     are_equal(third, leader, second)
 
 
@@ -120,13 +120,13 @@ def test_an_old_leader_that_was_only_slow_is_fenced_off(three):
     leader, second, third = three
     committed = leader.state()["committed"]
     leader.open(3, clients=1)
-    three.appoint(None, term=2, told=[second, third])
-    three.appoint(second, term=2, committed=base_of(committed), told=[second, third])
+    three.appoint(None, term=2, recipients=[second, third])
+    three.appoint(second, term=2, committed=base_of(committed), recipients=[second, third])
     leader.upload(3, 0, delta(3))
     wait_until(lambda: leader.newest()["round"] == 3, "round 3 is durable on the old leader")
     second.round(3, delta(-3), term=2, attempt=2)
     assert leader.state()["committed"]["round"] == 2, "it counted although a higher term had begun"
-    three.appoint(second, term=2, committed=base_of(second.state()["committed"]), told=[leader])
+    three.appoint(second, term=2, committed=base_of(second.state()["committed"]), recipients=[leader])
     are_equal(second, leader, third)
     status, answer = leader.try_open(4, 1, attempt=3)
     assert (status, answer["code"]) == (421, "not-leader")
@@ -138,8 +138,8 @@ def test_a_new_leader_keeps_the_acknowledged_commits_of_its_predecessor(three):
     digest = leader.round(3, delta(3))["record"]["digest"]
     wait_until(lambda: second.newest()["round"] == 3, "a standby holds round 3")
     leader.kill()
-    three.appoint(None, term=2, told=[second, third])
-    three.appoint(second, term=2, committed=base_of(committed), told=[third, second])
+    three.appoint(None, term=2, recipients=[second, third])
+    three.appoint(second, term=2, committed=base_of(committed), recipients=[third, second])
     view = second.wait(3)
     assert view["state"] in DURABLE
     assert view["record"]["digest"] == digest
@@ -153,7 +153,7 @@ def test_a_standby_with_a_damaged_checkpoint_or_an_empty_folder_resyncs(three):
         path.write_bytes(b"nonsense")
     third.start()
     assert third.newest() is None
-    three.appoint(leader, committed=base_of(leader.state()["committed"]), told=[third])
+    three.appoint(leader, committed=base_of(leader.state()["committed"]), recipients=[third])
     are_equal(leader, third)
     assert (third.folder / "damaged" / "manifest.json").exists()
 
@@ -164,7 +164,7 @@ def test_a_standby_with_a_damaged_checkpoint_or_an_empty_folder_resyncs(three):
     third.kill()
     shutil.rmtree(third.folder)
     third.start()
-    three.appoint(leader, committed=base_of(leader.state()["committed"]), told=[third])
+    three.appoint(leader, committed=base_of(leader.state()["committed"]), recipients=[third])
     are_equal(leader, second, third)
     wait_until(lambda: third.state()["best"] == leader.state()["best"], "the best model is copied")
     assert third.call("GET", "/v1/models/best")[1] == leader.call("GET", "/v1/models/best")[1]
@@ -174,18 +174,18 @@ def test_a_standby_killed_repeatedly_while_copying_catches_up(tmp_path):
     size = 5_000_000
     with replicas(tmp_path) as running:
         leader, second, third = running
-        running.appoint(leader, told=[leader, second])
+        running.appoint(leader, recipients=[leader, second])
         leader.round(0, encode(model(size)))
         for number in range(1, 4):
             leader.round(number, delta(number, size))
         committed = base_of(leader.state()["committed"])
         for share in (0.0, 0.3, 0.6, 0.9):
-            running.appoint(leader, committed=committed, told=[third])
+            running.appoint(leader, committed=committed, recipients=[third])
             wait_until(
                 lambda share=share: copied_bytes(third) >= share * 4 * size or same(leader, third),
                 f"{share} of the checkpoint is copied",
             )
             third.kill()
             third.start()
-        running.appoint(leader, committed=committed, told=[third])
+        running.appoint(leader, committed=committed, recipients=[third])
         are_equal(leader, third)

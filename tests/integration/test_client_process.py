@@ -196,7 +196,7 @@ async def test_the_simple_forms_as_people_use_them(tmp_path: Path):
     assert not any("Traceback" in json.dumps(problem) for _, problem in refused)
 
 
-HASTY = """
+SHORT_TIMEOUTS = """
 from fedjob_client.__main__ import main
 from fedjob_protocol import http_server
 
@@ -207,7 +207,9 @@ main()
 
 @pytest.mark.skipif(sys.platform != "linux", reason="limits the files of another process")
 def test_requests_that_never_end_do_not_keep_the_port_busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("tests.integration.client_support.COMMAND", [sys.executable, "-P", "-c", HASTY, "--port", "0"])
+    monkeypatch.setattr(
+        "tests.integration.client_support.COMMAND", [sys.executable, "-P", "-c", SHORT_TIMEOUTS, "--port", "0"]
+    )
 
     def answers(url: str) -> bool:
         try:

@@ -274,11 +274,11 @@ async def test_a_large_update_uses_expect_and_is_sent_in_blocks(api, aggregator,
 
 
 async def test_a_server_without_expect_support_still_gets_the_update(api, aggregator, number):
-    async def say_nothing(_request: web.Request) -> None:
+    async def never_respond(_request: web.Request) -> None:
         """Leave the client waiting for its permission."""
 
     aggregator.serve(w=np.ones(700_000, dtype=np.float32))
-    aggregator.on_expect.append(say_nothing)
+    aggregator.on_expect.append(never_respond)
     view = await ended(api, aggregator, number)
     assert (view["state"], view["transfersRepeated"]) == ("Reported", 0)
     assert len(aggregator.uploads) == 1

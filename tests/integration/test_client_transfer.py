@@ -53,7 +53,7 @@ def in_pieces(status: int, *pieces: bytes, length: int | None = None) -> Callabl
     return behave
 
 
-def noting(peers: list[object], behave: Callable[..., Awaitable[web.StreamResponse]]) -> Callable[..., object]:
+def recording(peers: list[object], behave: Callable[..., Awaitable[web.StreamResponse]]) -> Callable[..., object]:
     """Record the connection that a request used."""
 
     async def note(request: web.Request) -> web.StreamResponse:
@@ -69,7 +69,7 @@ async def test_a_connection_is_used_again_when_an_answer_comes_after_its_head(tr
     async with an_aggregator() as server:
         target = a_target(f"{server.url}/up/a")
         for _ in range(3):
-            server.on_upload.append(noting(peers, in_pieces(200, b'{"round"', b": 1}")))
+            server.on_upload.append(recording(peers, in_pieces(200, b'{"round"', b": 1}")))
             await transfer.upload(target, an_update(), seconds=SECONDS)
     assert len(peers) == 3
     assert len(set(peers)) == 1

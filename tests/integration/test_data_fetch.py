@@ -102,18 +102,18 @@ def test_a_transfer_that_breaks_is_retried_and_given_up_in_the_end(tmp_path: Pat
 
 
 @pytest.mark.parametrize(
-    ("content", "complaint"),
+    ("content", "expected_message"),
     [
         (b"x" * 5000, r"a.gz is not the published file: its sha256 is [0-9a-f]{64}, expected [0-9a-f]{64}"),
         (b"x" * 5001, r"a.gz is not the published file: it has more than 5000 bytes"),
         (None, r"a.gz: status 404 Not Found; .* selects another server"),
     ],
 )
-def test_a_file_that_differs_from_the_published_one_is_discarded(tmp_path: Path, content, complaint):
+def test_a_file_that_differs_from_the_published_one_is_discarded(tmp_path: Path, content, expected_message):
     files = dict(CONTENT)
     files.pop("a.gz")
     with serving(files | ({} if content is None else {"a.gz": content})) as (server, base):
-        with pytest.raises(DataError, match=complaint):
+        with pytest.raises(DataError, match=expected_message):
             fetch("mnist", tmp_path, base=base)
         assert server.asked == ["a.gz"]
     assert list(tmp_path.iterdir()) == []

@@ -178,8 +178,10 @@ def test_a_port_in_use_is_named_with_the_option_that_leads_to_another(option):
             check=False,
         )
     assert done.returncode == 1
-    said = f"fedjob: cannot listen on 127.0.0.1:{taken}: Address already in use; choose another port with {option}\n"
-    assert done.stderr == said
+    expected = (
+        f"fedjob: cannot listen on 127.0.0.1:{taken}: Address already in use; choose another port with {option}\n"
+    )
+    assert done.stderr == expected
 
 
 @pytest.mark.parametrize(

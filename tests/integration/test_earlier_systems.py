@@ -30,7 +30,7 @@ def test_clients_on_ports_in_a_row_train_in_turns_and_predict_with_the_final_mod
         for client in clients:
             stack.callback(client.kill)
         for client in clients:
-            client.says("201: registered with")
+            client.wait_for_log("201: registered with")
         assert server.train(epochs=2)[1]["clients"] == NUM_CLIENTS
         server.wait_for_session(1)
         rounds = [{item.client for item in record.contributors} for record in server.session(1).rounds()[1:]]
@@ -84,10 +84,10 @@ def test_nodes_have_addresses_of_their_own_and_the_same_port(tmp_path: Path):
             started = hand_started(tmp_path, f"http://127.0.0.4:{port}", 1, "--host", host, **own)
             clients += stack.enter_context(started)
         for client in clients:
-            client.says("failed, retrying: ")
+            client.wait_for_log("failed, retrying: ")
         server = stack.enter_context(serving(tmp_path / "served", "--rounds", "1", host="127.0.0.4", port=port))
         for client in clients:
-            client.says("201: registered with")
+            client.wait_for_log("201: registered with")
         listed = json.loads(server.get("/clients")[1])["clients"]
         assert {client["client_url"] for client in listed} == {f"http://{host}:{port}" for host in hosts}
         assert server.train()[1]["clients"] == 2
@@ -102,11 +102,11 @@ def test_only_a_client_that_crashed_in_a_round_has_to_be_started_again(tmp_path:
         registered(tmp_path, server.url, 2, *TRAINS, **variables) as (crashed, _),
     ):
         assert server.train()[1]["clients"] == 2
-        crashed.says("round 1: training begins")
+        crashed.wait_for_log("round 1: training begins")
         crashed.kill()
         variables["FEDJOB_PORT"] = str(crashed.port)
         with hand_started(tmp_path, server.url, 1, *TRAINS, **variables) as (again,):
-            again.says("round 1: training begins")
+            again.wait_for_log("round 1: training begins")
             hold.unlink()
             server.wait_for_session(1)
     assert [len(record.contributors) for record in server.session(1).rounds()] == [1, 2, 2]
@@ -114,4 +114,4 @@ def test_only_a_client_that_crashed_in_a_round_has_to_be_started_again(tmp_path:
 
 def test_a_client_with_an_address_alone_looks_for_a_server_at_port_5000(tmp_path: Path):
     with hand_started(tmp_path, "", 1, CLIENT_URL="http://127.0.0.1:5001") as (client,):
-        client.says("http://127.0.0.1:5000")
+        client.wait_for_log("http://127.0.0.1:5000")

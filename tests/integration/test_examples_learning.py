@@ -80,7 +80,7 @@ def test_ten_of_twenty_clients_take_part_and_the_model_predicts(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("clients", "model", "data", "complaint"),
+    ("clients", "model", "data", "expected_message"),
     [
         (1, "cnn", {"name": "synthetic-logistic"}, "expected images (height, width, channels)"),
         (
@@ -97,14 +97,14 @@ def test_ten_of_twenty_clients_take_part_and_the_model_predicts(tmp_path):
         ),
     ],
 )
-def test_data_that_do_not_fit_end_the_job_before_anything_is_trained(tmp_path, clients, model, data, complaint):
+def test_data_that_do_not_fit_end_the_job_before_anything_is_trained(tmp_path, clients, model, data, expected_message):
     groups = [{"name": "clients", "replicas": clients, "backoffLimit": 0}]
     spec = {"rounds": 2, "model": {"name": model}, "data": data, "clientGroups": groups, "evaluation": {"modes": []}}
     done = fedjob("run", write_manifest(tmp_path, manifest("misfit", **spec)), "--dir", tmp_path / "run", cwd=tmp_path)
     assert done.returncode == 1, done.stderr
     status = Folder(tmp_path / "run").status()
     assert status.phase == "Failed"
-    assert complaint in status.message
+    assert expected_message in status.message
     assert status.rounds.committed < 1
 
 

@@ -13,7 +13,7 @@ from tests.support.runs import live_run
 from tests.support.tcp_ports import free_port
 
 TRAINS = ("--trainer", "held:Held")
-HASTY = """
+SHORT_TIMEOUTS = """
 from fedjob_protocol import registration
 
 registration.POLL_SECONDS, registration.LOST_SECONDS = 1.0, 10.0
@@ -56,10 +56,10 @@ def test_clients_that_register_take_part_next_to_those_that_were_started_here(tm
         started(tmp_path, server, 1) as (refused,),
         started(tmp_path, server, 2, FEDJOB_REGISTRATION_TOKEN="let-me-in") as clients,
     ):
-        refused.says("the registration token is missing or wrong")
+        refused.wait_for_log("the registration token is missing or wrong")
         assert run.finish() == 0, run.output
         for client in clients:
-            client.says("201: registered with the aggregator at")
+            client.wait_for_log("201: registered with the aggregator at")
             assert "round 1: epoch 1 of 1: accuracy 0.5" in client.log()
     records = run.folder.rounds()
     assert [[c.client for c in record.contributors] for record in records] == [[0], [0, 1, 2], [0, 1, 2]]
@@ -70,13 +70,13 @@ def test_a_client_that_vanishes_is_skipped_and_takes_part_again_when_it_is_back(
     for name in ("hold-1-1", "hold-2-0", "hold-3-0"):
         (tmp_path / name).touch()
     with (
-        live_run(file, tmp_path / "run", *listen(server), settings=running_first(tmp_path, HASTY)) as run,
+        live_run(file, tmp_path / "run", *listen(server), settings=running_first(tmp_path, SHORT_TIMEOUTS)) as run,
         started(tmp_path, server, 1, "--index", "1") as (second,),
         started(tmp_path, server, 1),
     ):
-        second.says("as client 1;")
-        second.says("2 clients are connected")
-        second.says("round 1: training begins")
+        second.wait_for_log("as client 1;")
+        second.wait_for_log("2 clients are connected")
+        second.wait_for_log("round 1: training begins")
         second.kill()
         run.wait_until(lambda: run.folder.committed() >= 1, "round 1 without the client that vanished")
         assert run.folder.status().clients.lost_indices == (1,)
@@ -96,7 +96,7 @@ def test_a_client_that_vanishes_is_skipped_and_takes_part_again_when_it_is_back(
 def test_a_client_that_never_answers_gets_no_round_and_delays_no_other(tmp_path: Path, server: str):
     """It registers first and then goes silent. Its token gives no access to other clients."""
     file = a_job(tmp_path, outside=2, minClients=1, joinWaitSeconds=0, roundPolicy={"minReports": 1})
-    settings = running_first(tmp_path, HASTY)
+    settings = running_first(tmp_path, SHORT_TIMEOUTS)
     with live_run(file, tmp_path / "run", *listen(server), settings=settings) as run:
         run.wait_until((run.folder.path / "run" / "aggregator.json").exists, "the aggregator")
         access = json.loads((run.folder.path / "run" / "aggregator.json").read_bytes())
@@ -106,7 +106,7 @@ def test_a_client_that_never_answers_gets_no_round_and_delays_no_other(tmp_path:
         token = {"Fedjob_Token": silent["token"]}
         assert silent["token"].startswith("member/silent:")
         with started(tmp_path, server, 1) as (honest,):
-            honest.says("201: registered")
+            honest.wait_for_log("201: registered")
             for path in ("/v1/state", "/v1/members/1/v1/info"):
                 assert call(server + path, **token)[0] == 403
             assert call(f"{server}/v1/rounds/1/updates/1", "x", method="PUT", **token)[0] == 403
@@ -122,12 +122,12 @@ def test_a_second_program_with_the_same_secret_takes_over_and_the_first_stops(tm
         live_run(a_job(tmp_path, outside=1), tmp_path / "run", *listen(server)) as run,
         started(tmp_path, server, 1, *shared) as (first,),
     ):
-        first.says("round 1: training begins")
+        first.wait_for_log("round 1: training begins")
         with started(tmp_path, server, 1, *shared) as (second,):
-            first.says("another program with the same secret has registered in its place; this client stops")
+            first.wait_for_log("another program with the same secret has registered in its place; this client stops")
             assert first.process.wait(10) == 1
             (tmp_path / "hold-1-0").unlink()
-            second.says("round 1: training begins")
+            second.wait_for_log("round 1: training begins")
             assert run.finish() == 0, run.output
 
 
@@ -138,15 +138,15 @@ def test_a_run_with_such_clients_has_to_know_where_it_listens(tmp_path: Path):
 
 
 def test_a_flood_of_registrations_is_bounded_and_harms_no_job(tmp_path: Path, server: str):
-    places = DEFAULT_MAX_PER_HOST + 16
+    slots = DEFAULT_MAX_PER_HOST + 16
     policy = {"joinWaitSeconds": 0, "minClients": 2, "roundPolicy": {"minReports": 2}}
-    file = a_job(tmp_path, replicas=1, outside=places, **policy)
+    file = a_job(tmp_path, replicas=1, outside=slots, **policy)
     (tmp_path / "hold-1-0").touch()
     with (
         live_run(file, tmp_path / "run", *listen(server)) as run,
         started(tmp_path, server, 1) as (honest,),
     ):
-        honest.says("round 1: training begins")
+        honest.wait_for_log("round 1: training begins")
         answers = [call(f"{server}/clients", {"boot_id": f"flood-{port}"}, method="POST") for port in range(1, 301)]
         taken = [status for status, _ in answers].count(201)
         assert taken == DEFAULT_MAX_PER_HOST - 1, "the honest client also runs on this host"

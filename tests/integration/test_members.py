@@ -123,20 +123,20 @@ def test_members_with_names_have_fixed_places_and_lose_them_with_their_tokens(tm
         started("a stranger") as (stranger,),
         started("north-hospital") as (hospital,),
     ):
-        lab.says("as client 1;")
-        hospital.says("as client 0;")
-        stranger.says("the registration token is missing or wrong")
+        lab.wait_for_log("as client 1;")
+        hospital.wait_for_log("as client 0;")
+        stranger.wait_for_log("the registration token is missing or wrong")
         run.wait_until(lambda: run.folder.committed() >= 2, "round 2")
         names = {each.name for record in run.folder.rounds()[1:] for each in record.contributors}
         assert names == {"north-hospital", "lab-7"}
         with started("lab-7") as (second,):
-            second.says("as client 1;")
-            lab.says("another program with the same")
+            second.wait_for_log("as client 1;")
+            lab.wait_for_log("another program with the same")
             assert lab.process.wait(20) != 0, "one member, one program"
             run.wait_until(lambda: "used the token of lab-7" in run.folder.status().message, "a warning")
             (tokens / "lab-7").unlink()
-            second.says("requires a new registration")
-            second.says("the registration token is missing or wrong")
+            second.wait_for_log("requires a new registration")
+            second.wait_for_log("the registration token is missing or wrong")
 
 
 @pytest.mark.skipif(shutil.which("nginx") is None, reason="no nginx on this machine")

@@ -74,8 +74,8 @@ def test_markup_in_an_error_of_a_client_is_only_text(tmp_path):
 def test_a_run_is_described_watched_stopped_verified_and_deleted(tmp_path):
     with live_run(write_manifest(tmp_path, MANY), tmp_path / "run") as run:
         run.wait_until(lambda: run.folder.committed() > 0, "round 1")
-        told = json.loads(invoke("describe", "./run", "-o", "json", cwd=tmp_path).stdout)
-        assert told["state"] == "Running"
+        description = json.loads(invoke("describe", "./run", "-o", "json", cwd=tmp_path).stdout)
+        assert description["state"] == "Running"
         assert "is running; stop it first" in invoke("delete", "./run", "--yes", cwd=tmp_path).stderr
         stopped = invoke("stop", "./run", cwd=tmp_path)
         assert stopped.exit_code == 0, stopped.stderr
@@ -101,6 +101,6 @@ def test_a_client_that_hangs_is_named_with_how_long_the_others_took(tmp_path):
     with live_run(file, tmp_path / "run") as run:
         wait_until(lambda: "where the last rounds took" in run.output, "the notice", 60)
         assert re.search(r"round 3 .*1 reported, waiting for client 1 since .* s so far, where the last", run.output)
-        told = json.loads(invoke("describe", "./run", "-o", "json", cwd=tmp_path).stdout)
-        assert "waiting for client 1" in told["cause"]
-        assert "fedjob logs ./run --role client" in told["remedy"]
+        description = json.loads(invoke("describe", "./run", "-o", "json", cwd=tmp_path).stdout)
+        assert "waiting for client 1" in description["cause"]
+        assert "fedjob logs ./run --role client" in description["remedy"]

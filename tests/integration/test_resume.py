@@ -119,7 +119,7 @@ def victims(run: LiveRun, kill: Kill) -> list[psutil.Process]:
     return [one for name, one in sorted(run.programs().items()) if kill.target in ("several", name.partition("-")[0])]
 
 
-def strike(run: LiveRun, kill: Kill) -> list[psutil.Process]:
+def kill_victims(run: LiveRun, kill: Kill) -> list[psutil.Process]:
     """Kill, and return all children that the run had."""
     children, programs = run.children(), victims(run, kill)
     if kill.target == "parent":
@@ -137,7 +137,7 @@ def disturb(run: LiveRun, kills: deque[Kill], writes_before: int) -> list[psutil
     while kills:
         kill = kills.popleft()
         await_trigger(run, kill, writes_before)
-        children = strike(run, kill)
+        children = kill_victims(run, kill)
         if kill.target == "parent":
             return children
     return None

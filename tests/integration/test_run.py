@@ -95,8 +95,8 @@ def test_the_round_log_distinguishes_linear_algebra_kernels(tmp_path, finished):
     done = fedjob("run", file, "--dir", tmp_path / "old", cwd=tmp_path, OPENBLAS_CORETYPE="Prescott")
     assert done.returncode == 0, done.stdout + done.stderr
     runs = Folder(tmp_path / "old"), Folder(finished[0] / "runs" / "small")
-    said = {item.machine for run in runs for record in run.rounds() for item in record.contributors}
-    assert len(said) == 2, said
+    machines = {item.machine for run in runs for record in run.rounds() for item in record.contributors}
+    assert len(machines) == 2, machines
 
 
 def test_the_three_commands_that_a_finished_job_prints_run_as_printed(finished):

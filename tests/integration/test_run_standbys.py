@@ -89,8 +89,10 @@ def test_the_leader_is_replaced_and_nothing_is_lost(tmp_path, undisturbed):
 def test_a_standby_takes_over_the_strategy_state(tmp_path):
     few = {"rounds": 4, "strategy": {"name": "FedAdam"}, "evaluation": {"modes": []}}
     (tmp_path / "one").mkdir()
-    calm = fedjob("run", write_manifest(tmp_path / "one", a_job(1, **few)), "--dir", tmp_path / "calm", cwd=tmp_path)
-    assert calm.returncode == 0, calm.stdout + calm.stderr
+    baseline = fedjob(
+        "run", write_manifest(tmp_path / "one", a_job(1, **few)), "--dir", tmp_path / "calm", cwd=tmp_path
+    )
+    assert baseline.returncode == 0, baseline.stdout + baseline.stderr
     with live_run(write_manifest(tmp_path, a_job(3, **few)), tmp_path / "run") as run:
         run.wait_until(lambda: run.folder.committed() >= 2, "two rounds")
         kill_leader(run, wipe=True)
@@ -142,7 +144,7 @@ def test_one_stopped_standby_causes_no_delay_and_without_a_majority_the_round_wa
     assert_alike(run.folder, undisturbed)
 
 
-HASTY = """
+SHORT_TIMEOUTS = """
 from fedjob_operator.adapters import http
 
 http.ANSWER_SECONDS, http.WATCH_SECONDS = 3.0, 1
@@ -151,7 +153,7 @@ http.ANSWER_SECONDS, http.WATCH_SECONDS = 3.0, 1
 
 
 def test_a_standby_in_place_of_a_frozen_leader(tmp_path, undisturbed):
-    settings = running_first(tmp_path, HASTY)
+    settings = running_first(tmp_path, SHORT_TIMEOUTS)
     with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run", settings=settings) as run:
         run.wait_until(lambda: run.folder.committed() >= 2 and leader_of(run.folder), "two rounds")
         led = leader_of(run.folder)

@@ -137,7 +137,7 @@ def registered(folder: Path, server: str, count: int, *arguments: str, **variabl
     """Clients that have registered."""
     with hand_started(folder, server, count, *arguments, **variables) as clients:
         for client in clients:
-            client.says("201: registered with")
+            client.wait_for_log("201: registered with")
         yield clients
 
 
@@ -184,11 +184,11 @@ def test_sessions_continue_from_the_last_model_and_history_shows_it(tmp_path: Pa
             assert (first.rounds, first.state) == (2, "Complete")
             assert first.after * 50 == pytest.approx(round(first.after * 50)), "a share of 50 examples"
             for client in clients:
-                client.says("3 epochs, batches of 16, learning rate 0.05")
-                client.says("round 2: epoch 3 of 3: ")
+                client.wait_for_log("3 epochs, batches of 16, learning rate 0.05")
+                client.wait_for_log("round 2: epoch 3 of 3: ")
                 assert re.search(r"epoch 3 of 3: accuracy \S+, loss \S+, validation_accuracy 0\.\d+", client.log())
-                client.says("200 training examples")
-                client.says("the job is finished: 'Complete'")
+                client.wait_for_log("200 training examples")
+                client.wait_for_log("the job is finished: 'Complete'")
             picture = picture_of_a_seven(tmp_path)
             answers = [predict(url, picture) for url in (server.url, *(client.url for client in clients))]
             assert [answer["round"] for answer in answers] == [2, 2, 2]
@@ -221,7 +221,7 @@ def test_a_first_session_with_default_settings_learns_digits_and_clients_keep_th
         hand_started(tmp_path, server.url, 1) as (free,),
     ):
         for client, index in ((third, 3), (first, 1), (free, 0)):
-            client.says(f"as client {index}; ")
+            client.wait_for_log(f"as client {index}; ")
         assert any("; 3 clients are registered there" in client.log() for client in (third, first, free))
         assert server.train()[1]["clients"] == 3
         session = server.wait_for_session(1)
@@ -268,13 +268,13 @@ def test_a_session_can_be_stopped_and_the_next_continues_its_model(server_of_one
 
 def test_a_folder_that_cannot_be_written_refuses_a_session_and_ends_none(server_of_one: Server):
     server = server_of_one
-    in_the_way = server.folder / f"session-{len(list(server.folder.glob('session-*'))) + 1}"
-    in_the_way.touch()
+    blocker = server.folder / f"session-{len(list(server.folder.glob('session-*'))) + 1}"
+    blocker.touch()
     status, refused = server.train(rounds=1)
     assert (status, refused["code"]) == (503, "unavailable")
-    assert refused["detail"] == f"the session cannot start: {in_the_way}: File exists"
+    assert refused["detail"] == f"the session cannot start: {blocker}: File exists"
     assert server.status() == IDLE
-    in_the_way.unlink()
+    blocker.unlink()
     server.train_a_round()
 
 
@@ -351,12 +351,12 @@ def test_a_late_client_is_rejected_and_joins_the_next_session(tmp_path: Path):
     ):
         assert server.train()[1]["clients"] == 1
         with hand_started(tmp_path, server.url, 1, *TRAINS, **environment) as (late,):
-            late.says("dismissed: LateJoiner: 'held started without this client and refuses late joiners'")
+            late.wait_for_log("dismissed: LateJoiner: 'held started without this client and refuses late joiners'")
             hold.unlink()
             assert server.wait_for_session(1).rounds == 1
             assert server.train()[1]["clients"] == 2
             assert server.wait_for_session(2).rounds == 1
-            late.says("round 1: trained on")
+            late.wait_for_log("round 1: trained on")
 
 
 def test_a_session_needs_enough_clients_and_may_start_fresh(tmp_path: Path):
@@ -392,7 +392,7 @@ def test_three_servers_start_by_themselves_and_continue_when_one_or_two_are_kill
             assert re.search(r"round \d+, 2 clients are connected", client.log())
 
 
-LOOKS_OFTEN = """
+FAST_POLLING = """
 from fedjob_operator import reconcile
 
 reconcile.ASK_SECONDS = 0.5
@@ -402,14 +402,14 @@ reconcile.ASK_SECONDS = 0.5
 
 @pytest.mark.parametrize("is_new", [False, True])
 def test_a_session_with_too_few_clients_waits_for_a_lost_one_or_a_new_one(tmp_path: Path, is_new: bool):
-    file, variables = a_held_job(tmp_path, outside=2), running_first(tmp_path, LOOKS_OFTEN)
+    file, variables = a_held_job(tmp_path, outside=2), running_first(tmp_path, FAST_POLLING)
     (tmp_path / "hold-1").touch()
     with (
         serving(tmp_path / "served", str(file), "--min-clients", "2", **variables) as server,
         registered(tmp_path, server.url, 2, *TRAINS, **variables) as (lost, _),
     ):
         assert server.train()[0] == 202
-        lost.says("round 1: training begins")
+        lost.wait_for_log("round 1: training begins")
         lost.process.terminate()
         lost.process.wait()
         (tmp_path / "hold-1").unlink()
@@ -430,8 +430,8 @@ def test_clients_connect_with_tls_and_only_to_the_server_whose_certificate_they_
     with (
         serving(tmp_path / "served", *options, authority=certificate) as server,
         registered(tmp_path, server.url, 1, "--server-ca", str(certificate)),
-        hand_started(tmp_path, server.url, 1, "--server-ca", str(other)) as (deceived,),
+        hand_started(tmp_path, server.url, 1, "--server-ca", str(other)) as (untrusting,),
     ):
-        deceived.says("certificate verify failed")
+        untrusting.wait_for_log("certificate verify failed")
         assert server.train()[1]["clients"] == 1
         assert server.wait_for_session(1).state == "Complete"

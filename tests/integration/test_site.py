@@ -33,9 +33,9 @@ class Server(http.server.BaseHTTPRequestHandler):
         self._answer(201, {"client_url": "-", "registered": 1, "client": 0, "token": "its-own"})
 
     def do_PUT(self) -> None:
-        told, requests, answers = self._read(), self.server.requests, self.server.answers  # type: ignore[attr-defined]
+        response, requests, answers = self._read(), self.server.requests, self.server.answers  # type: ignore[attr-defined]
         if self.path.startswith("/v1/answers/"):
-            answers.put((told["status"], told["body"]))
+            answers.put((response["status"], response["body"]))
             self._answer(200, {})
             return
         found = list(self.server.flood)  # type: ignore[attr-defined]
@@ -97,7 +97,7 @@ def asked(folder):
     """A real client, and a function that sends it what only its server may send."""
     files = [part for name in ("patients", "broken") for part in ("--data", f"{name}={folder / name}.csv")]
     with serving() as server, hand_started(folder, f"http://127.0.0.1:{server.server_port}", 1, *files) as (client,):
-        client.says("201: registered")
+        client.wait_for_log("201: registered")
         yield server, client
 
 
@@ -189,7 +189,7 @@ def test_floods_of_requests_do_not_fill_its_memory(asked):
     process = psutil.Process(client.process.pid)
     before = process.memory_info().rss
     server.flood = [{"id": str(number), "method": "GET", "path": "/v1/info"} for number in range(10_000)]
-    client.says("invalid answer: requests: ")
+    client.wait_for_log("invalid answer: requests: ")
     large = {"method": "PUT", "path": "/v1/job", "body": "[" * MAX_REQUEST_CHARACTERS}
     server.flood = [{"id": f"large-{number}", **large} for number in range(MAX_REQUESTS)]
     assert {server.answers.get(timeout=60)[0] for _ in range(5 * MAX_REQUESTS)} == {422}

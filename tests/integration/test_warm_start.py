@@ -102,18 +102,18 @@ def test_a_missing_run_fails_immediately_and_shows_the_searched_path(first):
 
 
 @pytest.mark.parametrize(
-    ("by", "model", "complaint"),
+    ("by", "model", "expected_message"),
     [
         ("name", '{"hiddenSizes": [16]}', "tensor 'b1' has shape [32], expected [16]"),
         ("file", '{"hiddenSizes": [32, 8]}', "tensors are missing"),
     ],
 )
 def test_a_checkpoint_of_another_architecture_is_refused_with_the_first_tensor_that_differs(
-    first, by, model, complaint
+    first, by, model, expected_message
 ):
     file = second(first, **ORIGINS[by](first))
     done = run(first, file, f"spec.model.parameters={model}")
     status = final(done)["status"]
     assert (done.returncode, status["reason"]) == (1, "ArchitectureMismatch"), done.stderr
-    assert complaint in status["message"]
+    assert expected_message in status["message"]
     assert status["rounds"]["committed"] == -1

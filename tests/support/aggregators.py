@@ -201,10 +201,10 @@ class Replicas(list[Replica]):
             body |= {"leader": leader.name, "leaderBootId": boot_id, "leaderUrl": leader.url}
         return body
 
-    def appoint(self, leader, *, term=1, ack="Majority", committed=None, told=None):
+    def appoint(self, leader, *, term=1, ack="Majority", committed=None, recipients=None):
         """Announce the leader to the named aggregators, or to all."""
         body = self.leadership(leader, term=term, ack=ack, committed=committed)
-        for replica in self if told is None else told:
+        for replica in self if recipients is None else recipients:
             status, answer = replica.appoint(body)
             assert status == 200, answer
 

@@ -295,13 +295,13 @@ class SeenBuilder:
         """Build the aggregator's state."""
         return self.observed.replicas["aggregator-0-0"].state
 
-    def noting(self, **fields: Any) -> Self:
+    def with_observed(self, **fields: Any) -> Self:
         """Set fields of the observations."""
         return replace(self, observed=replace(self.observed, **fields))
 
     def _answered(self, state: AggregatorState) -> Self:
         answers = ReplicaSeen(state=state, round=self.view)
-        return self.noting(replicas={"aggregator-0-0": answers})
+        return self.with_observed(replicas={"aggregator-0-0": answers})
 
     def pod(self, view: PodView) -> Self:
         """Add or replace a pod."""
@@ -310,7 +310,7 @@ class SeenBuilder:
             for other in self.observed.pods
             if (other.role, other.index, other.ordinal) != (view.role, view.index, view.ordinal)
         )
-        return self.noting(pods=(*others, view))
+        return self.with_observed(pods=(*others, view))
 
     def aggregator(
         self, *, committed: int = -1, digest: str | None = None, boot: str = BOOT, term: int = 0, **fields: Any
@@ -341,10 +341,10 @@ class SeenBuilder:
         """Add a ready evaluator."""
         return self._introduced(pod(PodRole.EVALUATOR), info(0, role="Evaluator"))
 
-    def _introduced(self, view: PodView, said: ClientInfo) -> Self:
+    def _introduced(self, view: PodView, reported: ClientInfo) -> Self:
         seen = self.pod(view)
-        infos = {**seen.observed.infos, view.incarnation: said}
-        return seen.noting(infos=infos)
+        infos = {**seen.observed.infos, view.incarnation: reported}
+        return seen.with_observed(infos=infos)
 
     def starting(self, *indices: int) -> Self:
         """Add clients whose pods are starting."""
@@ -368,7 +368,7 @@ class SeenBuilder:
     def checked(self, problem: str | None = None, *, generation: int = 1) -> Self:
         """Record that the cluster validated the pods of a spec."""
         check = PodCheck(generation=generation, problem=problem)
-        return self.noting(pod_check=check)
+        return self.with_observed(pod_check=check)
 
     def exited(
         self,
@@ -397,7 +397,7 @@ class SeenBuilder:
             index: Member(client=index, boot_id=f"client-boot-{index}", since=at(since), is_lost=index in lost)
             for index in (*indices, *lost)
         }
-        return self.noting(members={**(self.observed.members or {}), **new})
+        return self.with_observed(members={**(self.observed.members or {}), **new})
 
     def configured(self, *indices: int, since: float = 0) -> Self:
         """Add members that accepted the job."""
@@ -434,18 +434,18 @@ class SeenBuilder:
     def evaluation(self, round_number: int, state: EvaluationState = EvaluationState.DONE, **fields: Any) -> Self:
         """Add the evaluator's response."""
         base = ModelReference(round=round_number, digest=chain_digest(round_number))
-        return self.noting(evaluation=EvaluationView(base=base, state=state, **fields))
+        return self.with_observed(evaluation=EvaluationView(base=base, state=state, **fields))
 
     def acknowledged(self, action: StartTask) -> Self:
         """Record that a client accepted a task."""
         accepted = {**self.observed.accepted, action.pod.index: action.key}
-        return self.noting(accepted=accepted)
+        return self.with_observed(accepted=accepted)
 
     def failing(self, action: Action, code: str | None = None, message: str = "no answer") -> Self:
         """Record that the last attempt of a call failed."""
         incarnation = action.pod.incarnation if isinstance(action, Call) else None
-        said = CallFailure(code=code, message=message, since=EPOCH, incarnation=incarnation)
-        return self.noting(failures={**self.observed.failures, action.key: said})
+        reported = CallFailure(code=code, message=message, since=EPOCH, incarnation=incarnation)
+        return self.with_observed(failures={**self.observed.failures, action.key: reported})
 
 
 def seen() -> SeenBuilder:

@@ -34,7 +34,7 @@ class HandStarted:
         """Return the output so far."""
         return self.log_file.read_text(encoding="utf-8", errors="replace")
 
-    def says(self, text: str, seconds: float = 60.0) -> None:
+    def wait_for_log(self, text: str, seconds: float = 60.0) -> None:
         """Wait until its output contains a text."""
         wait_until(lambda: text in self.log(), f"{text!r} in the log of {self.url}:\n{self.log()}", seconds)
 
@@ -42,7 +42,7 @@ class HandStarted:
         """Pause the process, as if its machine were asleep."""
         self.process.send_signal(signal.SIGSTOP)
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Resume the process."""
         self.process.send_signal(signal.SIGCONT)
 

@@ -10,7 +10,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 
 GROUP = {"name": "a", "replicas": 5, "maxReplicas": 8}
 OWN = {"name": "b", "replicas": 2, "trainer": "my.module:Trainer", "data": {"path": "/b"}}
-PARTED = {"name": "digits", "partition": {"scheme": "Dirichlet", "alpha": 0.5}}
+PARTITIONED = {"name": "digits", "partition": {"scheme": "Dirichlet", "alpha": 0.5}}
 ORIGIN = {"name": "mlp", "initFrom": {"federatedJob": {"name": "earlier", "checkpoint": "Round", "round": 3}}}
 OTHER_ORIGIN = {"name": "mlp", "initFrom": {"federatedJob": {"name": "earlier", "checkpoint": "Round", "round": 4}}}
 SUSPENDED = {"suspend": True, "clientGroups": [GROUP]}
@@ -131,12 +131,12 @@ REFUSED = (
         refused="spec.data.maxTrainSamples: cannot be changed (not given before, 5 now)",
     ),
     Change(
-        before={"data": PARTED},
+        before={"data": PARTITIONED},
         after={"data": {"name": "digits", "partition": {"scheme": "Dirichlet", "alpha": 0.6}}},
         refused="spec.data.partition.alpha: cannot be changed (0.5 before, 0.6 now)",
     ),
     Change(
-        before={"data": PARTED},
+        before={"data": PARTITIONED},
         after={"data": {"name": "digits"}},
         refused="spec.data.partition: cannot be changed (a mapping before, not given now)",
     ),

@@ -73,8 +73,8 @@ def judge(undisturbed: Evidence, request: pytest.FixtureRequest) -> Judge:
     def ask(fault_class: str, run: Run) -> None:
         run.until_complete()
         evidence = run.evidence()
-        told = [line for line in violations(undisturbed, evidence, Allowance()) if not line.startswith(UNCOUNTED)]
-        count(request.node, fault_class, undisturbed, evidence, told, where="e2e")
-        assert not told, "\n".join(told)
+        problems = [line for line in violations(undisturbed, evidence, Allowance()) if not line.startswith(UNCOUNTED)]
+        count(request.node, fault_class, undisturbed, evidence, problems, where="e2e")
+        assert not problems, "\n".join(problems)
 
     return ask

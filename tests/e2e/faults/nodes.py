@@ -35,16 +35,16 @@ class Nodes:
         nodes = self.kubectl.list("nodes")
         return sorted(node["metadata"]["name"] for node in nodes if ROLE not in node["metadata"]["labels"])
 
-    def kill(self, pod: dict[str, Any], word: str) -> None:
+    def kill(self, pod: dict[str, Any], pattern: str) -> None:
         """Send SIGKILL to a pod's program. Its container restarts in the same pod.
 
         Args:
             pod: The pod object.
-            word: Substring of the program's command line.
+            pattern: Substring of the program's command line.
         """
         (container,) = pod["status"]["containerStatuses"]
         identity = container["containerID"].partition("://")[2]
-        command("docker", "exec", pod["spec"]["nodeName"], "bash", "-c", _KILL, "kill", identity, word)
+        command("docker", "exec", pod["spec"]["nodeName"], "bash", "-c", _KILL, "kill", identity, pattern)
 
     def restart_service(self, node: str, unit: str) -> None:
         """Restart the kubelet or containerd of a node."""

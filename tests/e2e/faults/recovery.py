@@ -28,7 +28,7 @@ GOALS: Final[Goals] = dict(zip(AGGREGATORS, (15.0, 10.0), strict=True))
 ROUND_SECONDS: Final = 1.0
 
 
-def seconds_to_go_on(kubectl: Kubectl, aggregators: int, moments: random.Random) -> float:
+def seconds_to_recover(kubectl: Kubectl, aggregators: int, moments: random.Random) -> float:
     """Start a job, kill the leading aggregator, wait for the next round, and delete the job."""
     with running(kubectl, "job", aggregators=aggregators) as run:
         run.until_committed(2)
@@ -54,7 +54,7 @@ def measure(times: int, seed: int) -> dict[str, list[float]]:
         for name, aggregators in AGGREGATORS.items():
             kubectl = Kubectl(f"recovery-{uuid.uuid4().hex[:8]}")
             make_namespace(kubectl)
-            found[name].append(seconds_to_go_on(kubectl, aggregators, moments))
+            found[name].append(seconds_to_recover(kubectl, aggregators, moments))
             kubectl("delete", "namespace", kubectl.namespace)
     return found
 

@@ -104,9 +104,9 @@ class Run:
         """Return each client process's index, the rounds it trained in, and whether it was replaced."""
         found: dict[int, list[tuple[str, list[int]]]] = {}
         for (pod, _, _), lines in self.logs.lines.items():
-            if place := re.fullmatch(rf"{self.name}-client-(\d+)-\d+", pod):
+            if match := re.fullmatch(rf"{self.name}-client-(\d+)-\d+", pod):
                 rounds = [int(number) for number in _TRAINING.findall("\n".join(lines))]
-                found.setdefault(int(place[1]), []).append((next(iter(lines), ""), rounds))
+                found.setdefault(int(match[1]), []).append((next(iter(lines), ""), rounds))
         for client, processes in found.items():
             processes.sort()  # by the time of their first line
             for position, (_, rounds) in enumerate(processes):
@@ -118,8 +118,8 @@ class Run:
 
     def _deaths(self) -> Iterator[tuple[int, int]]:
         """Count crashes, assuming that a replaced process died in the last round it trained in."""
-        for client, rounds, was_followed in self._processes():
-            if was_followed and rounds:
+        for client, rounds, was_replaced in self._processes():
+            if was_replaced and rounds:
                 yield client, rounds[-1]
 
     def _leftovers(self) -> list[str]:

@@ -100,8 +100,8 @@ def test_the_aggregator_waits_for_its_drained_node_and_resumes(kubectl, nodes, j
         run.until_committed(early(seed))
         home = node_of(run, "aggregator")
         nodes.drain(home)
-        told = run.until_reason("Unschedulable")
-        assert "aggregator" in told or "node" in told
+        message = run.until_reason("Unschedulable")
+        assert "aggregator" in message or "node" in message
         nodes.uncordon(home)
         judge("node of the aggregator drained", run)
 

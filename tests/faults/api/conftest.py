@@ -50,9 +50,11 @@ def judge(campaign: Campaign, request: pytest.FixtureRequest) -> Callable[[Case]
     def ask(case: Case) -> None:
         outcome = campaign.outcome(case)
         before = campaign.outcome(UNDISTURBED[case.job]).evidence
-        told = violations(before, outcome.evidence, ALLOWANCES[case.fault_class]) + outcome.problems
-        count(request.node, case.fault_class, before, outcome.evidence, told, happened=not outcome.missed, where="api")
+        problems = violations(before, outcome.evidence, ALLOWANCES[case.fault_class]) + outcome.problems
+        count(
+            request.node, case.fault_class, before, outcome.evidence, problems, happened=not outcome.missed, where="api"
+        )
         assert outcome.happened, "the fault was not triggered"
-        assert not told, "\n".join([*told, *outcome.happened])
+        assert not problems, "\n".join([*problems, *outcome.happened])
 
     return ask

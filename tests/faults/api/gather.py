@@ -78,8 +78,8 @@ def _texts(run: Run, events: list[Document]) -> Iterator[tuple[str, str]]:
 
 
 def _tokens(run: Run) -> Iterator[tuple[str, str]]:
-    places = {run.namespace, *(operator.own_namespace for operator in run.operators)}
-    for secret in chain.from_iterable(run.cluster.api.list("secrets", place) for place in sorted(places)):
+    namespaces = {run.namespace, *(operator.own_namespace for operator in run.operators)}
+    for secret in chain.from_iterable(run.cluster.api.list("secrets", namespace) for namespace in sorted(namespaces)):
         for key, value in secret["data"].items():
             plain = base64.b64decode(value)
             name = f"{secret['metadata']['name']} {key}"

@@ -132,8 +132,8 @@ class Run:
         """
         proxy = self._stack.enter_context(self.cluster.proxy())
         self.proxies.append(proxy)
-        proxy.before = lambda call: self._meet(call, "before")
-        proxy.after = lambda call: self._meet(call, "after")
+        proxy.before = lambda call: self._intercept(call, "before")
+        proxy.after = lambda call: self._intercept(call, "after")
         forks = self.cluster.forks if is_copy else None
         operators = Operators(self.cluster, self.folder)
         operator = operators.start(self.namespace, proxy=proxy, beside=beside, reach=self._reach, forks=forks)
@@ -169,7 +169,7 @@ class Run:
         """
         self._triggers.append(_Trigger(moment, act, cuts))
 
-    async def _meet(self, call: Call, side: str) -> bool:
+    async def _intercept(self, call: Call, side: str) -> bool:
         due = [trigger for trigger in self._triggers if trigger.is_armed and trigger.moment.is_now(call, side)]
         for trigger in due:
             trigger.is_armed = False

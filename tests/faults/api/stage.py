@@ -18,7 +18,7 @@ from tests.support.cluster.cluster import Cluster, eventually
 from tests.support.repository import ROOT
 
 BUFFER_BYTES = 1 << 22
-HANDS = 64
+MAX_WORKERS = 64
 """Maximum number of faults injected concurrently."""
 
 
@@ -86,7 +86,7 @@ class Stage:
         """Start the environment and clean it up afterwards."""
         with (
             ApiServer.start(folder / "server", assets) as server,
-            ThreadPoolExecutor(HANDS) as hands,
+            ThreadPoolExecutor(MAX_WORKERS) as hands,
         ):
             server.apply(ROOT / "crds")
             server.start_controllers()

@@ -19,7 +19,7 @@ def killed(job, moment):
     )
 
 
-EVERY_ONE = [
+CRASH_POINTS = [
     pytest.param(side, case := killed(job, Moment(of, nth, side)), nth, id=case.key)
     for side in ("before", "after")
     for (job, of), count in REQUESTS.items()
@@ -27,7 +27,7 @@ EVERY_ONE = [
 ]
 
 
-@pytest.mark.parametrize(("side", "case", "nth"), EVERY_ONE)
+@pytest.mark.parametrize(("side", "case", "nth"), CRASH_POINTS)
 def test_an_operator_that_dies_before_or_after_a_request_loses_and_repeats_nothing(judge, side, case, nth):
     judge(case)
 

@@ -46,7 +46,7 @@ def pause_at(moment):
     """Pause the operator with a request in flight until another one has taken over."""
 
     def arm(run):
-        def stand_still():
+        def pause():
             run.operator.process.suspend()
             run.happened.append("the operator stood still, and woke up when another had taken over")
             second = run.start_operator(beside=run.operator)
@@ -55,7 +55,7 @@ def pause_at(moment):
             run.operator.process.resume()
             run.at_end(lambda: no_effect(run, woken))
 
-        run.at(moment, stand_still)
+        run.at(moment, pause)
 
     return arm
 

@@ -59,7 +59,7 @@ async def to_program(url, _folder):
         yield lambda: programs.perform(ReadState(pod=callee(PodRole.AGGREGATOR, url)))
 
 
-async def for_ever(request):
+async def forever(request):
     """Repeat a request that fails, as the reconcile loop does."""
     while True:
         with contextlib.suppress(ApiError, CallError):
@@ -72,7 +72,7 @@ async def test_a_cancel_at_the_time_limit_is_not_lost(requests_to, cancelled_aft
     monkeypatch.setattr(kube, "TRY_SECONDS", LIMIT)
     monkeypatch.setattr(http, "ANSWER_SECONDS", LIMIT)
     async with silent_server() as (url, asked), requests_to(url, tmp_path) as request:
-        task = asyncio.create_task(for_ever(request))
+        task = asyncio.create_task(forever(request))
         await asked.wait()
         asyncio.get_running_loop().call_later(cancelled_after, task.cancel)
         time.sleep(2 * LIMIT)  # noqa: ASYNC251 - holds the loop up, so that both are due in its next turn

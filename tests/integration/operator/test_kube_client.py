@@ -28,7 +28,7 @@ def counted():
 
 
 @asynccontextmanager
-async def meeting(tmp_path, **options):
+async def connected(tmp_path, **options):
     async with serving(HttpApi()) as api:
         REQUESTS.clear()
         login = await log_in(kubeconfig(tmp_path, api.url), None)
@@ -47,7 +47,7 @@ def _fast(monkeypatch):
 
 
 async def test_an_object_is_read_with_our_token(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, FINE)
         assert await client.get(PODS, "lab", "p") == FINE[1]
         [(_, path, headers, _)] = api.requests
@@ -101,7 +101,7 @@ CALLS = [
     ("call", "method", "path", "body", "content"), CALLS, ids=[call[1] + call[2][-8:] for call in CALLS]
 )
 async def test_request_format(tmp_path, call, method, path, body, content):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer(method, path.partition("?")[0], FINE)
         await call(client)
         [(seen_method, seen_path, headers, sent)] = api.requests
@@ -110,7 +110,7 @@ async def test_request_format(tmp_path, call, method, path, body, content):
 
 
 async def test_a_list_is_fetched_in_pages(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         pages = [
             (200, {"metadata": {"continue": "next"}, "items": [{"n": 1}, {"n": 2}]}, {}),
             (200, {"metadata": {}, "items": [{"n": 3}]}, {}),
@@ -123,7 +123,7 @@ async def test_a_list_is_fetched_in_pages(tmp_path):
 
 
 async def test_an_expired_list_restarts(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer(
             "GET",
             "/api/v1/pods",
@@ -135,7 +135,7 @@ async def test_an_expired_list_restarts(tmp_path):
 
 
 async def test_no_more_is_fetched_than_was_asked_for(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", "/api/v1/pods", (200, {"metadata": {"continue": "next"}, "items": [{"n": 1}]}, {}))
         assert len(await client.list(PODS, None, limit=1)) == 1
         assert len(api.requests) == 1
@@ -143,14 +143,14 @@ async def test_no_more_is_fetched_than_was_asked_for(tmp_path):
 
 @pytest.mark.parametrize("code", [429, 500, 502, 503, 504])
 async def test_transient_errors_are_retried(tmp_path, code):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, status(code), status(code), FINE)
         assert await client.get(PODS, "lab", "p") == FINE[1]
         assert counted() == {("get", str(code)): 2, ("get", "200"): 1}
 
 
 async def test_retry_after_is_honoured(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, (429, {}, {"Retry-After": "1"}), FINE)
         began = time.monotonic()
         await client.get(PODS, "lab", "p")
@@ -158,7 +158,7 @@ async def test_retry_after_is_honoured(tmp_path):
 
 
 async def test_an_unanswered_request_eventually_fails(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, status(503, message="the server is shutting down"))
         with pytest.raises(ApiUnavailableError, match=f"GET {POD}: the server is shutting down"):
             await client.get(PODS, "lab", "p")
@@ -171,7 +171,7 @@ async def test_a_hanging_server_times_out(tmp_path, monkeypatch):
     async def hang(_):
         await asyncio.sleep(30)
 
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, hang)
         with pytest.raises(ApiUnavailableError):
             await client.get(PODS, "lab", "p")
@@ -197,14 +197,14 @@ async def test_a_truncated_response_is_retried(tmp_path):
     async def whole(_):
         return web.json_response(FINE[1])
 
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, cut, whole)
         assert await client.get(PODS, "lab", "p") == FINE[1]
 
 
 @pytest.mark.parametrize("code", [400, 403, 409, 422])
 async def test_a_rejection_is_not_retried(tmp_path, code):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, status(code, "Why", "in the server's words"))
         with pytest.raises(ApiRefusedError, match="in the server's words") as caught:
             await client.get(PODS, "lab", "p")
@@ -214,7 +214,7 @@ async def test_a_rejection_is_not_retried(tmp_path, code):
 
 
 async def test_a_missing_object_is_none(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, status(404, "NotFound", "there is none"))
         assert await client.get(PODS, "lab", "p") is None
         assert len(api.requests) == 1
@@ -224,21 +224,21 @@ async def test_a_rejection_without_a_message_names_the_request(tmp_path):
     async def gateway(_):
         return web.Response(status=403, body=b"<html>Forbidden</html>")
 
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, gateway)
         with pytest.raises(ApiRefusedError, match=f"GET {POD}: status 403"):
             await client.get(PODS, "lab", "p")
 
 
 async def test_a_token_that_is_no_longer_accepted_is_read_again(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, status(401), FINE)
         assert await client.get(PODS, "lab", "p") == FINE[1]
         assert counted() == {("get", "401"): 1, ("get", "200"): 1}
 
 
 async def test_a_token_that_is_never_accepted_is_reported(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, status(401, "Unauthorized", "Unauthorized"))
         with pytest.raises(ApiRefusedError) as caught:
             await client.get(PODS, "lab", "p")
@@ -257,14 +257,14 @@ async def test_concurrent_requests_are_limited(tmp_path):
         under_way -= 1
         return web.json_response({})
 
-    async with meeting(tmp_path, at_once=3) as (api, client):
+    async with connected(tmp_path, at_once=3) as (api, client):
         api.answer("GET", POD, slow)
         await asyncio.gather(*(client.get(PODS, "lab", "p") for _ in range(12)))
         assert most == 3
 
 
 async def test_names_cannot_lead_elsewhere(tmp_path):
-    async with meeting(tmp_path) as (api, client):
+    async with connected(tmp_path) as (api, client):
         assert await client.get(PODS, "lab", "p?x=1#y") is None
         assert "%3F" in api.requests[0][1]
 

@@ -29,7 +29,7 @@ async def eventually(look, seconds=20):
             await asyncio.sleep(0.02)
 
 
-class Heard:
+class Recorder:
     def __init__(self):
         self.jobs, self.pods, self.lists = [], [], 0
         self.documents = []
@@ -47,7 +47,7 @@ class Heard:
 
 @asynccontextmanager
 async def watching(tmp_path, api, **options):
-    heard = Heard()
+    heard = Recorder()
     loop = asyncio.get_running_loop()
     config = kubeconfig(tmp_path, api.url)
     supervisor = SimpleNamespace(on_event=heard.job, on_pod=heard.pod, listed_again=heard.listed)

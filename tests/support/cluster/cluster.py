@@ -96,7 +96,7 @@ class Cluster:
         """Merge something into a job's spec."""
         return self.api.patch("federatedjobs", namespace, name, {"spec": spec})
 
-    def mend(self, namespace: str, name: str, **group: Any) -> None:
+    def fix_group(self, namespace: str, name: str, **group: Any) -> None:
         """Suspend a job, change its clients' pod settings, and resume it."""
         self.change(namespace, name, suspend=True)
         self.until_phase(namespace, name, "Suspended")
@@ -131,8 +131,8 @@ class Cluster:
         """Wait for a reason, of the phase or of a condition; return the condition, or the status."""
 
         def look(status: Document) -> Document | None:
-            told = [*status.get("conditions", []), status]
-            return next((item for item in told if item.get("reason") == reason), None)
+            candidates = [*status.get("conditions", []), status]
+            return next((item for item in candidates if item.get("reason") == reason), None)
 
         return self.until(namespace, name, look, f"reason {reason}", seconds)
 

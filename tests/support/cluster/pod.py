@@ -24,13 +24,13 @@ from tests.support.cluster.podstatus import (
 )
 from tests.support.cluster.programs import (
     MissingReferenceError,
-    Place,
     Process,
+    Sandbox,
     answers,
     environment,
     exit_code,
-    last_words,
     secret_names,
+    termination_message,
 )
 
 Document = dict[str, Any]
@@ -114,7 +114,7 @@ class PodLife:
         self._status = PodStatus(containers=pod["spec"]["containers"])
         self._deleting = asyncio.Event()
         self._process: Process | None = None
-        self._place: Place | None = None
+        self._sandbox: Sandbox | None = None
         self._lost = False
         self._life: asyncio.Task[None] | None = None
         self.update(pod)
@@ -207,12 +207,12 @@ class PodLife:
 
     async def _schedule(self) -> None:
         """Wait for a node, and report why the pod is unschedulable."""
-        said = None
+        last_problem = None
         while problem := await self._unschedulable():
-            if problem != said:
+            if problem != last_problem:
                 self._status.condition("PodScheduled", holds=False, reason="Unschedulable", message=problem)
                 await self._report()
-                said = problem
+                last_problem = problem
             await asyncio.sleep(LOOK_SECONDS)
 
     async def _unschedulable(self) -> str | None:
@@ -248,10 +248,10 @@ class PodLife:
         status.condition("Initialized", holds=True)
         status.condition("PodReadyToStartContainers", holds=False)
         status.ip, status.started = self._node.addresses.next(), now()
-        self._place = await self._make_place(status.ip)
+        self._sandbox = await self._make_sandbox(status.ip)
         await self._report()
 
-    async def _make_place(self, address: str) -> Place:
+    async def _make_sandbox(self, address: str) -> Sandbox:
         """Create a folder for the pod and a persistent one for each claim."""
         folder = self._node.folder / "pods" / f"{self.key[0]}-{self.key[1]}-{self._uid[:8]}"
         folder.mkdir(parents=True)
@@ -264,7 +264,7 @@ class PodLife:
                 bound = {"status": {"phase": "Bound"}}
                 await self._node.call("PATCH", path("persistentvolumeclaims", self.key[0], name, "status"), bound)
         mounts = self._status.containers[0].get("volumeMounts", [])
-        return Place(
+        return Sandbox(
             folder=folder,
             address=address,
             numba_cache=self._node.numba_cache,
@@ -285,9 +285,9 @@ class PodLife:
 
     async def _run_once(self, container: Document) -> bool:
         """Run the program until it exits, and return whether to restart it."""
-        place = self._place
-        assert place is not None
-        self._process = await self._node.launch(container, await self._environment(container, place), place)
+        sandbox = self._sandbox
+        assert sandbox is not None
+        self._process = await self._node.launch(container, await self._environment(container, sandbox), sandbox)
         began = now()
         self._status.state = {"running": {"startedAt": began}}
         self._status.phase = "Running"
@@ -297,7 +297,7 @@ class PodLife:
             code = exit_code(await self._process.wait())
         finally:
             await _cancelled(probing)
-        end = terminated(code, "Error" if code else "Completed", last_words(container, place, code), began)
+        end = terminated(code, "Error" if code else "Completed", termination_message(container, sandbox, code), began)
         if self._restarts(code):
             self._status.ready = False
             self._status.last = end
@@ -305,14 +305,14 @@ class PodLife:
         await self._report_end(end, succeeded=code == 0)
         return False
 
-    async def _environment(self, container: Document, place: Place) -> dict[str, str]:
+    async def _environment(self, container: Document, sandbox: Sandbox) -> dict[str, str]:
         while True:
             secrets = {}
             for name in secret_names(container):
                 with suppress(Removed):
                     secrets[name] = await self._node.call("GET", path("secrets", self.key[0], name))
             try:
-                values = environment(container, secrets, place)
+                values = environment(container, secrets, sandbox)
                 return {name: await self._resolved(value) for name, value in values.items()}
             except MissingReferenceError as error:
                 self._status.state = waiting("CreateContainerConfigError", str(error))

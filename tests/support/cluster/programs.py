@@ -33,7 +33,7 @@ class MissingReferenceError(Exception):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class Sandbox:
     """The local address and folders of a pod."""
 
     folder: Path
@@ -64,28 +64,28 @@ class Place:
         return value
 
 
-def environment(container: Document, secrets: dict[str, Document], place: Place) -> dict[str, str]:
+def environment(container: Document, secrets: dict[str, Document], sandbox: Sandbox) -> dict[str, str]:
     """Build the environment of a container's process.
 
     Args:
         container: The container from the pod's spec.
         secrets: The Secrets that were found, by name.
-        place: The pod's local address and folders.
+        sandbox: The pod's local address and folders.
 
     Raises:
         MissingReferenceError: A reference is missing. Carries the kubelet's message.
     """
     values = {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
     for item in container.get("env", []):
-        values[item["name"]] = place.localised(_value(item, secrets))
-    home = place.folder / "home"
+        values[item["name"]] = sandbox.localised(_value(item, secrets))
+    home = sandbox.folder / "home"
     home.mkdir(exist_ok=True)
     return values | {
-        "FEDJOB_HOST": place.address,
-        "FEDJOB_TERMINATION_LOG": str(place.termination_log),
+        "FEDJOB_HOST": sandbox.address,
+        "FEDJOB_TERMINATION_LOG": str(sandbox.termination_log),
         "FEDJOB_LIFELINE": "stdin",
         "HOME": str(home),
-        "NUMBA_CACHE_DIR": str(place.numba_cache),
+        "NUMBA_CACHE_DIR": str(sandbox.numba_cache),
         "PYTHONUNBUFFERED": "1",
     }
 
@@ -109,22 +109,22 @@ def _value(item: Document, secrets: dict[str, Document]) -> str:
     return base64.b64decode(data).decode()
 
 
-Launch = Callable[[Document, dict[str, str], Place], Awaitable[Process]]
-"""Starts a container's program, given its environment and `Place`."""
+Launch = Callable[[Document, dict[str, str], Sandbox], Awaitable[Process]]
+"""Starts a container's program, given its environment and `Sandbox`."""
 
 
-async def start(container: Document, variables: dict[str, str], place: Place) -> Process:
+async def start(container: Document, variables: dict[str, str], sandbox: Sandbox) -> Process:
     """Start a container's program. It never outlives this process."""
-    place.termination_log.write_bytes(b"")
+    sandbox.termination_log.write_bytes(b"")
     command = [sys.executable, "-P", "-m", MODULES[container["name"]]]
-    with place.log.open("ab") as log:
+    with sandbox.log.open("ab") as log:
         return await asyncio.create_subprocess_exec(
             *command,
             stdin=subprocess.PIPE,
             stdout=log,
             stderr=log,
             env=variables,
-            cwd=place.folder,
+            cwd=sandbox.folder,
             start_new_session=True,
         )
 
@@ -132,11 +132,11 @@ async def start(container: Document, variables: dict[str, str], place: Place) ->
 def forked(server: ForkServer) -> Launch:
     """Fork programs from a preloaded process."""
 
-    async def start_fork(container: Document, variables: dict[str, str], place: Place) -> Process:
-        place.termination_log.write_bytes(b"")
+    async def start_fork(container: Document, variables: dict[str, str], sandbox: Sandbox) -> Process:
+        sandbox.termination_log.write_bytes(b"")
         name = container["name"]
-        order = Order(name=name, module=MODULES[name], arguments=(), environment=variables, folder=str(place.folder))
-        with place.log.open("ab") as log:
+        order = Order(name=name, module=MODULES[name], arguments=(), environment=variables, folder=str(sandbox.folder))
+        with sandbox.log.open("ab") as log:
             return await server.start(order, log)
 
     return start_fork
@@ -147,12 +147,12 @@ def exit_code(code: int) -> int:
     return code if code >= 0 else 128 - code
 
 
-def last_words(container: Document, place: Place, code: int) -> str:
+def termination_message(container: Document, sandbox: Sandbox, code: int) -> str:
     """Return the termination message, falling back to the log tail if the pod requests that."""
-    words = place.termination_log.read_bytes()
-    if not words and code != 0 and container.get("terminationMessagePolicy") == "FallbackToLogsOnError":
-        words = place.log.read_bytes()[-LOG_TAIL_BYTES:]
-    return words[:MESSAGE_BYTES].decode(errors="replace")
+    content = sandbox.termination_log.read_bytes()
+    if not content and code != 0 and container.get("terminationMessagePolicy") == "FallbackToLogsOnError":
+        content = sandbox.log.read_bytes()[-LOG_TAIL_BYTES:]
+    return content[:MESSAGE_BYTES].decode(errors="replace")
 
 
 async def answers(session: aiohttp.ClientSession, url: str) -> bool:

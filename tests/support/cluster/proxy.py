@@ -167,7 +167,7 @@ LATE_TURNS = 5
 
 Spoil = Callable[[Call], int | None]
 """Called before a request is forwarded (with ``code`` 0). Returns a status to respond with instead, or ``None``."""
-Meet = Callable[[Call], Awaitable[bool]]
+Hook = Callable[[Call], Awaitable[bool]]
 """Async hook for a request or response, which is dropped unless the hook returns true."""
 
 
@@ -199,9 +199,9 @@ class Proxy:
         self.spoil: Spoil = lambda _: None
         self.retry_after_seconds: int | None = None
         """Retry-After value of injected error responses."""
-        self.before: Meet = let_pass
+        self.before: Hook = let_pass
         """Hook called before each request, except watches, is forwarded."""
-        self.after: Meet = let_pass
+        self.after: Hook = let_pass
         """Hook called before each response is returned."""
         self.streams = Streams()
         """Watch event streams."""
@@ -320,7 +320,7 @@ class Proxy:
         call = self._numbered(call_of(request, body))
         if (code := self.spoil(call)) is not None:
             self.refused += 1
-            return self._spoilt(code)
+            return self._error_response(code)
         if is_watch(request):
             return await self._watch(request)
         if not await self.before(call):
@@ -340,7 +340,7 @@ class Proxy:
         self.numbered[kind] += 1
         return replace(call, nth=self.numbered[kind])
 
-    def _spoilt(self, code: int) -> web.Response:
+    def _error_response(self, code: int) -> web.Response:
         after = self.retry_after_seconds
         headers = {} if after is None else {"Retry-After": str(after)}
         status = {"kind": "Status", "status": "Failure", "code": code, "message": "spoilt"}

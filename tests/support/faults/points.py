@@ -132,14 +132,14 @@ def arm(module: str, environment: Mapping[str, str]) -> None:
         return
     kind, name = _program(module, environment)
     faults = enumerate(Fault(**fault) for fault in json.loads(environment.get(FAULTS_VARIABLE, "[]")))
-    charges = [Charge(fault, Path(folder) / f"fuse-{number}") for number, fault in faults if fault.program == name]
+    armed = [ArmedFault(fault, Path(folder) / f"fuse-{number}") for number, fault in faults if fault.program == name]
     notes = Notes(Path(folder), name)
-    _Calls("start", False, notes, charges).begin()
+    _Calls("start", False, notes, armed).begin()
     if kind == OPERATOR:
         _prepare_operator(notes)
     for point, where in POINTS.items():
         if where.program == kind:
-            _wrap(where.where, _Calls(point, where.flushes, notes, charges))
+            _wrap(where.where, _Calls(point, where.flushes, notes, armed))
 
 
 JOB_KEY_BYTES: Final = 32
@@ -202,36 +202,36 @@ def _program(module: str, environment: Mapping[str, str]) -> tuple[str, str]:
     return name, name
 
 
-class Charge:
+class ArmedFault:
     """A fault that waits for its call.
 
     Args:
         fault: The fault to inject.
-        fuse: File with one byte for each time that it happened.
+        counter_file: File with one byte for each time that it happened.
     """
 
-    def __init__(self, fault: Fault, fuse: Path) -> None:
+    def __init__(self, fault: Fault, counter_file: Path) -> None:
         self.fault = fault
-        self._fuse = fuse
+        self._counter_file = counter_file
 
     def is_due(self, nth: int, when: Collection[str]) -> bool:
         """Return whether the fault is due in this call, in one of the given modes."""
-        burnt = self._fuse.stat().st_size if self._fuse.exists() else 0
+        triggered = self._counter_file.stat().st_size if self._counter_file.exists() else 0
         is_now = self.fault.nth <= nth < self.fault.nth + self.fault.calls
-        return self.fault.when in when and is_now and burnt < self.fault.times
+        return self.fault.when in when and is_now and triggered < self.fault.times
 
-    def burn(self) -> None:
+    def record(self) -> None:
         """Record that the fault triggered."""
-        with self._fuse.open("ab") as file:
+        with self._counter_file.open("ab") as file:
             file.write(b".")
 
-    def strike(self) -> None:
+    def trigger(self) -> None:
         """Trigger the fault.
 
         Raises:
             OSError: The fault is an injected I/O error.
         """
-        self.burn()
+        self.record()
         if self.fault.action == "kill":
             os.kill(os.getpid(), signal.SIGKILL)
         elif self.fault.action == "stop":
@@ -244,28 +244,28 @@ class Charge:
 class _Calls:
     """Counts the calls of one point and triggers the faults that are due."""
 
-    def __init__(self, point: str, flushes: bool, notes: Notes, charges: list[Charge]) -> None:
+    def __init__(self, point: str, flushes: bool, notes: Notes, armed_faults: list[ArmedFault]) -> None:
         self._point = point
         self.flushes = flushes
         self.notes = notes
-        self._charges = [charge for charge in charges if charge.fault.point == point]
+        self._armed_faults = [armed for armed in armed_faults if armed.fault.point == point]
         self._count = 0
 
     def begin(self) -> int:
         """Count a new call and return its number."""
         self._count += 1
         self.notes.add(point=self._point, nth=self._count)
-        self.strike(self._count, "before")
+        self.trigger(self._count, "before")
         return self._count
 
-    def due(self, nth: int, *when: str) -> Charge | None:
+    def due(self, nth: int, *when: str) -> ArmedFault | None:
         """Return a fault that is due in this call, in one of the given modes."""
-        return next((charge for charge in self._charges if charge.is_due(nth, when)), None)
+        return next((armed for armed in self._armed_faults if armed.is_due(nth, when)), None)
 
-    def strike(self, nth: int, when: str) -> None:
+    def trigger(self, nth: int, when: str) -> None:
         """Trigger any fault that is due before or after a call."""
-        if charge := self.due(nth, when):
-            charge.strike()
+        if armed := self.due(nth, when):
+            armed.trigger()
 
 
 def _wrap(where: str, calls: _Calls) -> None:
@@ -286,14 +286,14 @@ def _wrap(where: str, calls: _Calls) -> None:
 def _plain(original: Callable[..., Any], calls: _Calls) -> Callable[..., Any]:
     def call(*arguments: Any, **named: Any) -> Any:
         nth = calls.begin()
-        if charge := calls.due(nth, "half"):
+        if armed := calls.due(nth, "half"):
             write, block = arguments  # only block writes can be partial
             original(write, memoryview(block)[: len(block) // 2])
-            charge.strike()
+            armed.trigger()
         try:
             return original(*arguments, **named)
         finally:
-            calls.strike(nth, "after")
+            calls.trigger(nth, "after")
 
     return call
 
@@ -301,14 +301,14 @@ def _plain(original: Callable[..., Any], calls: _Calls) -> Callable[..., Any]:
 def _asynchronous(original: Callable[..., Awaitable[Any]], calls: _Calls) -> Callable[..., Awaitable[Any]]:
     async def call(*arguments: Any, **named: Any) -> Any:
         nth = calls.begin()
-        if charge := calls.due(nth, *AROUND):
-            return await AROUND[charge.fault.when](charge, calls.notes, original, arguments, named)
+        if armed := calls.due(nth, *AROUND):
+            return await AROUND[armed.fault.when](armed, calls.notes, original, arguments, named)
         try:
             return await original(*arguments, **named)
         finally:
             if calls.due(nth, "after"):
                 await _flush(calls.flushes)
-            calls.strike(nth, "after")
+            calls.trigger(nth, "after")
 
     return call
 
@@ -323,38 +323,38 @@ async def _flush(is_needed: bool) -> None:
 Original = Callable[..., Awaitable[Any]]
 
 
-async def _half(charge: Charge, _notes: Notes, _original: Original, arguments: Any, _named: Any) -> None:
+async def _half(armed: ArmedFault, _notes: Notes, _original: Original, arguments: Any, _named: Any) -> None:
     """Send half of an update, then die."""
     blocks, writer = arguments
     for block in blocks._value:
         await writer.write(block[: len(block) // 2])
     await _flush(is_needed=True)
-    charge.strike()
+    armed.trigger()
 
 
-async def _twice(charge: Charge, notes: Notes, original: Original, arguments: Any, named: Any) -> None:
+async def _twice(armed: ArmedFault, notes: Notes, original: Original, arguments: Any, named: Any) -> None:
     """Send an update, and once more when it was accepted."""
-    charge.burn()
+    armed.record()
     await original(*arguments, **named)
     await _refused(notes, "upload again", original(*arguments, **named))
 
 
-async def _older(charge: Charge, notes: Notes, original: Original, arguments: Any, named: Any) -> None:
+async def _older(armed: ArmedFault, notes: Notes, original: Original, arguments: Any, named: Any) -> None:
     """Send an update for the previous attempt, if any, then for the current one."""
-    transfer, target, parcel = arguments
+    transfer, target, update = arguments
     if target.attempt == 1:
         await original(*arguments, **named)
         return
-    charge.burn()
+    armed.record()
     older = target.model_copy(update={"attempt": target.attempt - 1})
-    await _refused(notes, "upload for the attempt before", original(transfer, older, parcel, **named))
+    await _refused(notes, "upload for the attempt before", original(transfer, older, update, **named))
     await original(*arguments, **named)
 
 
-async def _late(charge: Charge, notes: Notes, original: Original, arguments: Any, named: Any) -> None:
+async def _late(armed: ArmedFault, notes: Notes, original: Original, arguments: Any, named: Any) -> None:
     """Send an update after its round is committed, ignoring any commands received in between."""
-    transfer, target, parcel = arguments
-    charge.burn()
+    transfer, target, update = arguments
+    armed.record()
     server, _, number = target.upload_url.partition("/updates/")[0].partition("/v1/rounds/")
     model = f"{server}{model_path(int(number))}"
 
@@ -364,7 +364,7 @@ async def _late(charge: Charge, notes: Notes, original: Original, arguments: Any
                 if response.status == HTTPStatus.OK:
                     break
             await asyncio.sleep(LOOK_SECONDS)
-        await _refused(notes, "upload when the round was closed", original(transfer, target, parcel, seconds=30.0))
+        await _refused(notes, "upload when the round was closed", original(transfer, target, update, seconds=30.0))
 
     sending = asyncio.create_task(send_late())
     _SENDING.add(sending)

@@ -114,20 +114,20 @@ def test_stored_checkpoints_are_found_again(tmp_path):
 # Crashes
 
 
-class Photographer(Disk):
+class SnapshotDisk(Disk):
     """Snapshots the folder before and after each operation to simulate a crash at that point."""
 
-    def __init__(self, folder, album):
-        self.folder, self.album, self.count = folder, album, 0
+    def __init__(self, folder, snapshot_dir):
+        self.folder, self.snapshot_dir, self.count = folder, snapshot_dir, 0
 
-    def photograph(self):
-        shutil.copytree(self.folder, self.album / f"{self.count:03d}", ignore=shutil.ignore_patterns(".lock"))
+    def snapshot(self):
+        shutil.copytree(self.folder, self.snapshot_dir / f"{self.count:03d}", ignore=shutil.ignore_patterns(".lock"))
         self.count += 1
 
     def around(self, operation, *arguments):
-        self.photograph()
+        self.snapshot()
         operation(*arguments)
-        self.photograph()
+        self.snapshot()
 
     def sync(self, descriptor):
         self.around(super().sync, descriptor)
@@ -140,26 +140,26 @@ class Photographer(Disk):
 
 
 def test_a_crash_at_any_operation_leaves_the_previous_or_the_next_round(tmp_path):
-    folder, album = tmp_path / "folder", tmp_path / "album"
-    album.mkdir()
+    folder, snapshot_dir = tmp_path / "folder", tmp_path / "snapshots"
+    snapshot_dir.mkdir()
     store = opened(folder)
     store.claim("job", 1)
     commit(store, 0)
     commit(store, 1, evaluated=True, best=True)
-    store._disk = store.log._disk = Photographer(folder, album)
+    store._disk = store.log._disk = SnapshotDisk(folder, snapshot_dir)
     old = store.manifest.committed
     new = commit(store, 2, evaluated=True, best=True)
     store.close()
-    photographs = sorted(album.iterdir())
-    assert len(photographs) > 20
+    snapshots = sorted(snapshot_dir.iterdir())
+    assert len(snapshots) > 20
     seen = []
-    for photograph in photographs:
-        survivor = opened(photograph)
+    for snapshot in snapshots:
+        survivor = opened(snapshot)
         record = survivor.record
         assert record.digest in {old.digest, new.digest}
         assert survivor.log.last_round in {record.round - 1, record.round}
-        assert all(name.endswith(".safetensors") for name in files(photograph))
-        assert not (photograph / "manifest.json.tmp").exists()
+        assert all(name.endswith(".safetensors") for name in files(snapshot))
+        assert not (snapshot / "manifest.json.tmp").exists()
         closed = survivor.log.last_round == record.round
         assert (record.metrics is not None) == closed
         assert not closed or survivor.manifest.best.digest == record.digest

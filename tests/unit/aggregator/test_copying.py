@@ -90,7 +90,7 @@ def a_folder(path, *values, term=1, best=(2,), close=True):
     return path
 
 
-BEGINNINGS = {
+INITIAL_STATES = {
     "empty": a_folder,
     "a round behind": lambda path: a_folder(path, *range(ROUNDS - 1)),
     "a round behind, its record open": lambda path: a_folder(path, *range(ROUNDS - 1), close=False),
@@ -112,7 +112,7 @@ def leader(tmp_path_factory):
 
 
 @contextmanager
-def standing_by(folder, disk=None):
+def standby_store(folder, disk=None):
     store = open_replica(folder, disk, job_uid="job")
     try:
         yield store
@@ -122,7 +122,7 @@ def standing_by(folder, disk=None):
 
 def copy(folder, leader):
     """Copy twice, check that the second copy writes nothing, and return the stored state."""
-    with standing_by(folder) as store:
+    with standby_store(folder) as store:
         peer = LocalPeer(leader)
         store.copy(peer, peer.holdings())
         store._disk = store.log._disk = CrashingDisk(0)
@@ -137,14 +137,14 @@ def content(store):
     return store.newest, log, manifest.best, files.get(f"round-{ROUNDS - 1:06d}.safetensors")
 
 
-@pytest.mark.parametrize("beginning", BEGINNINGS)
-def test_after_a_crash_at_any_operation_the_folder_opens_and_is_copied_again(beginning, leader, tmp_path):
-    template = BEGINNINGS[beginning](tmp_path / "template")
+@pytest.mark.parametrize("initial_state", INITIAL_STATES)
+def test_after_a_crash_at_any_operation_the_folder_opens_and_is_copied_again(initial_state, leader, tmp_path):
+    template = INITIAL_STATES[initial_state](tmp_path / "template")
     for operations in range(200):
         folder = tmp_path / f"after-{operations}"
         shutil.copytree(template, folder)
         disk = CrashingDisk(10_000)
-        with standing_by(folder, disk) as store:
+        with standby_store(folder, disk) as store:
             disk.left = operations
             peer = LocalPeer(leader)
             try:
@@ -162,7 +162,7 @@ def test_after_a_crash_at_any_operation_the_folder_opens_and_is_copied_again(beg
 
 
 def test_a_standby_keeps_the_best_model_that_its_leader_lost(leader, tmp_path):
-    with standing_by(a_folder(tmp_path / "standby", *range(ROUNDS))) as store:
+    with standby_store(a_folder(tmp_path / "standby", *range(ROUNDS))) as store:
         peer = LocalPeer(leader)
         store.copy(peer, peer.holdings().model_copy(update={"best": None}))
         assert store.manifest.best == leader.manifest.best
@@ -175,7 +175,7 @@ def test_a_failed_transfer_leaves_nothing_behind(leader, tmp_path):
             raise PeerError("another digest arrived")
 
     folder = a_folder(tmp_path / "standby", *range(ROUNDS - 1))
-    with standing_by(folder) as store:
+    with standby_store(folder) as store:
         before = store.newest
         with pytest.raises(PeerError):
             store.copy(Liar(leader), LocalPeer(leader).holdings())

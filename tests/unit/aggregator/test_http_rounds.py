@@ -159,7 +159,7 @@ async def test_a_full_disk_refuses_a_claim_and_an_evaluation_until_there_is_room
 
 
 async def test_a_round_opens_with_the_maximum_number_of_participants(tmp_path):
-    longest = [{"client": 1_000_000 - place, "name": f"{place:x>253}"} for place in range(MAX_PARTICIPANTS)]
+    longest = [{"client": 1_000_000 - index, "name": f"{index:x>253}"} for index in range(MAX_PARTICIPANTS)]
     counts = {"clientsPerRound": MAX_PARTICIPANTS, "minReports": MAX_PARTICIPANTS}
     assert MAX_PARTICIPANTS == MAX_CLIENTS
     async with running(tmp_path) as api:

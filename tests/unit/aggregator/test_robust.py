@@ -125,9 +125,9 @@ async def test_the_model_matches_the_paper_and_rejected_clients_are_listed(name,
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_the_order_of_arrival_does_not_matter(name, tmp_path):
     updates = deltas()
-    calm, _ = await train(tmp_path / "calm", strategy(name), updates)
+    baseline, _ = await train(tmp_path / "calm", strategy(name), updates)
     again, _ = await train(tmp_path / "again", strategy(name), updates, order=(6, 2, 0, 5, 1, 4, 3))
-    assert (again["digest"], again["judgements"]) == (calm["digest"], calm["judgements"])
+    assert (again["digest"], again["judgements"]) == (baseline["digest"], baseline["judgements"])
 
 
 async def test_ties_are_broken_by_client_index(tmp_path):
@@ -137,7 +137,7 @@ async def test_ties_are_broken_by_client_index(tmp_path):
 
 async def test_a_killed_aggregator_repeats_the_round_with_the_same_result(tmp_path):
     updates = deltas()
-    calm, _ = await train(tmp_path / "calm", strategy("MultiKrum"), updates)
+    baseline, _ = await train(tmp_path / "calm", strategy("MultiKrum"), updates)
     folder = tmp_path / "killed"
     async with running(folder, boot_id="first") as api:
         await api.initialise(MODEL)
@@ -148,7 +148,7 @@ async def test_a_killed_aggregator_repeats_the_round_with_the_same_result(tmp_pa
     assert sorted(path.name for path in (folder / "checkpoints").iterdir()) == ["round-000000.safetensors"]
     async with running(folder, boot_id="second") as api:
         again = (await commit(api, updates, strategy=strategy("MultiKrum"), attempt=2))["record"]
-    assert again["digest"] == calm["digest"]
+    assert again["digest"] == baseline["digest"]
 
 
 async def test_an_abandoned_attempt_frees_its_disk_space(api, tmp_path):
@@ -178,11 +178,11 @@ async def test_a_full_spool_disk_ends_the_attempt_with_a_reason(api, monkeypatch
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_little_memory_gives_the_same_model(name, tmp_path, monkeypatch):
     updates = deltas()
-    calm, change = await train(tmp_path / "calm", strategy(name), updates)
+    baseline, change = await train(tmp_path / "calm", strategy(name), updates)
     monkeypatch.setattr("fedjob_aggregator.aggregation.folding.VALUES_IN_MEMORY", 3 * CLIENTS)
     again, blockwise = await train(tmp_path / "again", strategy(name), updates)
     assert blockwise == pytest.approx(change, abs=1e-12)
-    assert [item["client"] for item in again["judgements"]] == [item["client"] for item in calm["judgements"]]
+    assert [item["client"] for item in again["judgements"]] == [item["client"] for item in baseline["judgements"]]
 
 
 def test_the_working_set_is_bounded_for_any_number_of_updates(tmp_path):
@@ -244,10 +244,10 @@ async def test_the_norm_has_the_same_bits_in_any_order_of_tensors_and_wherever_i
     monkeypatch.setattr("fedjob_aggregator.uploads.SMALL_BODY_BYTES", 0)
     monkeypatch.setattr("fedjob_aggregator.http.server.SMALL_BODY_BYTES", 0)
     updates = deltas(clients=3, flipped=())
-    calm, _ = await clipped(tmp_path / "calm", 0.5, updates)
+    baseline, _ = await clipped(tmp_path / "calm", 0.5, updates)
     disk, _ = await clipped(tmp_path / "disk", 0.5, updates, settings={"staging_bytes": 0})
-    assert disk["digest"] == calm["digest"]
-    assert len(calm["judgements"]) == 3
+    assert disk["digest"] == baseline["digest"]
+    assert len(baseline["judgements"]) == 3
 
 
 async def test_clipping_works_with_a_server_optimizer(tmp_path):
@@ -326,7 +326,7 @@ def _offered(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("name", "parameters", "told"),
+    ("name", "parameters", "message"),
     [
         ("Broken", {"how": "refuses"}, "strategy Broken: how: must not be 'refuses'"),
         ("Broken", {"how": "crashes"}, "cannot be created: ZeroDivisionError: of its own"),
@@ -337,10 +337,10 @@ def _offered(monkeypatch):
         ("Missing", {}, "strategy 'Missing' is not known here: Broken, FedAdagrad"),
     ],
 )
-def test_a_strategy_that_cannot_be_created_is_rejected_by_name(name, parameters, told):
+def test_a_strategy_that_cannot_be_created_is_rejected_by_name(name, parameters, message):
     with pytest.raises(Refusal) as caught:
         load(StrategySettings(name=name, parameters=parameters))
-    assert told in caught.value.detail
+    assert message in caught.value.detail
 
 
 def test_a_package_cannot_override_a_built_in_strategy(monkeypatch):
@@ -349,7 +349,7 @@ def test_a_package_cannot_override_a_built_in_strategy(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("how", "told"),
+    ("how", "message"),
     [
         ("selects nobody", "Broken selected [] of 2 updates"),
         ("returns nothing", "strategy Broken raised AttributeError"),
@@ -358,7 +358,7 @@ def test_a_package_cannot_override_a_built_in_strategy(monkeypatch):
         ("is narrow", "Broken returned float32 of shape (2,), not 2 float64 values"),
     ],
 )
-async def test_a_strategy_that_breaks_its_contract_harms_no_model_and_is_reported(how, told, tmp_path):
+async def test_a_strategy_that_breaks_its_contract_harms_no_model_and_is_reported(how, message, tmp_path):
     async with running(tmp_path) as api:
         await api.initialise(MODEL)
         await api.open(1, strategy={"name": "Broken", "parameters": {"how": how}}, clients=2, minReports=2)
@@ -367,7 +367,7 @@ async def test_a_strategy_that_breaks_its_contract_harms_no_model_and_is_reporte
         view = await api.wait(1)
         assert view["state"] == "Abandoned"
         assert [item["reason"] for item in view["failed"]] == ["StrategyFailed"] * 2
-        assert told in view["failed"][0]["message"]
+        assert message in view["failed"][0]["message"]
         assert await unlinked_files(api) == []
         assert sorted(path.name for path in (tmp_path / "checkpoints").iterdir()) == ["round-000000.safetensors"]
         assert (await api.get("/v1/state"))["committed"]["round"] == 0

@@ -98,10 +98,10 @@ async def test_the_model_matches_the_paper(name, tmp_path):
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_the_optimizer_resumes_after_a_restart_in_any_arrival_order(name, tmp_path):
     strategy = {"name": name, "parameters": STRATEGIES[name]}
-    calm, _ = await train(tmp_path / "calm", strategy, ROUNDS)
+    baseline, _ = await train(tmp_path / "calm", strategy, ROUNDS)
     await train(tmp_path / "stopped", strategy, 2, order=(2, 0, 1))
     again, _ = await train(tmp_path / "stopped", strategy, ROUNDS, first=3, boot_id="another", order=(1, 2, 0))
-    assert [record["digest"] for record in again] == [record["digest"] for record in calm[2:]]
+    assert [record["digest"] for record in again] == [record["digest"] for record in baseline[2:]]
 
 
 async def test_the_state_is_a_file_whose_digest_the_checkpoint_holds(tmp_path):
@@ -174,17 +174,17 @@ async def test_blockwise_processing_of_large_models_gives_the_same_result(api):
 
 
 @pytest.mark.parametrize(
-    ("strategy", "told"),
+    ("strategy", "message"),
     [
         ({"name": "FedAvg", "parameters": {"tau": 1}}, "strategy FedAvg: tau: Extra inputs"),
         ({"name": "Krum", "parameters": {"byzantine": 1}}, "needs at least 5 updates, minReports is 1"),
     ],
 )
-async def test_an_invalid_strategy_is_rejected_when_the_round_opens(strategy, told, api):
+async def test_an_invalid_strategy_is_rejected_when_the_round_opens(strategy, message, api):
     await api.initialise(MODEL)
     status, answer, _ = await api.open(1, strategy=strategy)
     assert (status, answer["code"]) == (422, "bad-request")
-    assert told in answer["detail"]
+    assert message in answer["detail"]
 
 
 async def test_an_attempt_that_was_killed_after_its_state_was_written_leaves_nothing(tmp_path):

@@ -21,7 +21,7 @@ def test_json_npz_and_csv_give_the_same_rows(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "content", "complaint"),
+    ("name", "content", "expected_message"),
     [
         ("a.json", b"[1,", "is not valid JSON"),
         ("a.json", b'{"x": 1}', "has a dict, expected a list of inputs"),
@@ -34,24 +34,24 @@ def test_json_npz_and_csv_give_the_same_rows(tmp_path):
         ("absent.json", None, "No such file"),
     ],
 )
-def test_unreadable_input_is_reported(tmp_path, name, content, complaint):
+def test_unreadable_input_is_reported(tmp_path, name, content, expected_message):
     if content is not None:
         (tmp_path / name).write_bytes(content)
     with pytest.raises(CommandError) as caught:
         read_inputs(tmp_path / name)
     assert str(caught.value).startswith(f"{tmp_path / name}: ")
-    assert complaint in str(caught.value)
+    assert expected_message in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("arrays", "complaint"),
+    ("arrays", "expected_message"),
     [
         ({"images": np.zeros(2), "labels": np.zeros(2)}, "has the arrays images, labels, expected one named x"),
         ({"x": np.array([[1.0, np.nan]])}, "has a value that is not finite"),
         ({"x": np.array([{"a": 1}], dtype=object)}, "is not an npz file with numbers"),
     ],
 )
-def test_an_npz_without_numbers_named_x_is_refused(tmp_path, arrays, complaint):
+def test_an_npz_without_numbers_named_x_is_refused(tmp_path, arrays, expected_message):
     np.savez(tmp_path / "a.npz", **arrays)
-    with pytest.raises(CommandError, match=f"a.npz: {complaint}"):
+    with pytest.raises(CommandError, match=f"a.npz: {expected_message}"):
         read_inputs(tmp_path / "a.npz")

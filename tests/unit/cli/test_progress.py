@@ -16,22 +16,22 @@ def a_status(message, *, reason=Reason.WAITING_FOR_CLIENTS):
     return FederatedJobStatus(phase=Phase.STARTING, reason=reason, message=message)
 
 
-def said(status, before):
+def printed(status, before):
     return notices(a_job().build().model_copy(update={"status": status}), before)
 
 
 def test_a_reason_is_reported_once():
-    assert said(a_status(WAITING), a_status("", reason=Reason.STARTING)) == [f"Starting: {WAITING}"]
-    assert said(a_status(WAITING), a_status(WAITING)) == []
+    assert printed(a_status(WAITING), a_status("", reason=Reason.STARTING)) == [f"Starting: {WAITING}"]
+    assert printed(a_status(WAITING), a_status(WAITING)) == []
 
 
 @pytest.mark.parametrize("ordinary", sorted(ORDINARY))
 def test_a_transient_problem_is_not_reported_again(ordinary):
-    assert said(a_status(f"1 of 2 are ready; client 1: {ordinary}"), a_status(WAITING)) == []
+    assert printed(a_status(f"1 of 2 are ready; client 1: {ordinary}"), a_status(WAITING)) == []
 
 
 def test_a_persistent_problem_is_reported_even_if_the_reason_is_unchanged():
     unreachable = "1 of 2 are ready; client 1: at http://127.0.0.1:9: nobody answers"
-    assert said(a_status(unreachable), a_status(WAITING)) == [f"Starting: {unreachable}"]
+    assert printed(a_status(unreachable), a_status(WAITING)) == [f"Starting: {unreachable}"]
     more = unreachable.replace("1 of 2", "0 of 2").replace("client 1", "client 0: starting; client 1")
-    assert said(a_status(more), a_status(unreachable)) == []
+    assert printed(a_status(more), a_status(unreachable)) == []

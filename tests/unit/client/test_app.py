@@ -218,14 +218,14 @@ def test_a_server_without_a_model_reports_its_requirements():
 
 
 @pytest.mark.parametrize(
-    ("content", "digest", "complaint"),
+    ("content", "digest", "expected_message"),
     [(None, None, "No such file"), (b"pickle", None, "safetensors"), (encode({}), f"sha256:{'0' * 64}", "expected")],
 )
-def test_a_model_file_that_is_not_the_model_is_refused(tmp_path, content, digest, complaint):
+def test_a_model_file_that_is_not_the_model_is_refused(tmp_path, content, digest, expected_message):
     path = tmp_path / "m.safetensors"
     if content is not None:
         path.write_bytes(content)
-    with pytest.raises(Exception, match=complaint):
+    with pytest.raises(Exception, match=expected_message):
         read_model_file(str(path), digest)
 
 
@@ -256,10 +256,10 @@ def test_progress_keeps_the_metrics_of_every_epoch_by_its_number():
 @pytest.mark.parametrize(("count", "kept"), [(0, 0), (1, 1), (7, 7), (50, 50), (51, 50), (1000, 50)])
 def test_many_epochs_are_sampled_evenly_including_the_first_and_last(count, kept):
     epochs = [{"epoch": number, "accuracy": 1 / number} for number in range(1, count + 1)]
-    told = [entry["epoch"] for entry in evenly_spaced(epochs, 50)]
-    assert len(told) == kept
-    assert told == sorted(set(told))
-    assert not told or (told[0], told[-1]) == (min(count, 1), count)
+    sampled = [entry["epoch"] for entry in evenly_spaced(epochs, 50)]
+    assert len(sampled) == kept
+    assert sampled == sorted(set(sampled))
+    assert not sampled or (sampled[0], sampled[-1]) == (min(count, 1), count)
 
 
 def test_metrics_of_epochs_fit_into_their_header():
@@ -337,15 +337,15 @@ async def test_callers_are_refused_when_the_client_stops_while_a_function_runs()
 
 
 @pytest.mark.parametrize(
-    ("values", "complaint"),
+    ("values", "expected_message"),
     [
         ({"server_urls": ("a:9000",), "client_url": "http://b"}, "'a:9000' is not a URL"),
         ({"server_urls": ("http://a",), "group": "my lab"}, "group"),
         ({"server_urls": ("http://a",), "client_url": "http://me@b"}, "client_url"),
     ],
 )
-def test_contradictory_settings_are_rejected(values, complaint):
-    with pytest.raises(SettingsError, match=complaint):
+def test_contradictory_settings_are_rejected(values, expected_message):
+    with pytest.raises(SettingsError, match=expected_message):
         Settings(**values)
 
 

@@ -27,7 +27,7 @@ def load(path, **values):
     return load_dataset(DataConfig(name="cifar10", path=str(path), **values))
 
 
-def places(tmp_path, version):
+def locations(tmp_path, version):
     """Return all supported locations of a version's files."""
     short = {"binary": "bin", "python": "py"}[version]
     folder = write_folder(tmp_path / f"cifar-10-batches-{short}", RECORDS, version=version)
@@ -39,8 +39,8 @@ def places(tmp_path, version):
 @pytest.mark.parametrize("version", ["binary", "python"])
 def test_both_versions_load_the_same_data_from_any_location(tmp_path, version):
     pixels, labels = some_records(RECORDS, 0)
-    for place in places(tmp_path, version):
-        dataset = load(place)
+    for location in locations(tmp_path, version):
+        dataset = load(location)
         assert (len(dataset.train), len(dataset.test), dataset.num_classes) == (5 * RECORDS, RECORDS, 10)
         assert dataset.image == (32, 32, 3)
         assert np.array_equal(dataset.train.y[:RECORDS], labels)
@@ -119,17 +119,17 @@ def test_arbitrary_bytes_raise_only_value_errors(data):
 
 
 @pytest.mark.parametrize(
-    ("content", "complaint"),
+    ("content", "expected_message"),
     [
         (binary(RECORDS, 1)[:-1], "a batch of CIFAR-10 has 61460 bytes, this file has 61459; download it again"),
         (binary(RECORDS, 1) + b"x", "this file has more; download it again"),
         (b"\x0a" + binary(RECORDS, 1)[1:], "has labels from 0 to 10, expected 0 to 9"),
     ],
 )
-def test_a_damaged_file_is_reported(tmp_path, content, complaint):
+def test_a_damaged_file_is_reported(tmp_path, content, expected_message):
     write_folder(tmp_path, RECORDS)
     (tmp_path / "data_batch_2.bin").write_bytes(content)
-    with pytest.raises(DataError, match=complaint) as raised:
+    with pytest.raises(DataError, match=expected_message) as raised:
         load(tmp_path)
     assert "data_batch_2.bin" in str(raised.value)
 

@@ -143,7 +143,7 @@ def test_a_model_for_other_images_is_refused_and_both_shapes_are_reported():
 
 
 @pytest.mark.parametrize(
-    ("parameters", "complaint"),
+    ("parameters", "expected_message"),
     [
         ({"kernelSize": 4}, "kernelSize: Value error, expected an odd number"),
         ({"channels": [8]}, "channels.1: Field required"),
@@ -151,6 +151,6 @@ def test_a_model_for_other_images_is_refused_and_both_shapes_are_reported():
         ({"hiddenSizes": [64]}, "hiddenSizes is not known; known: channels, hiddenSize, kernelSize"),
     ],
 )
-def test_invalid_network_parameters_are_rejected(parameters, complaint):
-    with pytest.raises(SettingsError, match=complaint):
+def test_invalid_network_parameters_are_rejected(parameters, expected_message):
+    with pytest.raises(SettingsError, match=expected_message):
         BuiltinTrainer.from_context(a_context(model="cnn", **parameters))

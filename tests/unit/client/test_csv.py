@@ -82,7 +82,7 @@ def test_a_file_saved_by_a_spreadsheet_is_read(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("content", "parameters", "complaint"),
+    ("content", "parameters", "expected_message"),
     [
         ("", {}, "its first line has 0 columns"),
         ("1\n2\n", {}, "its first line has 1 columns, expected features and a label; the delimiter is ','"),
@@ -103,19 +103,19 @@ def test_a_file_saved_by_a_spreadsheet_is_read(tmp_path):
         ("1,2,3\n", {"delimiter": ";;"}, "delimiter: String should have at most 1 character"),
     ],
 )
-def test_an_invalid_table_is_rejected_with_details(tmp_path, content, parameters, complaint):
-    with pytest.raises(DataError, match=complaint):
+def test_an_invalid_table_is_rejected_with_details(tmp_path, content, parameters, expected_message):
+    with pytest.raises(DataError, match=expected_message):
         load(tmp_path, content, **parameters)
 
 
 def test_binary_and_missing_files_are_rejected(tmp_path):
     path = tmp_path / "table.csv"
     path.write_bytes(b"\x80\x04\x95pickle\xff,\xfe\n")
-    for config, complaint in (
+    for config, expected_message in (
         (DataConfig(name="csv", path=str(path)), "cannot be read"),
         (DataConfig(name="csv", path=str(tmp_path / "nosuch")), "there is no such file"),
         (DataConfig(name="csv"), "data.path: the data set csv needs the path"),
         (DataConfig(name="csv", path=str(path), parameters={"testPath": "nosuch"}), "nosuch: there is no such file"),
     ):
-        with pytest.raises(DataError, match=complaint):
+        with pytest.raises(DataError, match=expected_message):
             load_dataset(config)

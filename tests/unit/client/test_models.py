@@ -52,12 +52,12 @@ def test_the_gradient_matches_finite_differences(case):
     assert sums.correct == model.score(params, x, y).correct
     step = 1e-6
     for name, array in params.items():
-        for place in np.ndindex(array.shape):
+        for index in np.ndindex(array.shape):
             moved = [{**params, name: array.copy()} for _ in range(2)]
-            moved[0][name][place] += step
-            moved[1][name][place] -= step
+            moved[0][name][index] += step
+            moved[1][name][index] -= step
             above, below = (model.score(each, x, y).loss / len(y) for each in moved)
-            assert gradient[name][place] == pytest.approx((above - below) / (2 * step), abs=2e-6)
+            assert gradient[name][index] == pytest.approx((above - below) / (2 * step), abs=2e-6)
 
 
 @each_model
@@ -212,7 +212,7 @@ def test_cancelling_ends_a_training_in_the_middle_of_an_epoch():
 
 
 @pytest.mark.parametrize(
-    ("optimizer", "complaint"),
+    ("optimizer", "expected_message"),
     [
         (Optimizer(name="Lion"), "'Lion' is not known; known: Adam, SGD"),
         (Optimizer(name="Adam", parameters={"momentum": 0.9}), "momentum is not known; known: beta1, beta2"),
@@ -220,31 +220,31 @@ def test_cancelling_ends_a_training_in_the_middle_of_an_epoch():
         (Optimizer(parameters={"momentum": 1.0}), "momentum: Input should be less than 1"),
     ],
 )
-def test_an_optimizer_that_does_not_exist_is_refused(optimizer, complaint):
+def test_an_optimizer_that_does_not_exist_is_refused(optimizer, expected_message):
     trainer = BuiltinTrainer(*CASES["softmax"])
-    with pytest.raises(TrainerError, match=complaint):
+    with pytest.raises(TrainerError, match=expected_message):
         trainer.train(trainer.init(0), TrainConfig(round=1, optimizer=optimizer))
 
 
 @pytest.mark.parametrize(
-    ("model", "dataset", "complaint"),
+    ("model", "dataset", "expected_message"),
     [
         (LogisticRegression(), a_classification(), "this data set has 3 classes, expected 2; use softmax"),
         (SoftmaxRegression(), a_regression(), "a classifier needs class labels"),
     ],
 )
-def test_data_that_do_not_fit_the_model_are_refused(model, dataset, complaint):
-    with pytest.raises(DataError, match=complaint):
+def test_data_that_do_not_fit_the_model_are_refused(model, dataset, expected_message):
+    with pytest.raises(DataError, match=expected_message):
         BuiltinTrainer(model, dataset).init(0)
 
 
-@pytest.mark.parametrize(("scales", "is_told"), [((1, 5000), True), ((0.001, 1), False), ((500, 5000), True)])
-def test_dominant_features_cause_a_warning(tmp_path, caplog, scales, is_told):
+@pytest.mark.parametrize(("scales", "warns"), [((1, 5000), True), ((0.001, 1), False), ((500, 5000), True)])
+def test_dominant_features_cause_a_warning(tmp_path, caplog, scales, warns):
     generator = np.random.default_rng(1)
     x, y = generator.normal(size=(50, 2)) * scales, generator.integers(0, 2, 50)
     np.savez(tmp_path / "own.npz", x_train=x, y_train=y, x_test=x, y_test=y)
     BuiltinTrainer.from_context(a_context(model="logistic", data="npz", path=str(tmp_path / "own.npz")))
-    assert ("large or different scales" in caplog.text) is is_told
+    assert ("large or different scales" in caplog.text) is warns
 
 
 def test_a_model_of_other_shapes_is_refused():

@@ -117,7 +117,7 @@ NOTHING = np.zeros(100, dtype=np.int64)
 
 
 @pytest.mark.parametrize(
-    ("labels", "config", "complaint"),
+    ("labels", "config", "expected_message"),
     [
         (NOTHING[:49], a_config(PartitionScheme.IID, count=50), "49 examples cannot be divided among 50 clients"),
         (NOTHING, a_config(PartitionScheme.IID, index=5), "part 5 of 5 does not exist"),
@@ -131,6 +131,6 @@ NOTHING = np.zeros(100, dtype=np.int64)
         (np.linspace(0, 1, 100), a_config(PartitionScheme.DIRICHLET), "needs class labels"),
     ],
 )
-def test_an_impossible_partition_is_rejected(labels, config, complaint):
-    with pytest.raises(DataError, match=complaint):
+def test_an_impossible_partition_is_rejected(labels, config, expected_message):
+    with pytest.raises(DataError, match=expected_message):
         partition(labels, config)

@@ -60,15 +60,15 @@ async def test_dns_rebinding_is_rejected(outside):
 async def test_it_runs_the_assigned_job_and_accepts_a_replacement(outside):
     async with serving(outside) as ask:
 
-        async def told(text):
+        async def assign(text):
             status, raw = await call(ask.app.state.api, MemberRequest(id="1", method="PUT", path="/v1/job", body=text))
             return status, json.loads(raw)
 
         for _ in range(2):
-            status, info = await told(body())
+            status, info = await assign(body())
             assert (status, info["index"], info["examples"], info["jobUid"]) == (200, 3, 40, "uid")
-        assert (await told(body(index=1, job_uid="next")))[1]["jobUid"] == "next"
-        status, problem = await told("{")
+        assert (await assign(body(index=1, job_uid="next")))[1]["jobUid"] == "next"
+        status, problem = await assign("{")
         assert (status, problem["code"]) == (422, "bad-request")
 
 

@@ -52,14 +52,14 @@ def test_the_logistic_model_finds_the_true_parameters_and_reports_accuracy():
 
 
 @pytest.mark.parametrize(
-    ("values", "complaint"),
+    ("values", "expected_message"),
     [
         ({"learning_rate": 5.0}, "diverged: a learning_rate of 5.0 is too large"),
         ({"epochs": 1_000_000, "num_samples": 1_000_000}, "reduce one of them"),
     ],
 )
-def test_excessive_requests_are_rejected(values, complaint):
-    with pytest.raises(Refusal, match=complaint):
+def test_excessive_requests_are_rejected(values, expected_message):
+    with pytest.raises(Refusal, match=expected_message):
         trained(**values)
 
 
@@ -105,12 +105,12 @@ BAD_BODIES = [
 async def test_every_bad_body_is_a_problem_with_one_clear_line():
     async with serving() as call:
         await call("POST", "/train", '{"epochs": 1}')
-        for path, body, complaint in BAD_BODIES:
+        for path, body, expected_message in BAD_BODIES:
             answer = await call("POST", path, body)
             assert answer.status == 422, body[:50]
             assert answer.headers["content-type"] == "application/problem+json"
             assert answer.json["code"] == "bad-request"
-            assert complaint in answer.json["detail"], (body[:50], answer.json["detail"])
+            assert expected_message in answer.json["detail"], (body[:50], answer.json["detail"])
             assert "\n" not in answer.json["detail"]
 
 

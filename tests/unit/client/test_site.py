@@ -73,7 +73,7 @@ def test_limits_and_reports(policy):
 
 
 @pytest.mark.parametrize(
-    ("text", "complaint"),
+    ("text", "expected_message"),
     [
         ("trainer: [builtin:mlp]", "trainer is not known; known: data, .*trainers"),
         ("limits: {maxModelBytes: 1 GB}", "limits.maxModelBytes: .* a size such as 64Mi"),
@@ -84,9 +84,9 @@ def test_limits_and_reports(policy):
         ("report: {errors: all}", "report.errors: "),
     ],
 )
-def test_a_policy_with_a_mistake_is_refused_at_the_start(tmp_path, text, complaint):
+def test_a_policy_with_a_mistake_is_refused_at_the_start(tmp_path, text, expected_message):
     (tmp_path / "site.yaml").write_text(text, encoding="utf-8")
-    with pytest.raises(SettingsError, match=complaint):
+    with pytest.raises(SettingsError, match=expected_message):
         read_site(tmp_path / "site.yaml")
 
 

@@ -102,11 +102,11 @@ def test_the_same_seed_gives_the_same_bits(make):
 
 
 def test_progress_is_reported_after_each_epoch():
-    told = []
-    config = TrainConfig(round=1, epochs=3, on_epoch=lambda epoch, metrics: told.append((epoch, sorted(metrics))))
+    reported = []
+    config = TrainConfig(round=1, epochs=3, on_epoch=lambda epoch, metrics: reported.append((epoch, sorted(metrics))))
     trainer = trainer_of(classifier, a_classification())
     trainer.train(trainer.init(7), config)
-    assert told == [(1, ["accuracy", "loss"]), (2, ["accuracy", "loss"]), (3, ["accuracy", "loss"])]
+    assert reported == [(1, ["accuracy", "loss"]), (2, ["accuracy", "loss"]), (3, ["accuracy", "loss"])]
 
 
 def test_an_evaluator_reads_no_training_examples_but_evaluates():

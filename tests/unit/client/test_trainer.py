@@ -117,7 +117,7 @@ def test_the_delta_of_a_float32_model_is_taken_in_float32_and_is_the_clients_own
 
 
 @pytest.mark.parametrize(
-    ("update", "complaint"),
+    ("update", "expected_message"),
     [
         (None, "train returned None; it has to return an Update"),
         ({"w": np.zeros(1)}, "train returned dict; it has to return an Update"),
@@ -140,8 +140,8 @@ def test_the_delta_of_a_float32_model_is_taken_in_float32_and_is_the_clients_own
         (Update(params=a_base(), num_examples=True), "num_examples is True"),
     ],
 )
-def test_output_that_does_not_match_the_model_is_rejected(update, complaint):
-    with pytest.raises(TrainerError, match=complaint):
+def test_output_that_does_not_match_the_model_is_rejected(update, expected_message):
+    with pytest.raises(TrainerError, match=expected_message):
         delta_of(update, a_base())
 
 
@@ -181,7 +181,7 @@ def test_scalars_and_transposed_arrays_are_models_too():
 @given(shapes=st.lists(st.lists(st.integers(0, 4), max_size=3), min_size=1, max_size=4), seed=st.integers(0, 99))
 def test_the_body_is_valid_safetensors(shapes, seed):
     generator = np.random.default_rng(seed)
-    arrays = {f"t{place}": generator.normal(size=shape).astype(np.float32) for place, shape in enumerate(shapes)}
+    arrays = {f"t{index}": generator.normal(size=shape).astype(np.float32) for index, shape in enumerate(shapes)}
     body = encode_update(checked_params(arrays), 1, TrainingReport())
     data = b"".join(body.blocks)
     assert body.size == len(data)
@@ -195,7 +195,7 @@ def test_metrics_that_are_not_finite_are_omitted_by_name():
 
 
 @pytest.mark.parametrize(
-    ("metrics", "complaint"),
+    ("metrics", "expected_message"),
     [
         (None, "returned None as metrics"),
         ({f"m{i}": 1.0 for i in range(65)}, "at most 64"),
@@ -203,6 +203,6 @@ def test_metrics_that_are_not_finite_are_omitted_by_name():
         ({"loss": "low"}, "the metric loss = str, expected a number"),
     ],
 )
-def test_non_numeric_metrics_are_rejected(metrics, complaint):
-    with pytest.raises(TrainerError, match=complaint):
+def test_non_numeric_metrics_are_rejected(metrics, expected_message):
+    with pytest.raises(TrainerError, match=expected_message):
         finite_metrics(metrics)

@@ -42,9 +42,9 @@ def test_rejected_pods_keep_the_job_pending_with_the_cluster_message():
 
 def test_a_fixed_template_is_rechecked():
     refused, _ = settled(a_job(), seen().checked("no"), platform=CLUSTER)
-    mended = edited(refused)
-    assert only(decided(mended, seen().checked("no"), platform=CLUSTER), CheckPods) == CheckPods(generation=2)
-    job, _ = settled(mended, seen().checked(generation=2), platform=CLUSTER)
+    fixed = edited(refused)
+    assert only(decided(fixed, seen().checked("no"), platform=CLUSTER), CheckPods) == CheckPods(generation=2)
+    job, _ = settled(fixed, seen().checked(generation=2), platform=CLUSTER)
     assert job.status.phase is Phase.STARTING
     assert accepted_condition(job).observed_generation == 2
 
@@ -80,8 +80,8 @@ def test_a_spec_unsupported_on_a_cluster_waits_for_a_fix(fields, words):
     assert (job.status.phase, job.status.reason) == (Phase.PENDING, Reason.INVALID_SPEC)
     assert words in job.status.message
     assert decision.actions == ()
-    mended, _ = settled(edited(job), seen().checked(generation=2), platform=CLUSTER)
-    assert mended.status.phase is Phase.STARTING
+    fixed, _ = settled(edited(job), seen().checked(generation=2), platform=CLUSTER)
+    assert fixed.status.phase is Phase.STARTING
 
 
 # A spec that changes while the job runs
@@ -147,8 +147,8 @@ def test_an_invalid_edit_blocks_the_job_until_reverted(fields, words):
     assert words in condition.message
     assert (held.status.reason, decision.actions) == (Reason.INVALID_SPEC, ())
     assert held.status.phase is not Phase.FAILED
-    mended, decision = settled(edited(held, generation=3), THERE)
-    assert accepted_condition(mended).status is ConditionStatus.TRUE
+    fixed, decision = settled(edited(held, generation=3), THERE)
+    assert accepted_condition(fixed).status is ConditionStatus.TRUE
     assert only(decision, OpenRound)
 
 

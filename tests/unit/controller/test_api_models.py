@@ -150,11 +150,11 @@ def assert_bounded(choice, where):
 
 def test_optional_fields_document_their_default():
     """The reference must explain the effect of omitting a field."""
-    unsaid = [
+    undocumented = [
         f"{model.__name__}.{name}"
         for model in MODELS.values()
         if model.model_config.get("extra") == "forbid" and model is not FederatedJob
         for name, field in model.model_fields.items()
         if not field.is_required() and not any(code in field.description for code in ("Default", "default", "equired"))
     ]
-    assert unsaid == ["InitFrom.federated_job", "InitFrom.claim", "InitFrom.file"]  # one of them
+    assert undocumented == ["InitFrom.federated_job", "InitFrom.claim", "InitFrom.file"]  # one of them

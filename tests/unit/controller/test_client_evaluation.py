@@ -24,11 +24,11 @@ def committed(*ready):
 def answering(what, **by_client):
     """Build responses by client: metrics and example counts, or a problem."""
     answers = {}
-    for name, said in by_client.items():
+    for name, response in by_client.items():
         index = int(name.removeprefix("c"))
-        values = {"state": EvaluationState.DONE, **said} if isinstance(said, dict) else said
+        values = {"state": EvaluationState.DONE, **response} if isinstance(response, dict) else response
         answers[index] = EvaluationView(**{"base": BASE, **values})
-    return what.noting(client_evaluations=answers)
+    return what.with_observed(client_evaluations=answers)
 
 
 def accuracy(value, examples):

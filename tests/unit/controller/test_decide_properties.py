@@ -14,7 +14,7 @@ from fedjob_operator.api.types import Phase, dump
 from fedjob_operator.core.actions import DeletePod, OpenRound, RecordEvaluation, ReportFailure, StartTask, WatchRound
 from fedjob_operator.core.conditions import TERMINAL, TRANSITIONS, is_finished
 from fedjob_operator.core.decide import decide
-from tests.support.scenes import SceneMaker
+from tests.support.contexts import RandomContext
 
 EXAMPLES = int(os.environ.get("FEDJOB_DECIDE_EXAMPLES", "300"))
 
@@ -23,19 +23,19 @@ EXAMPLES = int(os.environ.get("FEDJOB_DECIDE_EXAMPLES", "300"))
 @example(seed=11_914_387_301_862_158)  # a round in progress without participants
 @settings(max_examples=EXAMPLES, deadline=None)
 def test_every_decision_is_total_consistent_and_converges(seed):
-    maker = SceneMaker(seed)
-    job, now, platform = maker.job, maker.now, maker.platform
-    seen = maker.with_failures(decide(job, maker.seen, now, platform=platform).actions)
+    context = RandomContext(seed)
+    job, now, platform = context.job, context.now, context.platform
+    seen = context.with_failures(decide(job, context.seen, now, platform=platform).actions)
     decision = decide(job, seen, now, platform=platform)
-    it_only_goes_forward(job, decision)
-    a_suspended_job_only_lets_go(job, decision)
-    calls_follow_from_what_is_written(job, decision)
-    actions_have_names_of_their_own(decision)
-    the_order_of_pods_does_not_matter(job, seen, now, platform, decision)
-    it_comes_to_rest(job, seen, now, platform)
+    check_is_monotonic(job, decision)
+    check_suspended_job_only_releases(job, decision)
+    check_calls_match_stored_status(job, decision)
+    check_action_keys_are_unique(decision)
+    check_pod_order_is_irrelevant(job, seen, now, platform, decision)
+    check_converges(job, seen, now, platform)
 
 
-def it_only_goes_forward(job, decision):
+def check_is_monotonic(job, decision):
     before, after = job.status, decision.status
     assert after.term >= before.term
     assert after.rounds.committed >= before.rounds.committed
@@ -44,13 +44,13 @@ def it_only_goes_forward(job, decision):
     assert before.phase not in TERMINAL or (after.phase, after.rounds) == (before.phase, before.rounds)
 
 
-def a_suspended_job_only_lets_go(job, decision):
+def check_suspended_job_only_releases(job, decision):
     if job.spec.suspend and not is_finished(decision.status):
         assert all(isinstance(action, DeletePod) for action in decision.actions)
         assert decision.status.phase in (Phase.SUSPENDING, Phase.SUSPENDED)
 
 
-def calls_follow_from_what_is_written(job, decision):
+def check_calls_match_stored_status(job, decision):
     """Check that the term, round and attempt of every call are already in the stored status."""
     current, term = job.status.current_round, job.status.term
     for action in decision.actions:
@@ -71,26 +71,26 @@ def calls_follow_from_what_is_written(job, decision):
                 assert action.round == current.number
 
 
-def what_is_written_can_be_read_again(decision):
+def check_status_round_trips(decision):
     assert FederatedJobStatus.model_validate(dump(decision.status)) == decision.status
 
 
-def actions_have_names_of_their_own(decision):
+def check_action_keys_are_unique(decision):
     keys = [action.key for action in decision.actions]
     assert len(set(keys)) == len(keys)
 
 
-def the_order_of_pods_does_not_matter(job, seen, now, platform, decision):
+def check_pod_order_is_irrelevant(job, seen, now, platform, decision):
     backwards = decide(job, replace(seen, pods=seen.pods[::-1]), now, platform=platform)
     assert backwards.status == decision.status
     assert {action.key for action in backwards.actions} == {action.key for action in decision.actions}
 
 
-def it_comes_to_rest(job, seen, now, platform):
+def check_converges(job, seen, now, platform):
     """Check that with fixed observations and time, decisions soon stop causing writes and wakeups."""
     for _ in range(12):
         decision = decide(job, seen, now, platform=platform)
-        what_is_written_can_be_read_again(decision)
+        check_status_round_trips(decision)
         assert decision.wake_at is None or decision.wake_at > now
         if decision.status == job.status:
             assert decide(job, seen, now, platform=platform) == decision

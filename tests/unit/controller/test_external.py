@@ -26,8 +26,12 @@ def test_external_clients_are_never_created_or_deleted():
 
 def test_a_registered_client_gets_the_job_through_the_aggregator():
     there = seen().aggregator().ready(0).members(1)
-    told = only(decided(JOB.accepted(), there), ConfigureClient)
-    assert (told.pod.index, told.pod.url, told.holder) == (1, "http://aggregator-0-0/v1/members/1", "aggregator/0")
+    configure = only(decided(JOB.accepted(), there), ConfigureClient)
+    assert (configure.pod.index, configure.pod.url, configure.holder) == (
+        1,
+        "http://aggregator-0-0/v1/members/1",
+        "aggregator/0",
+    )
     assert of_type(decided(JOB.accepted(), seen().ready(0).members(1)), ConfigureClient) == [], "nobody passes it on"
 
 
@@ -40,8 +44,8 @@ def test_an_external_client_evaluates_like_a_pod():
 
 
 def test_the_job_starts_when_all_clients_join_or_the_wait_expires():
-    everybody = seen().aggregator().ready(0).configured(1, 2)
-    assert settled(JOB.accepted(), everybody, now=at(1))[0].status.start_time is not None
+    all_ready = seen().aggregator().ready(0).configured(1, 2)
+    assert settled(JOB.accepted(), all_ready, now=at(1))[0].status.start_time is not None
     two = seen().aggregator().ready(0).configured(1).members(lost=(2,))
     assert settled(JOB.accepted(), two, now=at(12))[0].status.start_time is None, "a registration may be under way"
     assert settled(JOB.accepted(), two, now=at(13))[0].status.start_time is not None
@@ -88,10 +92,10 @@ def test_a_late_joiner_is_notified_when_all_slots_are_taken():
     begun = settled(JOB.accepted(), there, now=at(10))[0]
     assert begun.status.start_time is not None
     known = there.members(1, 2, 9)
-    turned = only(decided(begun, known, now=at(12)), Dismiss)
-    assert (turned.pod.index, turned.notice.reason) == (9, Reason.LATE_JOINER)
+    dismissal = only(decided(begun, known, now=at(12)), Dismiss)
+    assert (dismissal.pod.index, dismissal.notice.reason) == (9, Reason.LATE_JOINER)
     assert (
-        turned.notice.message
+        dismissal.notice.message
         == f"{begun.metadata.name} started without this client and has no free slot: all 3 are taken"
     )
 
@@ -117,7 +121,7 @@ def test_early_registration_does_not_shorten_the_wait_for_other_clients():
 
 def test_after_a_restart_of_the_operator_a_round_waits_for_members_that_may_return():
     there = seen().aggregator(committed=0).ready(0).configured(1).members(2).round(0, "Evaluated", reported=[0])
-    resumed = there.noting(began_at=at(100))
+    resumed = there.with_observed(began_at=at(100))
     job = JOB.in_round(0, 0)
     assert settled(job, resumed, now=at(106))[0].status.rounds.committed == -1
     assert settled(job, resumed, now=at(107))[0].status.current_round.selected == (0, 1)
@@ -128,9 +132,9 @@ def refusing(
 ):
     """Build observations in which the given clients reject the job with a reason."""
     plain, there = (builder.members(0, 1) for builder in (seen().aggregator(), seen().aggregator(**state)))
-    told = {action.pod.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
+    configure = {action.pod.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
     for each in index:
-        there = there.failing(told[each], code="bad-request", message=message)
+        there = there.failing(configure[each], code="bad-request", message=message)
     return there
 
 

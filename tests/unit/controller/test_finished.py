@@ -119,7 +119,7 @@ def test_suspending_a_finished_job_releases_the_aggregator_and_resuming_restarts
 
 
 def test_the_aggregator_makes_room_for_pods_of_other_jobs_and_leaves_it_to_them():
-    crowded = AGGREGATOR.noting(others_lack_room=True)
+    crowded = AGGREGATOR.with_observed(others_lack_room=True)
     assert decided(over(), crowded, now=at(1), platform=CLUSTER).actions == RELEASE
     released, _ = settled(over(), crowded, now=at(1), platform=CLUSTER)
     assert decided(released, seen(), now=at(2), platform=CLUSTER).actions == ()
@@ -152,7 +152,7 @@ def test_an_annotation_without_a_time_in_the_next_hour_is_ignored_and_reported(v
 
 
 def test_the_aggregator_restarts_for_another_jobs_warm_start():
-    asked = seen().noting(model_wanted_at=at(5000))
+    asked = seen().with_observed(model_wanted_at=at(5000))
     decision = decided(over(), asked, now=at(5001), platform=CLUSTER)
     assert (decision.actions, decision.wake_at) == (RUN, at(5600))
     assert decided(over(), asked, now=at(5600), platform=CLUSTER).actions == ()

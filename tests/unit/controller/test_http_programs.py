@@ -112,7 +112,7 @@ def document(model, *headers: str) -> bytes:
 
 
 @asynccontextmanager
-async def meeting(*answers: bytes | None):
+async def connected(*answers: bytes | None):
     peer = Peer(*answers)
     server = await asyncio.start_server(peer.serve, "127.0.0.1", 0)
     peer.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -184,7 +184,7 @@ HOLDERS = {
 
 @pytest.mark.parametrize(("action", "line", "body", "answer"), CALLS, ids=[call[1] for call in CALLS])
 async def test_an_action_becomes_one_request_and_its_answer_a_message(action, line, body, answer):
-    async with meeting(document(answer)) as (peer, programs):
+    async with connected(document(answer)) as (peer, programs):
         assert await programs.perform(action(peer.url)) == answer
         [(request, headers, sent)] = peer.requests
         assert request == f"{line} HTTP/1.1"
@@ -198,7 +198,7 @@ async def test_an_action_becomes_one_request_and_its_answer_a_message(action, li
 
 
 async def failure_of(answer: bytes | None) -> CallError:
-    async with meeting(answer) as (peer, programs):
+    async with connected(answer) as (peer, programs):
         with pytest.raises(CallError) as caught:
             await programs.perform(read_state(peer))
         assert f"GET {peer.url}/v1/state" in str(caught.value)
@@ -239,7 +239,7 @@ async def test_an_invalid_response_is_a_descriptive_error(body):
 
 async def test_fields_of_a_newer_release_are_ignored():
     newer = json.loads(STATE.model_dump_json(by_alias=True)) | {"weather": "fine"}
-    async with meeting(answering("200 OK", json.dumps(newer).encode())) as (peer, programs):
+    async with connected(answering("200 OK", json.dumps(newer).encode())) as (peer, programs):
         assert await programs.perform(read_state(peer)) == STATE
 
 
@@ -286,9 +286,9 @@ async def test_a_small_answer_cannot_become_a_large_one(monkeypatch):
 
 
 async def test_redirects_are_not_followed():
-    async with meeting(document(STATE)) as (elsewhere, _):
+    async with connected(document(STATE)) as (elsewhere, _):
         away = answering("307 Temporary Redirect", b"", f"Location: {elsewhere.url}/v1/state")
-        async with meeting(away) as (peer, programs):
+        async with connected(away) as (peer, programs):
             with pytest.raises(CallError):
                 await programs.perform(read_state(peer))
         assert elsewhere.requests == []
@@ -303,7 +303,7 @@ async def test_redirects_are_not_followed():
     ],
 )
 async def test_a_member_is_called_through_an_aggregator_with_the_matching_credential(action, answer):
-    async with meeting(document(answer)) as (peer, programs):
+    async with connected(document(answer)) as (peer, programs):
         member = callee(PodRole.CLIENT, f"{peer.url}/v1/members/1", index=1, relay=2)
         assert await programs.perform(action(member)) == answer
         ((line, headers, _),) = peer.requests
@@ -312,7 +312,7 @@ async def test_a_member_is_called_through_an_aggregator_with_the_matching_creden
 
 
 async def test_a_long_answer_of_a_client_is_not_read():
-    async with meeting(answering("200 OK", b" " * (1 << 20) + b"x")) as (peer, programs):
+    async with connected(answering("200 OK", b" " * (1 << 20) + b"x")) as (peer, programs):
         with pytest.raises(CallError, match="more than 1048576"):
             await programs.perform(FetchInfo(pod=client(peer.url)))
 
@@ -337,7 +337,7 @@ def test_there_is_no_proxy_route_without_a_ready_pod():
 async def test_proxied_calls_carry_their_credential():
     cache = PodCache(JOB, list, set())
     cache.replace([ready(index=3)], mark=0)
-    async with meeting(document(STATE)) as (peer, programs):
+    async with connected(document(STATE)) as (peer, programs):
         programs.via = partial(through_api_server, peer.url, cache)
         await programs.perform(ReadState(pod=aggregator(cache.pods()[0].url)))
         [(line, headers, _)] = peer.requests

@@ -95,15 +95,15 @@ def test_a_damaged_file_is_a_value_error(path, content):
 
 
 @pytest.mark.parametrize(
-    ("part", "field", "complaint"),
+    ("part", "field", "expected_message"),
     [("spec", "rounds", r"spec\.rounds"), ("metadata", "resourceVersion", "resourceVersion is 'many'")],
 )
-def test_an_edited_field_is_a_value_error_that_names_it(path, part, field, complaint):
+def test_an_edited_field_is_a_value_error_that_names_it(path, part, field, expected_message):
     JobFile(path).create(JOB)
     document = json.loads(path.read_bytes())
     document[part][field] = "many"
     path.write_text(json.dumps(document), encoding="utf-8")
-    with pytest.raises(ValueError, match=complaint):
+    with pytest.raises(ValueError, match=expected_message):
         JobFile(path).load()
 
 

@@ -67,10 +67,21 @@ def commit(number, *, term=1, digest=None, parent=None):
 
 
 def holding(
-    newest, *, index=0, boot=None, term=TERM, told=TERM, leader=None, role=ReplicaRole.STANDBY, view=None, closed=-1
+    newest,
+    *,
+    index=0,
+    boot=None,
+    term=TERM,
+    bound_term=TERM,
+    leader=None,
+    role=ReplicaRole.STANDBY,
+    view=None,
+    closed=-1,
 ):
     """Build an aggregator's state: its stored rounds, its highest term, and the leader that it knows."""
-    replica = ReplicaView(name=f"aggregator-{index}", role=role, leader=leader, term=told, newest=newest, closed=closed)
+    replica = ReplicaView(
+        name=f"aggregator-{index}", role=role, leader=leader, term=bound_term, newest=newest, closed=closed
+    )
     info = None
     if newest is not None:
         info = CheckpointInfo(round=newest.round, digest=newest.digest, parent=newest.parent, bytes=1000)
@@ -85,15 +96,15 @@ def holding(
     return ReplicaSeen(state=state, round=view)
 
 
-def world(*said, clients=(0, 1)):
+def world(*states, clients=(0, 1)):
     """Build observations of the aggregators' states in index order; `None` for one that has not responded."""
     what = seen().ready(*clients)
     replicas = {}
-    for index, item in enumerate(said):
+    for index, item in enumerate(states):
         what = what.pod(pod(PodRole.AGGREGATOR, index))
         if item is not None:
             replicas[f"aggregator-{index}-0"] = item
-    return what.noting(replicas=replicas)
+    return what.with_observed(replicas=replicas)
 
 
 def followers(number=1, leader="aggregator-0"):
@@ -112,7 +123,7 @@ def test_every_aggregator_gets_a_pod_and_is_queried_for_its_state():
 
 def test_a_term_is_claimed_before_any_replica_is_queried():
     status = decided(
-        a_standby_job().accepted(term=TERM), world(*(holding(None, index=i, told=0) for i in range(3)))
+        a_standby_job().accepted(term=TERM), world(*(holding(None, index=i, bound_term=0) for i in range(3)))
     ).status
     assert (status.term, status.aggregator.boot_id) == (TERM + 1, None)
 
@@ -121,42 +132,42 @@ def test_a_term_is_claimed_before_any_replica_is_queried():
 def test_a_leader_is_chosen_once_a_majority_is_bound(replicas, needed):
     job = electing(job=a_standby_job(replicas))
     for bound in range(replicas):
-        said = [holding(commit(1), index=i, told=TERM if i < bound else 0) for i in range(replicas)]
-        chosen = decided(job, world(*said)).status.aggregator.boot_id
+        states = [holding(commit(1), index=i, bound_term=TERM if i < bound else 0) for i in range(replicas)]
+        chosen = decided(job, world(*states)).status.aggregator.boot_id
         assert (chosen is not None) == (bound >= needed), f"{bound} of {replicas}"
 
 
 def test_the_most_advanced_bound_replica_is_chosen_and_then_appointed():
-    said = (holding(commit(1), index=0), holding(commit(2, term=2), index=1), holding(commit(2, term=1), index=2))
-    job, decision = settled(running_round(electing()), world(*said))
+    states = (holding(commit(1), index=0), holding(commit(2, term=2), index=1), holding(commit(2, term=1), index=2))
+    job, decision = settled(running_round(electing()), world(*states))
     known = job.status.aggregator
     assert (known.leader, known.uid, known.boot_id) == ("job-aggregator-1-0", "aggregator-1-0", "boot-1")
-    told = [action.leadership for action in of_type(decision, Appoint)]
-    assert {(item.leader, item.leader_boot_id, item.leader_url) for item in told} == {
+    appoint = [action.leadership for action in of_type(decision, Appoint)]
+    assert {(item.leader, item.leader_boot_id, item.leader_url) for item in appoint} == {
         ("aggregator-1", "boot-1", "http://aggregator-1-0")
     }
-    assert [item.committed.round for item in told] == [1, 1, 1]
+    assert [item.committed.round for item in appoint] == [1, 1, 1]
     assert of_type(decision, OpenRound) == [], "before the leader knows that it leads"
 
 
 @pytest.mark.parametrize("stamp", [1, 2], ids=["the same stamp", "an earlier stamp of the same model"])
 def test_among_replicas_with_the_same_model_one_with_a_complete_record_is_chosen(stamp):
     """Otherwise the round's metrics would be in the status but missing from the round log."""
-    said = (
+    states = (
         holding(commit(1, term=2), index=0, closed=0),
         holding(commit(1, term=stamp), index=1, closed=1),
         holding(commit(1, term=2, digest=chain_digest(9)), index=2, closed=1),
     )
-    job, _ = settled(electing(), world(*said))
+    job, _ = settled(electing(), world(*states))
     assert job.status.aggregator.leader == "job-aggregator-1-0"
 
 
 def test_a_complete_record_of_a_superseded_model_is_ignored():
-    said = (
+    states = (
         holding(commit(2, term=1, digest=chain_digest(9)), index=0, closed=2),
         holding(commit(2, term=2), index=1, closed=1),
     )
-    job, _ = settled(running_round(electing()), world(*said))
+    job, _ = settled(running_round(electing()), world(*states))
     assert job.status.aggregator.leader == "job-aggregator-1-0"
 
 
@@ -180,11 +191,11 @@ def running_round(job, number=2):
 )
 def test_a_replica_that_lacks_committed_rounds_is_never_promoted(behind):
     job = running_round(electing())
-    said = [holding(behind, index=0), holding(behind, index=1), None]
-    waiting = decided(job, world(*said))
+    states = [holding(behind, index=0), holding(behind, index=1), None]
+    waiting = decided(job, world(*states))
     assert waiting.status.aggregator.boot_id is None
     assert waiting.status.phase is not Phase.FAILED
-    all_of_them = decided(job, world(*said[:2], holding(behind, index=2)))
+    all_of_them = decided(job, world(*states[:2], holding(behind, index=2)))
     assert (all_of_them.status.phase, all_of_them.status.reason) == (Phase.FAILED, Reason.CHECKPOINT_LOST)
 
 
@@ -230,17 +241,17 @@ def test_a_leader_that_does_not_answer_for_a_while_is_deposed():
 
 
 def test_a_leader_that_refuses_to_lead_is_deposed_unless_its_disk_is_full():
-    what = world(*(holding(commit(1), index=index, told=0) for index in range(3)))
-    told = only(decided(running(), what), Appoint, lambda action: action.pod.incarnation == "aggregator-0-0")
-    assert decided(running(), what.failing(told, "wrong-base")).status.term == TERM + 1
-    status = decided(running(), what.failing(told, "storage-full", "no space left")).status
+    what = world(*(holding(commit(1), index=index, bound_term=0) for index in range(3)))
+    appoint = only(decided(running(), what), Appoint, lambda action: action.pod.incarnation == "aggregator-0-0")
+    assert decided(running(), what.failing(appoint, "wrong-base")).status.term == TERM + 1
+    status = decided(running(), what.failing(appoint, "storage-full", "no space left")).status
     assert (status.term, status.reason) == (TERM, Reason.CHECKPOINT_FAILED)
     assert "no space left" in status.message
 
 
 def test_a_higher_term_of_any_aggregator_is_superseded():
-    said = (*followers()[:2], holding(commit(1), index=2, term=9, told=9))
-    assert decided(running(), world(*said)).status.term == 10
+    states = (*followers()[:2], holding(commit(1), index=2, term=9, bound_term=9))
+    assert decided(running(), world(*states)).status.term == 10
 
 
 def test_a_round_waiting_for_standbys_is_watched_and_reported():
@@ -260,8 +271,8 @@ def test_a_round_waiting_for_standbys_is_watched_and_reported():
     assert "on 1 of 2 needed aggregators" in decision.status.condition(ConditionType.PROGRESSING).message
     (standby,) = decision.status.aggregator.standbys
     assert (standby.committed, standby.silent_since) == (1, EPOCH - timedelta(seconds=30))
-    told = only(decision, Appoint)
-    assert told.pod.incarnation == "aggregator-1-0", "an unresponsive standby is notified of the leader again"
+    appoint = only(decision, Appoint)
+    assert appoint.pod.incarnation == "aggregator-1-0", "an unresponsive standby is notified of the leader again"
 
 
 def test_another_jobs_folder_on_any_replica_fails_the_job():

@@ -36,8 +36,8 @@ def test_pods_that_start_together_form_one_group_without_the_aggregator():
 
 def test_unqueued_and_on_demand_pods_have_no_groups():
     assert set(made(a_job().committed(0).build(), seen()).values()) == {None}
-    turns = a_job().having(clientPods="PerRound").accepted()
-    assert set(made(queued(turns), seen()).values()) == {None}
+    on_demand = a_job().having(clientPods="PerRound").accepted()
+    assert set(made(queued(on_demand), seen()).values()) == {None}
 
 
 def test_a_replacement_pod_joins_the_running_group():

@@ -40,7 +40,7 @@ def test_pods_with_credentials_from_a_lost_key_are_replaced():
 
 
 def since(what, began_at, *, has_rival=False):
-    return what.noting(began_at=began_at, has_rival=has_rival)
+    return what.with_observed(began_at=began_at, has_rival=has_rival)
 
 
 def test_pods_of_another_active_operator_are_left_alone():

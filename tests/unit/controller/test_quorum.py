@@ -10,12 +10,12 @@ from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import a_job, at, decided, failure, of_type, only, seen, settled
 
-EVERYBODY = seen().aggregator(committed=0).ready(*range(5))
+ALL_READY = seen().aggregator(committed=0).ready(*range(5))
 LATE = failure(3, Reason.DEADLINE_EXCEEDED, "no verified update within 60 s")
 
 
 def abandoned(attempt=1, *, reported=(1,), failed=(LATE,)):
-    return EVERYBODY.round(1, RoundState.ABANDONED, attempt=attempt, reported=reported, failed=failed)
+    return ALL_READY.round(1, RoundState.ABANDONED, attempt=attempt, reported=reported, failed=failed)
 
 
 def in_round(*, failed_attempts=0, **policy):

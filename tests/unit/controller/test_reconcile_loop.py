@@ -144,8 +144,8 @@ def introduce_in_a_round(action):
 @within(playing, job=RUNNING, pods=READY, answer=introduce_in_a_round)
 async def test_a_successor_does_not_report_on_pods_that_have_not_responded_yet(stage):
     await asyncio.sleep(10)
-    told = [(status.phase, status.reason, status.clients.ready) for status in stage.store.written]
-    assert set(told) == {(Phase.RUNNING, Reason.ROUND_IN_PROGRESS, 3)}
+    shown = [(status.phase, status.reason, status.clients.ready) for status in stage.store.written]
+    assert set(shown) == {(Phase.RUNNING, Reason.ROUND_IN_PROGRESS, 3)}
 
 
 @within(playing, job=RUNNING, pods=READY, answer=lambda _: None)
@@ -157,8 +157,8 @@ async def test_a_successor_does_not_wait_for_unresponsive_pods(stage):
 @within(playing, pods=READY)
 async def test_on_change_is_called_after_each_write_with_the_previous_status(stage):
     assert [status for status, _ in stage.changes] == stage.store.written[1:]
-    befores = [before for _, before in stage.changes]
-    assert befores == stage.store.written[: len(befores)]
+    previous = [before for _, before in stage.changes]
+    assert previous == stage.store.written[: len(previous)]
 
 
 @within(playing)

@@ -98,8 +98,8 @@ def test_the_client_that_made_a_job_fail_is_told_to_exit_and_its_pod_is_kept():
     what = AGGREGATOR.ready(0, 1, 2).round(1, RoundState.ABANDONED, reported=[0, 2], failed=[failure(1)])
     over, decision = settled(job, what, platform=CLUSTER)
     assert over.status.phase is Phase.FAILED
-    told = only(decision, Dismiss)
-    assert (told.pod.incarnation, told.notice.reason) == ("client-1-0", "Failed")
+    dismissal = only(decision, Dismiss)
+    assert (dismissal.pod.incarnation, dismissal.notice.reason) == ("client-1-0", "Failed")
     assert (ended(decision), decision.wake_at) == ({(0, 0), (2, 0)}, at(30))
     exited = what.pod(failed_pod(1, since=1))
     assert ended(settled(over, exited, now=at(500), platform=CLUSTER)[1]) == {(0, 0), (2, 0)}
@@ -155,8 +155,8 @@ LOST = TWO.lost(2)
 
 
 def asked(what, **replaced):
-    wishes = {int(key.removeprefix("client_")): count for key, count in replaced.items()}
-    return what.noting(replaced=wishes)
+    generations = {int(key.removeprefix("client_")): count for key, count in replaced.items()}
+    return what.with_observed(replaced=generations)
 
 
 def noted(job):
@@ -205,24 +205,24 @@ def test_a_client_with_a_volume_of_its_own_is_replaced_once_the_old_pod_is_gone(
     assert only(settled(job, asked(TWO, client_2=1))[1], CreatePod).ordinal == 1
 
 
-@pytest.mark.parametrize("wish", [{"client_7": 1}, {"client_2": 0}], ids=["no such client", "never"])
-def test_a_request_that_matches_no_client_changes_nothing(wish):
-    assert noted(settled(JOB, asked(LOST, **wish))[0]) == []
+@pytest.mark.parametrize("requested", [{"client_7": 1}, {"client_2": 0}], ids=["no such client", "never"])
+def test_a_request_that_matches_no_client_changes_nothing(requested):
+    assert noted(settled(JOB, asked(LOST, **requested))[0]) == []
 
 
 def test_replacements_are_polled_while_clients_are_missing_and_reported_by_an_open_round():
     waiting = settled(JOB, LOST)[1]
     assert only(waiting, ListReplaced).pod.incarnation == "aggregator-0-0"
-    everybody = settled(JOB, TWO.ready(2))[1]
-    assert of_type(everybody, ListReplaced) == []
+    all_ready = settled(JOB, TWO.ready(2))[1]
+    assert of_type(all_ready, ListReplaced) == []
     open_round = JOB.in_round(1, 0, 1)
     assert of_type(settled(open_round, LOST.round(1, RoundState.OPEN))[1], ListReplaced) == []
 
 
 def test_both_responses_are_recorded_and_survive_an_aggregator_change():
-    wish = [ClientReplacements(client=2, generation=1)]
+    requested = [ClientReplacements(client=2, generation=1)]
     observations = Observations()
     observations.look((pod(PodRole.AGGREGATOR),))
     ask = ListReplaced(pod=callee(PodRole.AGGREGATOR, "http://a", "aggregator-0-0"))
-    observations.learn(ask, ReplacedClients(clients=wish))
+    observations.learn(ask, ReplacedClients(clients=requested))
     assert observations.look((pod(PodRole.AGGREGATOR, ordinal=1),)).replaced == {2: 1}

@@ -27,14 +27,14 @@ from tests.support.builders import (
     settled,
 )
 
-EVERYBODY = seen().aggregator(committed=0).ready(0, 1, 2)
+ALL_READY = seen().aggregator(committed=0).ready(0, 1, 2)
 
 
 # Intent
 
 
 def test_the_intent_contains_everything_a_successor_needs():
-    job, _ = settled(a_job().clients(5).policy(clientsPerRound=2).committed(0), EVERYBODY.ready(3, 4), now=at(9))
+    job, _ = settled(a_job().clients(5).policy(clientsPerRound=2).committed(0), ALL_READY.ready(3, 4), now=at(9))
     current = job.status.current_round
     assert (current.number, current.attempt, current.resample, current.boot_id) == (1, 1, 0, BOOT)
     assert current.selected == select(seed=7, round_number=1, resample=0, candidates=range(5), count=2)
@@ -43,7 +43,7 @@ def test_the_intent_contains_everything_a_successor_needs():
 
 def test_one_write_records_a_round_and_intends_the_next():
     job = a_job().in_round(1, 0, 1, 2).saying(failed_attempts=2)
-    decision = decided(job, EVERYBODY.round(1, RoundState.EVALUATED, reported=[0, 1, 2]))
+    decision = decided(job, ALL_READY.round(1, RoundState.EVALUATED, reported=[0, 1, 2]))
     assert decision.status.rounds.committed == 1
     assert (decision.status.current_round.number, decision.status.failed_attempts) == (2, 0)
     assert of_type(decision, OpenRound) == []
@@ -65,10 +65,10 @@ def test_selection_excludes_lost_clients_but_includes_temporarily_absent_ones():
     left, _ = settled(job, seen().aggregator(committed=0).ready(0, 2, 3, 4).lost(1))
     expected = select(seed=7, round_number=1, resample=0, candidates=[0, 2, 3, 4], count=2)
     assert left.status.current_round.selected == expected
-    calm = select(seed=7, round_number=1, resample=0, candidates=range(5), count=2)
-    others = [index for index in range(5) if index != calm[0]]
-    current = settled(job, seen().aggregator(committed=0).ready(*others).starting(calm[0]))[0].status.current_round
-    assert (current.selected, current.state) == (calm, IntentState.PROVISIONING)
+    baseline = select(seed=7, round_number=1, resample=0, candidates=range(5), count=2)
+    others = [index for index in range(5) if index != baseline[0]]
+    current = settled(job, seen().aggregator(committed=0).ready(*others).starting(baseline[0]))[0].status.current_round
+    assert (current.selected, current.state) == (baseline, IntentState.PROVISIONING)
 
 
 # Provisioning
@@ -80,7 +80,7 @@ def test_participants_are_provisioned_before_the_deadline_starts_and_resampled_o
     written, decision = settled(job, waiting, now=at(100))
     assert written.status.current_round.state is IntentState.PROVISIONING
     assert (of_type(decision, OpenRound), decision.wake_at) == ([], at(900))
-    written, decision = settled(job, EVERYBODY, now=at(100))
+    written, decision = settled(job, ALL_READY, now=at(100))
     assert (written.status.current_round.state, written.status.current_round.deadline) == (IntentState.OPEN, at(3700))
     assert only(decision, OpenRound)
     written, decision = settled(job, waiting, now=at(900))
@@ -101,7 +101,7 @@ def test_lost_participants_are_not_waited_for():
 
 def test_a_round_is_opened_according_to_the_spec():
     job = a_job().evaluated().policy(deadlineSeconds=60, minReports=2).having(strategy={"weighting": "Uniform"})
-    _, decision = settled(job.in_round(1, 0, 1, 2, attempt=3, resample=1), EVERYBODY)
+    _, decision = settled(job.in_round(1, 0, 1, 2, attempt=3, resample=1), ALL_READY)
     action = only(decision, OpenRound)
     spec = action.spec
     assert (action.pod.url, action.round) == ("http://aggregator-0-0", 1)
@@ -113,8 +113,8 @@ def test_a_round_is_opened_according_to_the_spec():
 
 
 def test_a_successor_uses_the_recorded_limit_regardless_of_later_announcements():
-    job, _ = settled(a_job().committed(0), EVERYBODY)
-    later = EVERYBODY.ready(0, 1, 2, examples=7)
+    job, _ = settled(a_job().committed(0), ALL_READY)
+    later = ALL_READY.ready(0, 1, 2, examples=7)
     assert only(decided(job, later), OpenRound).spec.max_weight == 1000
     restarted = later.aggregator(committed=0, boot="another")
     job, decision = settled(job, restarted)
@@ -139,7 +139,7 @@ def test_the_limit_is_based_on_the_clients_present_when_the_round_opens():
     ],
 )
 def test_the_limit_is_derived_from_the_spec_and_the_announced_counts(fields, limit):
-    _, decision = settled(a_job().having(**fields).committed(0), EVERYBODY)
+    _, decision = settled(a_job().having(**fields).committed(0), ALL_READY)
     assert only(decision, OpenRound).spec.max_weight == limit
 
 
@@ -162,9 +162,9 @@ def test_the_lower_median_limits_and_a_minority_neither_raises_nor_lowers_it(ann
 
 
 def test_the_aggregator_gets_label_counts_unless_there_are_too_many(monkeypatch):
-    known = EVERYBODY.observed.infos.items()
+    known = ALL_READY.observed.infos.items()
     infos = {key: each.model_copy(update={"labels": (each.index, 0, 6)}) for key, each in known}
-    what = EVERYBODY.noting(infos=infos)
+    what = ALL_READY.with_observed(infos=infos)
     for most, expected in ((9, [(0, 0, 6), (1, 0, 6), (2, 0, 6)]), (8, [None] * 3)):
         monkeypatch.setattr("fedjob_operator.core.rounds.MAX_LABEL_COUNTS", most)
         _, decision = settled(a_job().in_round(1, 0, 1, 2), what)
@@ -174,8 +174,8 @@ def test_the_aggregator_gets_label_counts_unless_there_are_too_many(monkeypatch)
 @pytest.mark.parametrize("code", [ErrorCode.ROUND_CONFLICT, ErrorCode.STALE_ATTEMPT])
 def test_a_conflicting_attempt_is_retried_with_a_higher_number(code):
     job = a_job().in_round(1, 0, 1, 2)
-    refused = only(settled(job, EVERYBODY)[1], OpenRound)
-    written, decision = settled(job, EVERYBODY.failing(refused, code))
+    refused = only(settled(job, ALL_READY)[1], OpenRound)
+    written, decision = settled(job, ALL_READY.failing(refused, code))
     current = written.status.current_round
     assert (current.attempt, current.resample, current.selected) == (2, 0, (0, 1, 2))
     assert only(decision, OpenRound).spec.attempt == 2
@@ -184,8 +184,8 @@ def test_a_conflicting_attempt_is_retried_with_a_higher_number(code):
 @pytest.mark.parametrize("code", [None, ErrorCode.INTERNAL, ErrorCode.UNAVAILABLE, ErrorCode.STALE_TERM])
 def test_an_aggregator_that_does_not_answer_is_asked_again(code):
     job = a_job().in_round(1, 0, 1, 2)
-    refused = only(settled(job, EVERYBODY)[1], OpenRound)
-    written, decision = settled(job, EVERYBODY.failing(refused, code))
+    refused = only(settled(job, ALL_READY)[1], OpenRound)
+    written, decision = settled(job, ALL_READY.failing(refused, code))
     assert written.status.current_round.attempt == 1
     assert only(decision, OpenRound) == refused
 
@@ -196,7 +196,7 @@ def test_an_aggregator_that_does_not_answer_is_asked_again(code):
 def test_a_task_specifies_the_work_seed_and_destination():
     training = {"epochs": 2, "batchSize": 8, "learningRate": 0.5, "optimizer": {"parameters": {"momentum": 0.9}}}
     job = a_job().having(training=training).in_round(1, 0, 1, 2, attempt=2, deadline=at(60))
-    _, decision = settled(job, EVERYBODY.round(1, attempt=2, seconds_left=50), now=at(10))
+    _, decision = settled(job, ALL_READY.round(1, attempt=2, seconds_left=50), now=at(10))
     action = only(decision, StartTask, lambda action: action.pod.index == 2)
     task, goal = action.task, action.task.destination
     assert action.pod.url == "http://client-2-0"
@@ -216,7 +216,7 @@ def test_the_initial_model_is_made_from_the_seed_of_the_job():
 
 
 def test_a_restarted_client_gets_its_task_again_in_the_same_attempt():
-    job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
+    job, what = a_job().in_round(1, 0, 1, 2), ALL_READY.round(1)
     task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     away = what.acknowledged(task).exited(index=1)
     assert [action.pod.index for action in of_type(settled(job, away)[1], StartTask)] == [0, 2]
@@ -226,7 +226,7 @@ def test_a_restarted_client_gets_its_task_again_in_the_same_attempt():
 
 
 def test_a_client_that_reported_or_failed_needs_no_task():
-    what = EVERYBODY.round(1, reported=[0], failed=[failure(2)])
+    what = ALL_READY.round(1, reported=[0], failed=[failure(2)])
     written, decision = settled(a_job().in_round(1, 0, 1, 2), what)
     assert [action.pod.index for action in of_type(decision, StartTask)] == [1]
     assert written.status.current_round.reported == 1
@@ -250,7 +250,7 @@ def test_a_failure_is_reported_on_behalf_of_a_lost_client(reason, reported):
 
 
 def test_a_client_that_permanently_rejects_its_task_is_reported():
-    job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
+    job, what = a_job().in_round(1, 0, 1, 2), ALL_READY.round(1)
     task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     _, decision = settled(job, what.failing(task, ErrorCode.UNSUPPORTED_PROTOCOL, "the peer speaks protocol 9"))
     report = only(decision, ReportFailure).report
@@ -260,7 +260,7 @@ def test_a_client_that_permanently_rejects_its_task_is_reported():
 
 @pytest.mark.parametrize("code", [None, ErrorCode.INTERNAL, ErrorCode.STALE_TERM, ErrorCode.STALE_ATTEMPT])
 def test_a_temporarily_rejected_task_is_retried(code):
-    job, what = a_job().in_round(1, 0, 1, 2), EVERYBODY.round(1)
+    job, what = a_job().in_round(1, 0, 1, 2), ALL_READY.round(1)
     task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
     _, decision = settled(job, what.failing(task, code))
     assert task in decision.actions
@@ -268,13 +268,13 @@ def test_a_temporarily_rejected_task_is_retried(code):
 
 def test_a_checkpoint_that_cannot_be_written_is_shown():
     storage = StorageProblem(message="No space left on device", failures=3)
-    what = EVERYBODY.round(1, RoundState.COMMITTING, reported=[0, 1, 2], storage=storage)
+    what = ALL_READY.round(1, RoundState.COMMITTING, reported=[0, 1, 2], storage=storage)
     job, decision = settled(a_job().in_round(1, 0, 1, 2), what)
     progressing = job.status.condition(ConditionType.PROGRESSING)
     assert (progressing.status, progressing.reason) == ("False", Reason.CHECKPOINT_FAILED)
     assert "No space left on device" in job.status.message
     assert only(decision, WatchRound)
-    job, _ = settled(job, EVERYBODY.round(1, RoundState.COMMITTING, reported=[0, 1, 2]))
+    job, _ = settled(job, ALL_READY.round(1, RoundState.COMMITTING, reported=[0, 1, 2]))
     assert job.status.reason == Reason.ROUND_IN_PROGRESS
 
 
@@ -301,7 +301,7 @@ def test_a_view_from_another_boot_is_ignored():
 
 
 def test_a_higher_attempt_at_the_aggregator_is_superseded():
-    written, decision = settled(a_job().in_round(1, 0, 1, 2, attempt=2), EVERYBODY.round(1, attempt=5))
+    written, decision = settled(a_job().in_round(1, 0, 1, 2, attempt=2), ALL_READY.round(1, attempt=5))
     assert written.status.current_round.attempt == 6
     assert only(decision, OpenRound).spec.attempt == 6
 
@@ -315,7 +315,7 @@ def test_without_the_aggregator_nothing_is_decided_about_rounds():
 
 
 @pytest.mark.parametrize(
-    ("what", "kind"), [(EVERYBODY, OpenRound), (EVERYBODY.round(1), WatchRound)], ids=["opening", "watching"]
+    ("what", "kind"), [(ALL_READY, OpenRound), (ALL_READY.round(1), WatchRound)], ids=["opening", "watching"]
 )
 def test_an_aggregator_that_does_not_answer_for_a_while_is_shown(what, kind):
     job = a_job().in_round(1, 0, 1, 2)
@@ -339,7 +339,7 @@ def test_an_aggregator_that_never_answered_is_shown(code):
 
 def test_a_refusal_is_an_answer():
     job = a_job().in_round(1, 0, 1, 2)
-    refused = EVERYBODY.failing(only(settled(job, EVERYBODY)[1], OpenRound), ErrorCode.STORAGE_FULL)
+    refused = ALL_READY.failing(only(settled(job, ALL_READY)[1], OpenRound), ErrorCode.STORAGE_FULL)
     assert settled(job, refused, now=at(60))[0].status.holds(ConditionType.AGGREGATOR_READY)
 
 
@@ -382,7 +382,7 @@ def test_the_status_lists_the_first_ten_flagged_clients_with_evidence():
 )
 def test_a_strategy_that_takes_no_mean_counts_each_update_the_same(strategy, weighting):
     job = a_job().having(strategy=strategy).in_round(1, 0, 1, 2)
-    spec = only(settled(job, EVERYBODY)[1], OpenRound).spec
+    spec = only(settled(job, ALL_READY)[1], OpenRound).spec
     assert (spec.strategy.name, spec.weighting) == (strategy["name"], weighting)
 
 
@@ -412,8 +412,8 @@ def test_only_the_last_ten_rounds_are_kept_in_the_status():
     ],
 )
 def test_the_reason_that_a_round_cannot_open_is_reported(code, reason):
-    job, decision = settled(a_job().committed(0), EVERYBODY)
-    refused = EVERYBODY.failing(only(decision, OpenRound), code, "it is broken")
+    job, decision = settled(a_job().committed(0), ALL_READY)
+    refused = ALL_READY.failing(only(decision, OpenRound), code, "it is broken")
     soon, _ = settled(job, refused, now=at(4))
     assert soon.status.reason == Reason.ROUND_IN_PROGRESS
     later, decision = settled(job, refused, now=at(5))

@@ -19,7 +19,7 @@ def job(replicas=2, **status):
 
 
 def having(replicas, *, now=EPOCH):
-    return AGGREGATOR.noting(servers=ServersSeen(replicas=replicas, at=now))
+    return AGGREGATOR.with_observed(servers=ServersSeen(replicas=replicas, at=now))
 
 
 def test_the_desired_state_is_recorded_before_anything_is_created():

@@ -144,8 +144,8 @@ def test_the_start_is_retried_once_the_pods_are_gone_and_the_delay_has_passed():
 
 
 def test_a_start_at_the_last_moment_counts():
-    everybody = seen().checked().aggregator().ready(0, 1, 2)
-    job, _ = settled(started(), everybody, now=at(60), platform=CLUSTER)
+    all_ready = seen().checked().aggregator().ready(0, 1, 2)
+    job, _ = settled(started(), all_ready, now=at(60), platform=CLUSTER)
     assert job.status.start_time == at(60)
     assert job.status.startup is None
 

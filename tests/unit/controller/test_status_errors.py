@@ -1,6 +1,6 @@
 """A status from another writer: the decision handles any content and reports the error.
 
-FEDJOB_FORGED_EXAMPLES sets the number of examples.
+FEDJOB_STATUS_EXAMPLES sets the number of examples.
 """
 
 import os
@@ -24,29 +24,29 @@ from fedjob_operator.api.types import MAX_CLIENTS, MAX_ROUNDS, ConditionStatus, 
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.wire import MAX_SAFE_INTEGER
 from tests.support.builders import BOOT, CLUSTER, EPOCH, a_job, chain_digest, seen, settled
-from tests.support.scenes import SceneMaker
-from tests.unit.controller.test_decide_properties import it_comes_to_rest
+from tests.support.contexts import RandomContext
+from tests.unit.controller.test_decide_properties import check_converges
 
-EXAMPLES = int(os.environ.get("FEDJOB_FORGED_EXAMPLES", "300"))
+EXAMPLES = int(os.environ.get("FEDJOB_STATUS_EXAMPLES", "300"))
 NUMBERS = (-1, 0, 1, 2, 5, MAX_CLIENTS - 1, MAX_CLIENTS, MAX_ROUNDS, MAX_SAFE_INTEGER, -1e308, 1e308)
 TIMES = ("1970-01-01T00:00:00Z", "2026-01-01T00:00:50Z", "9999-12-31T23:59:59.999999Z")
 WORDS = ("", BOOT, "clients", "others", "sha256:0", "x" * 1024, chain_digest(1), *IntentState, *Phase, *Reason)
 KINDS = (NUMBERS, TIMES, WORDS, (*ConditionType, *ConditionStatus), (None,))
 
 
-def place(document, rng):
+def pick_field(document, rng):
     """Pick a value in a document and return its container and key."""
     key = rng.choice(list(document) if isinstance(document, dict) else range(len(document)))
     value = document[key]
     is_deeper = isinstance(value, dict | list) and value and rng.random() < 0.8
-    return place(value, rng) if is_deeper else (document, key)
+    return pick_field(value, rng) if is_deeper else (document, key)
 
 
-def forged(status, rng):
+def mutated(status, rng):
     """Return the status with some values changed in ways that the API server would accept."""
     document = status.model_dump(mode="json", by_alias=True)
     for _ in range(rng.randint(1, 200)):
-        container, key = place(document, rng)
+        container, key = pick_field(document, rng)
         before = container[key]
         container[key] = (
             before * 2 if isinstance(before, list) and rng.random() < 0.5 else rng.choice(rng.choice(KINDS))
@@ -61,9 +61,9 @@ def forged(status, rng):
 @given(seed=st.integers(0, 2**64 - 1))
 @settings(max_examples=EXAMPLES, deadline=None)
 def test_every_status_yields_a_writable_decision(seed):
-    scene = SceneMaker(seed)
-    job = scene.job.model_copy(update={"status": forged(scene.job.status, Random(seed))})
-    it_comes_to_rest(job, scene.seen, scene.now, scene.platform)
+    context = RandomContext(seed)
+    job = context.job.model_copy(update={"status": mutated(context.job.status, Random(seed))})
+    check_converges(job, context.seen, context.now, context.platform)
 
 
 def test_a_job_that_has_not_failed_gets_no_hint_to_continue():

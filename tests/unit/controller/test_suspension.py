@@ -111,8 +111,8 @@ def test_templates_that_were_changed_meanwhile_are_checked_before_the_job_is_res
     refused, decision = settled(resumed, seen().checked("no such image", generation=2), platform=CLUSTER)
     assert (refused.status.phase, refused.status.reason) == (Phase.SUSPENDED, Reason.INVALID_POD_TEMPLATE)
     assert of_type(decision, CreatePod) == []
-    mended, decision = settled(edited(refused, generation=3), seen().checked(generation=3), platform=CLUSTER)
-    assert mended.status.phase is Phase.STARTING
+    fixed, decision = settled(edited(refused, generation=3), seen().checked(generation=3), platform=CLUSTER)
+    assert fixed.status.phase is Phase.STARTING
     assert of_type(decision, CreatePod)
 
 

@@ -23,7 +23,7 @@ def warm():
 
 def finding(found, what=None):
     begun = what or seen()
-    return begun.noting(origin=found)
+    return begun.with_observed(origin=found)
 
 
 def another(committed=5, *, best=None, over=True, failed=False):
@@ -55,17 +55,17 @@ def test_the_newest_best_and_previous_models_of_a_finished_job_are_available(ask
 
 
 @pytest.mark.parametrize(
-    ("ask", "complaint"),
+    ("ask", "expected_message"),
     [
         ({"checkpoint": "Best"}, "has no best model; set an objective"),
         ({"checkpoint": "Round", "round": 1}, "does not keep the checkpoint of round 1; it has round 4 and 5"),
         ({"checkpoint": "Round", "round": 9}, "does not keep the checkpoint of round 9"),
     ],
 )
-def test_a_checkpoint_that_a_finished_job_lacks_is_permanently_unavailable(ask, complaint):
+def test_a_checkpoint_that_a_finished_job_lacks_is_permanently_unavailable(ask, expected_message):
     found = choose_checkpoint(JobCheckpoint(name="job", **ask), another())
     assert found.is_final
-    assert complaint in found.message
+    assert expected_message in found.message
 
 
 @pytest.mark.parametrize("checkpoint", ["Best", "Final"])

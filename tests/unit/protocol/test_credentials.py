@@ -19,7 +19,7 @@ PODS = [("aggregator", 0), ("aggregator", 1), ("client", 1), ("client", 11), ("e
 
 
 def test_pods_share_no_credentials_except_the_aggregator_key():
-    values = [value for place in PODS for value in pod_environment(KEY, *place).values()]
+    values = [value for slot in PODS for value in pod_environment(KEY, *slot).values()]
     assert len(values) == 2 * len(PODS)
     assert len(set(values)) == len(values) - 1
     assert not any(KEY in value for value in values)
@@ -27,9 +27,9 @@ def test_pods_share_no_credentials_except_the_aggregator_key():
 
 def test_aggregator_credentials_cannot_produce_a_token_that_pods_accept():
     held = pod_environment(KEY, "aggregator", 0).values()
-    for place in PODS[1:]:
-        demanded = pod_environment(KEY, *place)["FEDJOB_TOKEN"]
-        assert demanded not in {credential(key, pod_holder(*place)) for key in held}
+    for slot in PODS[1:]:
+        demanded = pod_environment(KEY, *slot)["FEDJOB_TOKEN"]
+        assert demanded not in {credential(key, pod_holder(*slot)) for key in held}
 
 
 def test_a_credential_is_checked_with_the_key_that_made_it():

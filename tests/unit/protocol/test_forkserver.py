@@ -54,12 +54,12 @@ async def end_of(program):
 async def test_each_program_has_its_own_environment_and_random_numbers(server, tmp_path):
     large = "y" * 1_000_000
     programs = await asyncio.gather(*(start(server, tmp_path, str(number), own=large) for number in range(3)))
-    said = [json.loads(await program.stdout.readline()) for program in programs]
+    outputs = [json.loads(await program.stdout.readline()) for program in programs]
     assert [await end_of(program) for program in programs] == [0, 0, 0]
-    assert [(words[0], words[1], words[2]) for words in said] == [
+    assert [(words[0], words[1], words[2]) for words in outputs] == [
         ([str(number)], len(large), str(tmp_path)) for number in range(3)
     ]
-    assert len({words[3] for words in said}) == len({words[4] for words in said}) == 3
+    assert len({words[3] for words in outputs}) == len({words[4] for words in outputs}) == 3
 
 
 async def test_the_exit_status_is_reported(server, tmp_path):

@@ -83,7 +83,7 @@ def test_messages_round_trip(message):
     assert type(message).model_validate_json(message.model_dump_json(by_alias=True)) == message
 
 
-def spoiled(**changes):
+def spec_with(**changes):
     document = {**SPEC, **changes}
     return {name: value for name, value in document.items() if value is not ...}
 
@@ -104,7 +104,7 @@ def spoiled(**changes):
 )
 def test_a_contradictory_request_is_rejected_with_the_location(changes, where):
     with pytest.raises(ValidationError) as refused:
-        RoundSpec.model_validate(spoiled(**changes))
+        RoundSpec.model_validate(spec_with(**changes))
     assert ".".join(str(part) for part in refused.value.errors()[0]["loc"]) == where
 
 

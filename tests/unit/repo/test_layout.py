@@ -13,8 +13,8 @@ PYTHON = [path for path in files() if path.suffix == ".py"]
 
 
 def test_operator_has_python_files_in_its_src_only():
-    astray = [str(path) for path in PYTHON if path.parts[0] == "operator" and path.parts[:2] != ("operator", "src")]
-    assert astray == []
+    misplaced = [str(path) for path in PYTHON if path.parts[0] == "operator" and path.parts[:2] != ("operator", "src")]
+    assert misplaced == []
 
 
 def test_operator_is_the_standard_librarys_from_the_repository_root():
@@ -24,8 +24,10 @@ def test_operator_is_the_standard_librarys_from_the_repository_root():
 
 
 def test_tests_are_in_one_place():
-    astray = [str(path) for path in PYTHON if path.name.startswith(("test_", "conftest")) and path.parts[0] != "tests"]
-    assert astray == []
+    misplaced = [
+        str(path) for path in PYTHON if path.name.startswith(("test_", "conftest")) and path.parts[0] != "tests"
+    ]
+    assert misplaced == []
 
 
 def test_every_folder_with_tests_is_a_package():

@@ -157,6 +157,6 @@ def test_an_event_passes_through_few_files_until_the_status_is_written(happen):
         return world.trace.files
 
     files = run(scenario())
-    for place, (file, functions) in enumerate(files.items(), 1):
-        print(f"{place:2} {file}: {', '.join(functions)}")
+    for index, (file, functions) in enumerate(files.items(), 1):
+        print(f"{index:2} {file}: {', '.join(functions)}")
     assert len(files) <= MAX_FILES

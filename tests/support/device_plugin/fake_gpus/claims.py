@@ -51,7 +51,7 @@ def _registration(own: Path) -> Any:
             type="DRAPlugin", name=DRIVER, endpoint=str(own), supported_versions=[wire.CLAIMS_VERSION]
         )
 
-    def told(status: Any, _: Any) -> Any:
+    def on_status(status: Any, _: Any) -> Any:
         print(f"registered: {status.plugin_registered} {status.error}", flush=True)
         return wire.Empty()
 
@@ -59,7 +59,7 @@ def _registration(own: Path) -> Any:
         wire.PLUGINS,
         {
             "GetInfo": _unary(info, wire.Empty, wire.PluginInfo),
-            "NotifyRegistrationStatus": _unary(told, wire.RegistrationStatus, wire.Empty),
+            "NotifyRegistrationStatus": _unary(on_status, wire.RegistrationStatus, wire.Empty),
         },
     )
 

@@ -82,11 +82,11 @@ class Plugin:
 
     def _watch(self, _: Any, context: Any) -> Iterator[Any]:
         """Send the device list now and after every change."""
-        told: Devices | None = None
+        last_sent: Devices | None = None
         while context.is_active() and not self._stop.is_set():
             devices = Devices.read(self._file)
-            if devices != told:
-                told = devices
+            if devices != last_sent:
+                last_sent = devices
                 yield wire.ListAndWatchResponse(devices=[_device(name, devices) for name in devices.names()])
             self._stop.wait(LOOK_SECONDS)
 

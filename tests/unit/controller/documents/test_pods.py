@@ -101,10 +101,10 @@ def test_pods_meet_the_restricted_profile(action):
 
 def test_resources_come_from_the_chart_and_gpus_are_added():
     chart = {"client": {"image": "c", "resources": {"requests": {"cpu": "1"}}}}
-    told = JobSettings.model_validate(chart)
-    assert container_of(build_pod(a_job(), CLIENT, told))["resources"] == {"requests": {"cpu": "1"}}
-    assert container_of(build_pod(a_job(), AGGREGATOR, told))["resources"] == {}
-    resources = container_of(build_pod(a_job(group={"gpus": 1}), CLIENT, told))["resources"]
+    settings = JobSettings.model_validate(chart)
+    assert container_of(build_pod(a_job(), CLIENT, settings))["resources"] == {"requests": {"cpu": "1"}}
+    assert container_of(build_pod(a_job(), AGGREGATOR, settings))["resources"] == {}
+    resources = container_of(build_pod(a_job(group={"gpus": 1}), CLIENT, settings))["resources"]
     assert resources == {"requests": {"cpu": "1", "nvidia.com/gpu": "1"}, "limits": {"nvidia.com/gpu": "1"}}
 
 

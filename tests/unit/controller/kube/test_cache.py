@@ -19,7 +19,7 @@ def cache(woken):
     return PodCache(JOB, lambda: woken.append(JOB), set())
 
 
-def places(cache):
+def slots(cache):
     return sorted((view.index, view.phase) for view in cache.pods())
 
 
@@ -39,7 +39,7 @@ def test_a_late_event_does_not_restore_a_deleted_pod(cache, woken):
     cache.replace([numbered(0)], mark=cache.mark())
     cache.remove("uid-0")
     cache.put(numbered(0, ready))
-    assert places(cache) == []
+    assert slots(cache) == []
     assert woken == [JOB, JOB]
 
 
@@ -47,7 +47,7 @@ def test_a_response_does_not_overwrite_newer_watch_events(cache):
     mark = cache.mark()
     cache.put(numbered(0, ready))
     cache.answered(numbered(0), mark=mark)
-    assert places(cache) == [(0, PodPhase.READY)]
+    assert slots(cache) == [(0, PodPhase.READY)]
 
 
 def test_a_list_recovers_missed_watch_events(cache, woken):
@@ -55,7 +55,7 @@ def test_a_list_recovers_missed_watch_events(cache, woken):
     cache.put(numbered(1))
     woken.clear()
     cache.replace([numbered(1, ready), numbered(2)], mark=cache.mark())
-    assert places(cache) == [(1, PodPhase.READY), (2, PodPhase.STARTING)]
+    assert slots(cache) == [(1, PodPhase.READY), (2, PodPhase.STARTING)]
     assert woken == [JOB] * 3
 
 
@@ -65,7 +65,7 @@ def test_a_list_does_not_overwrite_newer_watch_events(cache):
     cache.put(numbered(0, ready))
     cache.put(numbered(1))
     cache.replace([numbered(0)], mark=mark)
-    assert places(cache) == [(0, PodPhase.READY), (1, PodPhase.STARTING)]
+    assert slots(cache) == [(0, PodPhase.READY), (1, PodPhase.STARTING)]
 
 
 def test_an_unchanged_list_triggers_no_wakeup(cache, woken):
@@ -102,10 +102,10 @@ def test_a_pod_that_the_job_does_not_control_is_never_its_own(cache, foreign):
 def test_an_unschedulable_pod_is_tracked_until_scheduled_or_deleted(cache):
     words = "0/3 nodes are available: 3 Insufficient cpu."
     condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": words}
-    unplaced = pod(index=0, uid="uid-0", status={"phase": "Pending", "conditions": [condition]})
+    unscheduled_pod = pod(index=0, uid="uid-0", status={"phase": "Pending", "conditions": [condition]})
     assert cache.without_room == set()
     for end in (lambda: cache.put(numbered(0, ready)), cache.close):
-        cache.put(unplaced)
+        cache.put(unscheduled_pod)
         assert cache.without_room == {"uid-0"}
         end()
         assert cache.without_room == set()

@@ -16,7 +16,7 @@ from tests.unit.controller.kube.test_store import KEY, document
 from tests.unit.controller.virtual import in_virtual_time, within
 
 
-class Silence:
+class SilentPrograms:
     """Programs that do not answer."""
 
     async def perform(self, action):
@@ -26,15 +26,15 @@ class Silence:
 class World:
     def __init__(self):
         self.api = FakeApi()
-        self.told = []
+        self.transitions = []
         self.figure = counting()
         shared = Dependencies(
             api=self.api,
-            programs=lambda *_: Silence(),
+            programs=lambda *_: SilentPrograms(),
             job_key=lambda uid: f"key of {uid}",
             platform=Platform(images=Images(client="c:1", aggregator="a:1"), looks_after_finished=True),
             clock=now,
-            on_change=lambda job, before: self.told.append((before.phase, job.status.phase)),
+            on_change=lambda job, before: self.transitions.append((before.phase, job.status.phase)),
             want_model=lambda _: (),
         )
         self.driver = JobDriver(KEY, shared)
@@ -59,7 +59,7 @@ async def test_a_job_creates_and_reports_its_pods(world):
     await asyncio.sleep(5)
     assert world.pods() == ["mnist-aggregator-0-0"] + [f"mnist-client-{index}-0" for index in range(3)]
     assert world.driver.store.job.status.phase is Phase.STARTING
-    assert (Phase.PENDING, Phase.STARTING) in world.told
+    assert (Phase.PENDING, Phase.STARTING) in world.transitions
     written = world.figure("fedjob_status_writes_total", result="written")
     assert written == world.api.counts["patch", "federatedjobs"]
     assert world.figure("fedjob_passes_total") >= world.figure("fedjob_pass_seconds_count") > 0

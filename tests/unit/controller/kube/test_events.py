@@ -16,44 +16,46 @@ def status(phase=Phase.RUNNING, reason=Reason.ROUND_IN_PROGRESS, message="", **m
     return FederatedJobStatus(phase=phase, reason=reason, message=message, **more)
 
 
-def told(after, before):
+def events_for(after, before):
     return [(item.reason, item.message, item.is_warning) for item in changes(after, before)]
 
 
 def test_a_phase_change_emits_an_event():
     after = status(message="round 1 is open")
-    assert told(after, status(Phase.STARTING)) == [("RoundInProgress", "Starting -> Running: round 1 is open", False)]
+    assert events_for(after, status(Phase.STARTING)) == [
+        ("RoundInProgress", "Starting -> Running: round 1 is open", False)
+    ]
 
 
 @pytest.mark.parametrize("phase", [Phase.FAILED, Phase.WAITING_FOR_CLIENTS])
 def test_a_phase_that_needs_attention_is_a_warning(phase):
-    [(reason, _, is_warning)] = told(status(phase, Reason.QUORUM_LOST, "too few"), status())
+    [(reason, _, is_warning)] = events_for(status(phase, Reason.QUORUM_LOST, "too few"), status())
     assert (reason, is_warning) == ("QuorumLost", True)
 
 
 def test_a_reason_that_needs_attention_is_reported_without_a_phase_change():
     after = status(Phase.STARTING, Reason.UNSCHEDULABLE, "0/1 nodes are available")
     before = status(Phase.STARTING, Reason.WAITING_FOR_CLIENTS)
-    assert told(after, before) == [("Unschedulable", "0/1 nodes are available", True)]
+    assert events_for(after, before) == [("Unschedulable", "0/1 nodes are available", True)]
 
 
 def test_normal_rounds_emit_no_events():
     evaluating = status(reason=Reason.EVALUATING, current_round=CurrentRound(number=3))
     opened = status(reason=Reason.ROUND_IN_PROGRESS, current_round=CurrentRound(number=4))
-    assert told(evaluating, opened) == told(opened, evaluating) == []
+    assert events_for(evaluating, opened) == events_for(opened, evaluating) == []
 
 
 def test_lost_clients_are_named_unless_they_are_very_many():
     after = status(clients=Clients(desired=30, lost=2, lost_indices=(3, 17)))
     before = status(clients=Clients(desired=30, lost=1, lost_indices=(3,)))
-    assert told(after, before) == [("ClientLost", "lost clients: 17", True)]
-    [(_, message, _)] = told(status(clients=Clients(lost_indices=tuple(range(9000)))), status())
+    assert events_for(after, before) == [("ClientLost", "lost clients: 17", True)]
+    [(_, message, _)] = events_for(status(clients=Clients(lost_indices=tuple(range(9000)))), status())
     assert len(message) < 200
 
 
 @pytest.mark.parametrize("change", [{"attempt": 2}, {"resample": 1, "attempt": 2}])
 def test_a_round_retry_emits_an_event(change):
-    [(reason, message, _)] = told(
+    [(reason, message, _)] = events_for(
         status(current_round=CurrentRound(number=3, **change)), status(current_round=CurrentRound(number=3))
     )
     assert (reason, "retrying round 3: attempt 2" in message) == ("RoundRetried", True)
@@ -68,14 +70,14 @@ def test_the_same_occurrence_gets_the_same_event_name():
     assert (one["type"], one["reason"], len(one["message"])) == ("Warning", "QuorumLost", 1000)
 
 
-class Telling:
+class Emitter:
     def __init__(self):
         self.api = FakeApi()
         self.count = partial(counting(), "fedjob_events_total")
         self.seconds = 0.0
         self.writer = EventWriter(self.api, instance="op", clock=lambda: at(self.seconds))
 
-    def tell(self, message):
+    def emit(self, message):
         job = JobBuilder().build()
         failed = status(Phase.FAILED, Reason.QUORUM_LOST, message)
         self.writer.report(job.model_copy(update={"status": failed}), status())
@@ -83,29 +85,29 @@ class Telling:
 
 @pytest.mark.parametrize("error", [unavailable(), refused("not in a namespace that is being terminated")])
 async def test_a_failed_event_is_dropped_and_the_next_is_written(error):
-    telling = Telling()
-    telling.api.fail("create", error)
-    telling.tell("a")
-    telling.tell("b")
-    await telling.writer.close(5)
-    assert telling.count(result="dropped") == telling.count(result="written") == 1
+    emitter = Emitter()
+    emitter.api.fail("create", error)
+    emitter.emit("a")
+    emitter.emit("b")
+    await emitter.writer.close(5)
+    assert emitter.count(result="dropped") == emitter.count(result="written") == 1
 
 
 async def test_a_job_that_keeps_changing_does_not_flood_the_cluster():
-    telling = Telling()
+    emitter = Emitter()
     for number in range(100):
-        telling.tell(f"n{number}")
-    await telling.writer.close(5)
-    assert telling.count(result="written") == BURST
-    telling.seconds = WINDOW_SECONDS + 1
-    telling.tell("later")
-    await telling.writer.close(5)
-    assert telling.count(result="written") == BURST + 1
+        emitter.emit(f"n{number}")
+    await emitter.writer.close(5)
+    assert emitter.count(result="written") == BURST
+    emitter.seconds = WINDOW_SECONDS + 1
+    emitter.emit("later")
+    await emitter.writer.close(5)
+    assert emitter.count(result="written") == BURST + 1
 
 
 async def test_unwritten_events_do_not_pile_up():
-    telling = Telling()
+    emitter = Emitter()
     for number in range(2 * MAX_WAITING):
-        telling.seconds += WINDOW_SECONDS
-        telling.tell(f"n{number}")
-    assert telling.count(result="dropped") == MAX_WAITING
+        emitter.seconds += WINDOW_SECONDS
+        emitter.emit(f"n{number}")
+    assert emitter.count(result="dropped") == MAX_WAITING

@@ -35,7 +35,7 @@ def job(uid=NEW, **spec):
     return built.model_copy(update={"metadata": built.metadata.model_copy(update={"uid": uid, "namespace": "lab"})})
 
 
-class Place:
+class JobPods:
     """A job's pods on a fake API server."""
 
     def __init__(self, api, uid=NEW, settings=SETTINGS):
@@ -60,16 +60,16 @@ def api():
 
 
 @pytest.fixture
-def place(api):
-    return Place(api)
+def job_pods(api):
+    return JobPods(api)
 
 
 def made(api):
     return [(plural, name) for verb, plural, name in api.calls if verb == "create"]
 
 
-async def test_dependencies_are_created_before_the_aggregator(api, place):
-    await place.pods.create(job(), AGGREGATOR)
+async def test_dependencies_are_created_before_the_aggregator(api, job_pods):
+    await job_pods.pods.create(job(), AGGREGATOR)
     assert made(api) == [
         ("services", "job-aggregator"),
         ("secrets", "job-22222222-pods-0"),
@@ -79,13 +79,13 @@ async def test_dependencies_are_created_before_the_aggregator(api, place):
     ]
     reader = credential(aggregator_key(f"key of {NEW}"), "reader")
     assert api.find(SECRETS, "job-22222222-reader")["stringData"] == {"token": reader}
-    assert place.view() == [(PodRole.AGGREGATOR, 0, 0, PodPhase.STARTING)]
-    assert place.woken == [NEW]
+    assert job_pods.view() == [(PodRole.AGGREGATOR, 0, 0, PodPhase.STARTING)]
+    assert job_pods.woken == [NEW]
 
 
 async def test_with_network_isolation_a_policy_precedes_the_first_pod(api):
-    place = Place(api, settings=JobSettings(network=NetworkSettings(operator={}, monitoring={})))
-    await place.pods.create(job(), CLIENT)
+    job_pods = JobPods(api, settings=JobSettings(network=NetworkSettings(operator={}, monitoring={})))
+    await job_pods.pods.create(job(), CLIENT)
     assert made(api)[-2:] == [("networkpolicies", "job-22222222-pods"), ("pods", "job-client-1-0")]
 
 
@@ -93,11 +93,11 @@ def with_standbys():
     return job(aggregator={"replicas": 3})
 
 
-async def test_the_volume_of_an_aggregator_with_standbys_is_recreated_with_its_next_pod(api, place):
-    await place.pods.create(with_standbys(), AGGREGATOR)
+async def test_the_volume_of_an_aggregator_with_standbys_is_recreated_with_its_next_pod(api, job_pods):
+    await job_pods.pods.create(with_standbys(), AGGREGATOR)
     claim = api.find(CLAIMS, "job-22222222-aggregator-0")
     await api.delete(CLAIMS, "lab", "job-22222222-aggregator-0", uid=claim["metadata"]["uid"])
-    await place.pods.create(with_standbys(), CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=1))
+    await job_pods.pods.create(with_standbys(), CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=1))
     assert api.find(CLAIMS, "job-22222222-aggregator-0") is not None
 
 
@@ -106,75 +106,75 @@ def owners(api, index=0):
     return [reference["uid"] for reference in claim["metadata"].get("ownerReferences", [])]
 
 
-async def test_a_volume_is_owned_by_its_job_until_it_stores_a_round(api, place):
-    await place.pods.create(job(), AGGREGATOR)
+async def test_a_volume_is_owned_by_its_job_until_it_stores_a_round(api, job_pods):
+    await job_pods.pods.create(job(), AGGREGATOR)
     assert owners(api) == [NEW]
     api.find(CLAIMS, "job-22222222-aggregator-0")["metadata"]["ownerReferences"].append({"uid": "somebody else's"})
     api.fail("update", conflict())
     with pytest.raises(CallError, match="cannot remove the job from the owners"):
-        await place.pods.keep_volumes(job())
-    await place.pods.keep_volumes(job())
+        await job_pods.pods.keep_volumes(job())
+    await job_pods.pods.keep_volumes(job())
     assert owners(api) == ["somebody else's"]
     calls = len(api.calls)
-    await place.pods.keep_volumes(job())
+    await job_pods.pods.keep_volumes(job())
     assert len(api.calls) == calls, "once is enough"
 
 
-async def test_a_volume_marked_for_deletion_stays_owned_by_the_job(api, place):
+async def test_a_volume_marked_for_deletion_stays_owned_by_the_job(api, job_pods):
     owned = job(aggregator={"storage": {"retentionPolicy": {"whenDeleted": "Delete"}}})
-    await place.pods.create(owned, AGGREGATOR)
-    await place.pods.keep_volumes(owned)
+    await job_pods.pods.create(owned, AGGREGATOR)
+    await job_pods.pods.keep_volumes(owned)
     assert owners(api) == [NEW]
 
 
 @pytest.mark.parametrize("begun", [JobBuilder().in_round(1, 0), JobBuilder().committed(1)])
-async def test_a_volume_created_after_round_1_started_has_no_owner(api, place, begun):
-    await place.pods.create(job().model_copy(update={"status": begun.status}), AGGREGATOR)
+async def test_a_volume_created_after_round_1_started_has_no_owner(api, job_pods, begun):
+    await job_pods.pods.create(job().model_copy(update={"status": begun.status}), AGGREGATOR)
     assert owners(api) == []
 
 
-async def test_no_pod_is_created_on_a_terminating_volume(api, place):
-    await place.pods.create(with_standbys(), AGGREGATOR)
+async def test_no_pod_is_created_on_a_terminating_volume(api, job_pods):
+    await job_pods.pods.create(with_standbys(), AGGREGATOR)
     api.find(CLAIMS, "job-22222222-aggregator-0")["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     with pytest.raises(CallError, match="is still being deleted"):
-        await place.pods.create(with_standbys(), CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=1))
+        await job_pods.pods.create(with_standbys(), CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=1))
 
 
-async def test_deleted_objects_are_recreated_for_the_next_pod(api, place):
-    await place.pods.create(job(), AGGREGATOR)
+async def test_deleted_objects_are_recreated_for_the_next_pod(api, job_pods):
+    await job_pods.pods.create(job(), AGGREGATOR)
     api.remove(SECRETS, "job-22222222-pods-0")
-    await place.pods.refresh(None)
-    await place.pods.create(job(), CLIENT)
+    await job_pods.pods.refresh(None)
+    await job_pods.pods.create(job(), CLIENT)
     assert api.find(SECRETS, "job-22222222-pods-0") is not None
 
 
 @pytest.mark.parametrize("kind", [SERVICES, PODS], ids=lambda kind: kind.plural)
-async def test_creation_waits_for_objects_of_the_old_job(api, place, kind):
-    await Place(api, OLD).pods.create(job(OLD), AGGREGATOR)
+async def test_creation_waits_for_objects_of_the_old_job(api, job_pods, kind):
+    await JobPods(api, OLD).pods.create(job(OLD), AGGREGATOR)
     for left in (SERVICES, PODS):
         if left is not kind:
             for name in ("job-aggregator", "job-aggregator-0-0"):
                 api.remove(left, name)
     with pytest.raises(CallError, match=f"{kind.plural}/.* of the previous job of this name is still being"):
-        await place.pods.create(job(), AGGREGATOR)
-    assert place.view() == []
+        await job_pods.pods.create(job(), AGGREGATOR)
+    assert job_pods.view() == []
     for name in ("job-aggregator", "job-aggregator-0-0"):
         api.remove(kind, name)
-    await place.pods.create(job(), AGGREGATOR)
-    assert place.view() != []
+    await job_pods.pods.create(job(), AGGREGATOR)
+    assert job_pods.view() != []
 
 
-async def test_a_service_with_another_owner_is_reported(api, place):
+async def test_a_service_with_another_owner_is_reported(api, job_pods):
     api.put(SERVICES, {"metadata": {"name": "job-aggregator", "namespace": "lab"}})
     with pytest.raises(
         CallError, match=r"services/job-aggregator belongs to another owner: delete it, or rename the job"
     ):
-        await place.pods.create(job(), AGGREGATOR)
+        await job_pods.pods.create(job(), AGGREGATOR)
 
 
-async def test_secrets_are_never_read(api, place):
-    await place.pods.create(job(), AGGREGATOR)
-    again = Place(api)
+async def test_secrets_are_never_read(api, job_pods):
+    await job_pods.pods.create(job(), AGGREGATOR)
+    again = JobPods(api)
     await again.pods.create(job(), AGGREGATOR)
     assert api.counts["get", "secrets"] == 0
     assert api.counts["list", "secrets"] == 0
@@ -194,58 +194,58 @@ POLICY = 'pods "x" is forbidden: violates PodSecurity "restricted:latest": allow
         (unavailable(), None),
     ],
 )
-async def test_pod_creation_failures_are_reported(api, place, error, code):
-    await place.pods.create(job(), AGGREGATOR)
+async def test_pod_creation_failures_are_reported(api, job_pods, error, code):
+    await job_pods.pods.create(job(), AGGREGATOR)
     api.fail("create", error)
     with pytest.raises(CallError) as caught:
-        await place.pods.create(job(), CLIENT)
+        await job_pods.pods.create(job(), CLIENT)
     assert caught.value.code == code
     assert str(error) in str(caught.value)
     assert "pod job-client-1-0 cannot be created" in str(caught.value)
-    assert place.failed == [1]
+    assert job_pods.failed == [1]
 
 
 # Deleting
 
 
 async def test_a_slowly_terminating_pod_is_stopping_until_it_is_gone():
-    place = Place(FakeApi(graceful=True))
-    await place.pods.create(job(), CLIENT)
-    await place.pods.delete(DeletePod(pod=place.pods.pods()[0]))
-    assert place.view() == [(PodRole.CLIENT, 1, 0, PodPhase.STOPPING)]
-    assert place.api.find(PODS, "job-client-1-0")["metadata"]["deletionGracePeriodSeconds"] == GRACE_SECONDS
-    place.cache.remove(uid_of(place.api.find(PODS, "job-client-1-0")))
-    assert place.view() == []
+    job_pods = JobPods(FakeApi(graceful=True))
+    await job_pods.pods.create(job(), CLIENT)
+    await job_pods.pods.delete(DeletePod(pod=job_pods.pods.pods()[0]))
+    assert job_pods.view() == [(PodRole.CLIENT, 1, 0, PodPhase.STOPPING)]
+    assert job_pods.api.find(PODS, "job-client-1-0")["metadata"]["deletionGracePeriodSeconds"] == GRACE_SECONDS
+    job_pods.cache.remove(uid_of(job_pods.api.find(PODS, "job-client-1-0")))
+    assert job_pods.view() == []
 
 
-async def test_another_pod_under_that_name_is_left_alone(api, place):
-    await place.pods.create(job(), CLIENT)
-    old = DeletePod(pod=place.pods.pods()[0])
+async def test_another_pod_under_that_name_is_left_alone(api, job_pods):
+    await job_pods.pods.create(job(), CLIENT)
+    old = DeletePod(pod=job_pods.pods.pods()[0])
     api.remove(PODS, "job-client-1-0")
-    await Place(api).pods.create(job(), CLIENT)
-    await place.pods.delete(old)
+    await JobPods(api).pods.create(job(), CLIENT)
+    await job_pods.pods.delete(old)
     assert api.find(PODS, "job-client-1-0") is not None
-    assert place.view() == []
+    assert job_pods.view() == []
 
 
 @pytest.mark.parametrize("error", [unavailable(), refused("no")])
-async def test_a_pod_that_cannot_be_deleted_now_is_retried(api, place, error):
-    await place.pods.create(job(), CLIENT)
+async def test_a_pod_that_cannot_be_deleted_now_is_retried(api, job_pods, error):
+    await job_pods.pods.create(job(), CLIENT)
     api.fail("delete", error)
     with pytest.raises(CallError, match="pod job-client-1-0 cannot be deleted"):
-        await place.pods.delete(DeletePod(pod=place.pods.pods()[0]))
-    assert place.view() == [(PodRole.CLIENT, 1, 0, PodPhase.STARTING)]
+        await job_pods.pods.delete(DeletePod(pod=job_pods.pods.pods()[0]))
+    assert job_pods.view() == [(PodRole.CLIENT, 1, 0, PodPhase.STARTING)]
 
 
 # Listing
 
 
-async def test_a_failed_list_keeps_the_known_pods(api, place):
-    await place.pods.create(job(), AGGREGATOR)
+async def test_a_failed_list_keeps_the_known_pods(api, job_pods):
+    await job_pods.pods.create(job(), AGGREGATOR)
     api.fail("list", unavailable())
     with pytest.raises(ApiUnavailableError):
-        await place.pods.refresh(None)
-    assert len(place.view()) == 1
+        await job_pods.pods.refresh(None)
+    assert len(job_pods.view()) == 1
 
 
 # Checking
@@ -253,65 +253,65 @@ async def test_a_failed_list_keeps_the_known_pods(api, place):
 TWO_GROUPS = [{"name": "small", "replicas": 2}, {"name": "big", "replicas": 1}]
 
 
-async def test_one_pod_of_each_kind_is_checked_and_none_is_made(api, place):
+async def test_one_pod_of_each_kind_is_checked_and_none_is_made(api, job_pods):
     spec = {"clientGroups": TWO_GROUPS, "evaluation": {"modes": ["Evaluator"]}}
-    assert (await place.pods.check(job(**spec))).problem is None
+    assert (await job_pods.pods.check(job(**spec))).problem is None
     assert sorted(name for verb, _, name in api.calls if verb == "dry-run") == [
         "job-aggregator-0-0", "job-client-0-0", "job-client-2-0", "job-evaluator-0-0",
     ]  # fmt: skip
     assert api.objects == {}
 
 
-async def test_a_build_failure_is_a_template_problem(place):
+async def test_a_build_failure_is_a_template_problem(job_pods):
     spec = job(aggregator={"template": {"spec": {"containers": 7}}})
-    assert (await place.pods.check(spec)).problem.startswith("spec.aggregator.template: ")
+    assert (await job_pods.pods.check(spec)).problem.startswith("spec.aggregator.template: ")
 
 
-async def test_an_existing_pod_or_lack_of_capacity_does_not_invalidate_the_template(api, place):
-    await place.pods.create(job(), AGGREGATOR)
+async def test_an_existing_pod_or_lack_of_capacity_does_not_invalidate_the_template(api, job_pods):
+    await job_pods.pods.create(job(), AGGREGATOR)
     api.fail("dry-run", refused(QUOTA), times=1)
-    assert (await place.pods.check(job())).problem is None
+    assert (await job_pods.pods.check(job())).problem is None
 
 
-async def test_the_check_is_inconclusive_without_a_response(api, place):
+async def test_the_check_is_inconclusive_without_a_response(api, job_pods):
     api.fail("dry-run", unavailable())
     with pytest.raises(CallError, match="cannot be checked"):
-        await place.pods.check(job())
+        await job_pods.pods.check(job())
 
 
 def serving(replicas, **spec):
     model = CommittedModel(round=2, digest=chain_digest(2))
     built = job(**spec)
-    wish = Serving(replicas=replicas, service="job-serve", model=model)
-    return built.model_copy(update={"status": built.status.model_copy(update={"serving": wish})})
+    desired = Serving(replicas=replicas, service="job-serve", model=model)
+    return built.model_copy(update={"status": built.status.model_copy(update={"serving": desired})})
 
 
-async def test_servers_are_created_with_their_dependencies_and_then_only_scaled(api, place):
-    await place.serve(serving(2))
+async def test_servers_are_created_with_their_dependencies_and_then_only_scaled(api, job_pods):
+    await job_pods.serve(serving(2))
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 2
     assert made(api) == [
         ("secrets", "job-22222222-pods-0"),
         ("services", "job-serve"),
         ("deployments", "job-serve"),
     ]
-    await Place(api).serve(serving(2))
+    await JobPods(api).serve(serving(2))
     assert [verb for verb, plural, _ in api.calls if plural == "deployments" and verb in ("update", "replace")] == []
-    await place.serve(serving(0))
+    await job_pods.serve(serving(0))
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 0
 
 
-async def test_servers_of_another_job_of_the_name_are_not_touched(api, place):
+async def test_servers_of_another_job_of_the_name_are_not_touched(api, job_pods):
     old = serving(2).model_copy(update={"metadata": job(OLD).metadata})
-    await Place(api, OLD).serve(old)
+    await JobPods(api, OLD).serve(old)
     with pytest.raises(CallError, match="is still being deleted"):
-        await place.serve(serving(1))
+        await job_pods.serve(serving(1))
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 2
 
 
 async def test_servers_cannot_use_a_disallowed_service_account(api):
-    place = Place(api, settings=JobSettings(service_accounts=frozenset({"good"})))
+    job_pods = JobPods(api, settings=JobSettings(service_accounts=frozenset({"good"})))
     evaluation = {"template": {"spec": {"serviceAccountName": "mighty"}}}
     with pytest.raises(CallError, match="mighty") as caught:
-        await place.serve(serving(1, evaluation=evaluation))
+        await job_pods.serve(serving(1, evaluation=evaluation))
     assert caught.value.code == Reason.INVALID_POD_TEMPLATE
     assert made(api) == []

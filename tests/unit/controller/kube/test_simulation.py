@@ -32,7 +32,7 @@ KNOWN_BUG_SEEDS = 30
 """Number of seeds needed to find requests that outlive their cancellation."""
 
 
-def draw_weather(rng):
+def draw_server_faults(rng):
     kind = rng.choice(("calm", "frozen", "frozen", "away", "rough"))
     if kind in ("frozen", "away"):
         return Weather(**{kind: True})
@@ -55,8 +55,8 @@ async def disturbed(loop, rng):
         cluster.loop.long_turns = rng.choice((0.0, 0.5, 0.9))
         for _ in range(rng.randint(1, 3)):
             cluster.label_all()
-            cluster.change(draw_weather(rng))
-            cluster.change_pods(draw_weather(rng))
+            cluster.change(draw_server_faults(rng))
+            cluster.change_pods(draw_server_faults(rng))
             await asyncio.sleep(rng.uniform(1.0, 20.0))
         cluster.loop.long_turns = 0.0
         cluster.change(Weather())
@@ -152,7 +152,7 @@ def test_a_lost_key_is_restored_without_replacing_pods():
         del objects[where]
         await asyncio.sleep(60)
         assert objects[where]["data"] == before[where]["data"]
-        assert [place for place in objects if place[0] == "pods"] == [place for place in before if place[0] == "pods"]
+        assert [key for key in objects if key[0] == "pods"] == [key for key in before if key[0] == "pods"]
         operator.cancel()
         await asyncio.wait({operator})
 

@@ -104,7 +104,7 @@ ORIGIN = Origin(job="before", uid="other", round=4, digest=chain_digest(4))
 TEXTS = ("", "no", "x" * 3000)
 
 
-class SceneMaker:
+class RandomContext:
     """Draws one scene.
 
     Args:

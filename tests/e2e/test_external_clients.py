@@ -20,7 +20,7 @@ TOKEN = "an-agreed-word-of-some-length"
 
 
 @contextmanager
-def outsider(image: str, server: str, *options: str) -> Iterator[str]:
+def external_client(image: str, server: str, *options: str) -> Iterator[str]:
     """Run a client outside the cluster and yield its container name."""
     name = f"outsider-{uuid.uuid4().hex[:8]}"
     words = ["--network", NETWORK, "--env", f"SERVER_URL={server}", "--env", f"FEDJOB_REGISTRATION_TOKEN={TOKEN}"]
@@ -64,7 +64,7 @@ def test_two_external_clients_train_with_two_pods_then_disappear_and_one_returns
     document = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8"))
     document["spec"] |= {"rounds": MANY_ROUNDS, "training": {"epochs": 20, "batchSize": 16}}
     kubectl.apply(document)
-    with outsider(loaded_images["client"], server) as first, outsider(loaded_images["client"], server):
+    with external_client(loaded_images["client"], server) as first, external_client(loaded_images["client"], server):
         status = kubectl.wait_for_job("external", lambda status: committed(status) >= 2, "round 2", JOB_SECONDS)
         assert status["clients"]["ready"] == 4
         assert "201: registered" in log(first)
@@ -77,7 +77,7 @@ def test_two_external_clients_train_with_two_pods_then_disappear_and_one_returns
     assert lost["clients"]["lostIndices"] == [2, 3]
     gone = committed(lost)
     kubectl.wait_for_job("external", lambda status: committed(status) > gone + 1, "rounds of two", JOB_SECONDS)
-    with outsider(loaded_images["client"], server) as again:
+    with external_client(loaded_images["client"], server) as again:
         kubectl.wait_for_job("external", lambda status: status["clients"]["ready"] == 3, "its return", 60)
         wait_until(lambda: "trained on" in log(again), "that it takes part again", JOB_SECONDS)
         back = committed(kubectl.status("external"))
@@ -92,11 +92,11 @@ def test_a_server_in_a_container_trains_with_clients_in_others(loaded_images):
     client = loaded_images["client"]
     url, *urls = [f"http://127.0.0.1:{port}" for port in free_ports(3)]
     options = ("--tmpfs", "/data:uid=10001", *published(url))
-    with outsider(client.replace("/client:", "/server:"), "", *options) as server, ExitStack() as stack:
+    with external_client(client.replace("/client:", "/server:"), "", *options) as server, ExitStack() as stack:
         address = f'{{{{(index .NetworkSettings.Networks "{NETWORK}").IPAddress}}}}'
         inside = f"http://{command('docker', 'inspect', '--format', address, server).strip()}:5000"
         for each in urls:
-            name = stack.enter_context(outsider(client, inside, "--env", f"CLIENT_URL={each}", *published(each)))
+            name = stack.enter_context(external_client(client, inside, "--env", f"CLIENT_URL={each}", *published(each)))
             wait_until(lambda name=name: "201: registered" in log(name), f"its registration: {log(name)}", 60)
         with urllib.request.urlopen(f"{url}/clients", timeout=60) as answer:
             assert [listed["client_url"] for listed in json.load(answer)["clients"]] == urls

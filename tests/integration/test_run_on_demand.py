@@ -21,10 +21,10 @@ def run(folder, name, **fields):
 
 
 def test_clients_that_take_turns_make_the_same_model(tmp_path):
-    turns = run(tmp_path, "turns", clientPods="PerRound")
+    on_demand = run(tmp_path, "turns", clientPods="PerRound")
     always = run(tmp_path, "always")
-    assert turns.status().model.digest == always.status().model.digest
-    assert [record.metrics for record in turns.rounds()] == [record.metrics for record in always.rounds()]
+    assert on_demand.status().model.digest == always.status().model.digest
+    assert [record.metrics for record in on_demand.rounds()] == [record.metrics for record in always.rounds()]
 
 
 def test_unselected_clients_have_no_process(tmp_path):

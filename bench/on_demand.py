@@ -4,7 +4,7 @@ Needs the installed chart, with its images on the nodes. Jobs with eight clients
 alternate between the two modes. Round time is the mean interval between commits. With `--gpus 1`, each client requests
 a GPU; if the nodes have fewer than four, a round runs in waves.
 
-    python bench/turns.py [TIMES] [--gpus N]
+    python bench/on_demand.py [TIMES] [--gpus N]
 """
 
 import argparse
@@ -76,8 +76,8 @@ def main() -> None:
     parser.add_argument("--gpus", type=int, default=0, help="GPUs that each client of PerRound asks for (default: 0)")
     options = parser.parse_args()
     runs = [(measure("PerJob", 0), measure("PerRound", options.gpus)) for _ in range(options.times)]
-    ways = {"PerJob": [always for always, _ in runs], "PerRound": [turns for _, turns in runs]}
-    extra = [turns - always for always, turns in runs]
+    ways = {"PerJob": [per_job for per_job, _ in runs], "PerRound": [per_round for _, per_round in runs]}
+    extra = [per_round - per_job for per_job, per_round in runs]
     print(f"{f'seconds of a round, {PER_ROUND} of {CLIENTS} clients':40} {'median':>8} {'range':>16}")
     for title, values in {**ways, f"extra (goal: {GOAL_SECONDS:.0f})": extra}.items():
         print(f"{title:40} {statistics.median(values):8.2f} {min(values):7.2f} - {max(values):.2f}")
