@@ -82,7 +82,7 @@ def main() -> None:
         wait_until_idle()
     with tempfile.TemporaryDirectory(prefix="fedjob-bench-") as folder, _cluster(Path(folder)) as cluster:
         began, others = time.perf_counter(), Others()
-        per_job, per_round = _measure(cluster, "always"), _measure(cluster, "turns", clientPods="PerRound")
+        per_job, per_round = _measure(cluster, "always"), _measure(cluster, "on-demand", clientPods="PerRound")
         seconds, load = time.perf_counter() - began, others.cores()
     section = dataclasses.replace(_section(per_job, per_round), seconds=seconds, others=load)
     print(f"\n{section.text()}", flush=True)

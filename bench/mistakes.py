@@ -46,7 +46,7 @@ class Mine(TorchTrainer):
 """,
 }
 MISTAKES: Final = {"constructor": 'raise ValueError("a mistake")', "train": "pass"}
-"""Constructor code, by the place where the exception is raised."""
+"""Constructor code, by where the exception is raised."""
 
 
 def manifest(library: str) -> dict[str, object]:

@@ -45,7 +45,7 @@ def manifest(name: str, way: str, gpus: int) -> dict[str, Any]:
 
 def measure(way: str, gpus: int) -> float:
     """Run a job; return the seconds of a round."""
-    name = f"turns-{uuid.uuid4().hex[:6]}"
+    name = f"on-demand-{uuid.uuid4().hex[:6]}"
     kubectl("create", "namespace", name)
     kubectl("apply", "--namespace", name, "-f", "-", text=json.dumps(manifest(name, way, gpus)))
     watch = ["kubectl", "get", RESOURCE, name, "--namespace", name, "-o", f"jsonpath={PATH}{{'\\n'}}"]
@@ -71,7 +71,7 @@ def measure(way: str, gpus: int) -> float:
 
 def main() -> None:
     """Measure, and print."""
-    parser = argparse.ArgumentParser(description="Measure what clients' turns cost a round.")
+    parser = argparse.ArgumentParser(description="Measure the round overhead of on-demand pods.")
     parser.add_argument("times", type=int, nargs="?", default=5, help="runs of each (default: 5)")
     parser.add_argument("--gpus", type=int, default=0, help="GPUs that each client of PerRound asks for (default: 0)")
     options = parser.parse_args()

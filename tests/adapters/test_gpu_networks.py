@@ -57,7 +57,7 @@ def assert_close(found, expected):
     ],
     ids=["SGD", "momentum, decay, FedProx", "Adam"],
 )
-def test_it_takes_the_steps_that_the_cpu_takes(both, batch_size, optimizer, mu):
+def test_training_steps_match_the_cpu(both, batch_size, optimizer, mu):
     reference, network = both
     reported = {"cpu": [], "torch": []}
 
@@ -122,7 +122,7 @@ def test_running_out_of_memory_mid_epoch_splits_the_batches(both, monkeypatch):
     assert metrics == pytest.approx(expected.metrics, rel=CLOSE)
 
 
-def test_memory_that_does_not_suffice_for_one_example_is_reported(both, monkeypatch):
+def test_insufficient_memory_for_one_example_is_reported(both, monkeypatch):
     reference, network = both
     limited_to(0, monkeypatch)
     for _ in range(2):  # state from the first failure does not affect the second
@@ -130,7 +130,7 @@ def test_memory_that_does_not_suffice_for_one_example_is_reported(both, monkeypa
             network.train(reference.init(3), TrainConfig(round=1, seed=9))
 
 
-def test_examples_that_do_not_fit_stay_with_the_host(monkeypatch):
+def test_examples_that_do_not_fit_stay_in_host_memory(monkeypatch):
     model, data = MODELS["mlp"], some_images(image=IMAGE, examples=23)
     reference, right = BuiltinTrainer(model, data), torch.Tensor.to
 

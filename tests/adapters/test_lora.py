@@ -18,7 +18,7 @@ from tests.unit.client.builders import a_context
 EXAMPLE = ROOT / "examples" / "54-lora"
 
 
-def test_only_the_adapter_travels_and_is_stored_and_peft_loads_it(tmp_path, monkeypatch):
+def test_only_the_adapter_is_uploaded_and_stored_and_peft_loads_it(tmp_path, monkeypatch):
     run, folder = tmp_path / "run", tmp_path / "adapter"
     done = fedjob("run", EXAMPLE / "job.yaml", "--dir", run, "-o", "json", cwd=tmp_path, timeout=270)
     assert done.returncode == 0, done.stderr
@@ -74,7 +74,7 @@ def test_a_trainable_parameter_that_peft_does_not_save_is_reported():
         Larger(a_context())
 
 
-def test_the_trainer_of_transformers_is_a_training_loop(tmp_path):
+def test_the_transformers_trainer_works_as_a_training_loop(tmp_path):
     class Theirs(Small):
         def fit(self, config):
             arguments = TrainingArguments(

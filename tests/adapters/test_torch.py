@@ -199,7 +199,7 @@ def test_a_custom_loop_gives_the_same_bits_as_ours(mu):
 
 def test_a_custom_loop_ends_when_it_is_cancelled():
     def cancelled():
-        raise Cancelled("nobody wants it")
+        raise Cancelled("cancelled by the test")
 
     trainer = OwnLoop(a_context())
     with pytest.raises(Cancelled):
@@ -459,7 +459,7 @@ def test_untrained_resnet18_layers_keep_their_bits_through_a_whole_job(tmp_path)
     assert all(torch.equal(torch.from_numpy(np.array(last[name])), net.state_dict()[name]) for name in last)
 
 
-def test_a_model_is_pulled_as_a_file_of_pytorch(tmp_path):
+def test_a_model_is_pulled_as_a_pytorch_file(tmp_path):
     completed(fedjob("run", EXAMPLE / "job.yaml", "--dir", tmp_path / "run", "--set", "spec.rounds=1", "-o", "json",
                      cwd=tmp_path))  # fmt: skip
     done = fedjob("model", "pull", tmp_path / "run", "--format", "pt", "--file", tmp_path / "m.pt", cwd=tmp_path)

@@ -74,7 +74,7 @@ def without(spec, path):
 
 
 def with_another(spec, path, field):
-    """Return the spec with another value of the same type at one place."""
+    """Return the spec with a different value of the same type at a path."""
     changed = copy.deepcopy(spec)
     holder = parent(changed, path)
     holder[path[-1]] = another(holder[path[-1]], field)

@@ -1,4 +1,4 @@
-"""The CRD as people use it: applied with plain kubectl, over an older one, and seen in `kubectl get`."""
+"""The CRD in normal use: applied with plain kubectl, over an older one, and seen in `kubectl get`."""
 
 import json
 

@@ -46,7 +46,7 @@ def failures(folder) -> list[Failure]:
     ]
 
 
-def test_they_name_the_cause_and_the_next_step(cluster, home, call, folder):
+def test_every_view_shows_the_cause_and_the_next_step(cluster, home, call, folder):
     hold(folder, "1-1")
     prepared = failures(folder)
     for failure in prepared:

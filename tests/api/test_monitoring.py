@@ -1,4 +1,4 @@
-"""The board and the alerts of the chart, on a real Prometheus that scrapes a real job."""
+"""The chart's dashboard and alerts, on a real Prometheus that scrapes a real job."""
 
 import json
 import re
@@ -31,7 +31,7 @@ def alerts():
 
 
 def panels(namespace, job):
-    """Return each query of the board, with the variables that Grafana sets."""
+    """Return each dashboard query, with the variables that Grafana sets."""
     values = {"$namespace": namespace, "$job": job, "$__rate_interval": "10s"}
     for panel in json.loads((CHART / "files/board.json").read_text())["panels"]:
         for target in panel["targets"]:
@@ -42,7 +42,7 @@ def panels(namespace, job):
 
 
 @pytest.mark.skipif(PROMETHEUS is None, reason="no Prometheus on this machine")
-def test_every_query_of_the_board_and_the_alerts_returns_data(cluster, home, shared_operator, tmp_path):
+def test_every_dashboard_and_alert_query_returns_data(cluster, home, shared_operator, tmp_path):
     job = a_job("j", rounds=100_000, evaluation={"modes": ["Evaluator"]})
     cluster.submit(home, job)
     cluster.until_committed(home, "j", 2)

@@ -17,7 +17,7 @@ def rounds(status):
 
 
 def test_a_job_completes_despite_constant_concurrent_writes(cluster, operator, namespace, folder, tmp_path):
-    cluster.submit(namespace, a_steered_job("calm", tmp_path / "calm", rounds=6))
+    cluster.submit(namespace, a_steered_job("baseline", tmp_path / "baseline", rounds=6))
     cluster.submit(namespace, a_steered_job("j", folder, rounds=6))
     count = iter(range(10**9))
 
@@ -26,12 +26,12 @@ def test_a_job_completes_despite_constant_concurrent_writes(cluster, operator, n
         with suppress(ApiError):
             note = {"metadata": {"annotations": {"example.com/count": str(next(count))}}}
             cluster.api.patch("federatedjobs", namespace, "j", note)
-            cluster.api.patch("federatedjobs", namespace, "j", {"status": {"message": "somebody else's"}}, "status")
+            cluster.api.patch("federatedjobs", namespace, "j", {"status": {"message": "from another writer"}}, "status")
         status = cluster.status(namespace, "j")
         return status if status.get("phase") == "Complete" else None
 
     status = eventually(meddle, "the end of the job")
-    undisturbed = cluster.until_phase(namespace, "calm", "Complete")
+    undisturbed = cluster.until_phase(namespace, "baseline", "Complete")
     assert rounds(status) == list(range(7))
     assert status["term"] == 1
     assert status["model"]["digest"] == undisturbed["model"]["digest"]
@@ -90,7 +90,7 @@ NONSENSE = {
 
 
 @pytest.mark.usefixtures("lax_crd")
-def test_a_job_edited_to_nonsense_while_the_operator_is_away_stops_only_itself(cluster, operators, namespace, folder):
+def test_an_invalid_edit_during_operator_downtime_blocks_only_that_job(cluster, operators, namespace, folder):
     operator = operators.start(namespace)
     hold(folder, 2)
     for name in NONSENSE:
@@ -130,7 +130,7 @@ def refusal(cluster, namespace, name):
     return bool(found) and found[0]["status"] == "False" and found[0]["reason"] == "InvalidSpec"
 
 
-def test_a_lost_key_of_the_operator_costs_a_running_job_no_more_than_its_pods(cluster, operators, namespace, folder):
+def test_losing_the_operator_key_only_replaces_the_pods_of_a_running_job(cluster, operators, namespace, folder):
     hold(folder, 2)
     operator = operators.start(namespace)
     cluster.submit(namespace, a_steered_job("j", folder))

@@ -24,7 +24,7 @@ def test_all_three_programs_export_metrics_without_a_token(cluster, home, folder
     eventually(lambda: 'phase="Running"} 1.0' in shared_operator.metrics(), "one running job")
 
 
-def test_a_job_that_never_trained_takes_its_volume_with_it(cluster, home):
+def test_the_volume_of_a_job_that_never_trained_is_deleted_with_it(cluster, home):
     cluster.submit(home, a_job("j", group={"image": "missing/client:1"}))
     cluster.until_reason(home, "j", "AggregatorReady")
     assert len(cluster.leftovers(home, ["persistentvolumeclaims"])) == 1

@@ -18,9 +18,9 @@ def ask_to_end(cluster, namespace, pod):
     cluster.api.delete("pods", namespace, pod, gracePeriodSeconds=1)
 
 
-def test_a_client_on_a_lost_node_is_replaced_although_its_pod_never_leaves(cluster, home, folder, tmp_path):
+def test_a_client_on_a_lost_node_is_replaced_although_its_pod_never_terminates(cluster, home, folder, tmp_path):
     hold(folder, 2)
-    cluster.submit(home, a_steered_job("calm", tmp_path / "calm"))
+    cluster.submit(home, a_steered_job("baseline", tmp_path / "baseline"))
     cluster.submit(home, a_steered_job("j", folder))
     cluster.until_committed(home, "j", 1)
 
@@ -31,7 +31,7 @@ def test_a_client_on_a_lost_node_is_replaced_although_its_pod_never_leaves(clust
     eventually(lambda: "j-client-0-1" in cluster.pod_names(home, "j"), "the client's successor")
     release(folder, 2)
     status = cluster.until_phase(home, "j", "Complete")
-    assert status["model"]["digest"] == cluster.until_phase(home, "calm", "Complete")["model"]["digest"]
+    assert status["model"]["digest"] == cluster.until_phase(home, "baseline", "Complete")["model"]["digest"]
 
 
 def test_a_client_with_a_volume_of_its_own_waits_for_the_lost_node(cluster, home, folder):
@@ -60,7 +60,7 @@ def lose(cluster, namespace, index=1):
 
 def test_a_lost_client_is_replaced_with_its_index_and_its_data_when_its_pod_is_deleted(cluster, home, folder, tmp_path):
     hold(folder, 1)
-    cluster.submit(home, a_steered_job("calm", tmp_path / "calm"))
+    cluster.submit(home, a_steered_job("baseline", tmp_path / "baseline"))
     cluster.submit(home, a_steered_job("j", folder, group={"backoffLimit": 0}))
     cluster.until_committed(home, "j", 0)
     lose(cluster, home)
@@ -72,7 +72,7 @@ def test_a_lost_client_is_replaced_with_its_index_and_its_data_when_its_pod_is_d
 
     status = cluster.until_phase(home, "j", "Complete")
     assert status["clients"].get("lostIndices", []) == []
-    assert status["model"]["digest"] == cluster.until_phase(home, "calm", "Complete")["model"]["digest"]
+    assert status["model"]["digest"] == cluster.until_phase(home, "baseline", "Complete")["model"]["digest"]
 
 
 def test_added_replicas_join_the_next_round_without_moving_other_clients(cluster, home, folder):

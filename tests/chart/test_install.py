@@ -123,7 +123,7 @@ def test_crds_enabled_false_ignores_the_crd(api_server, installing, namespace):
     assert "kubectl apply -f crds/federatedjobs.fedjob.dev.yaml" in notes
 
 
-def test_the_manifest_for_people_without_helm_is_applied_as_it_is(api_server, installing):
+def test_the_plain_install_manifest_applies_unchanged(api_server, installing):
     for expected in ("created", "unchanged"):
         applied = api_server.kubectl("apply", "-f", ROOT / "dist/install.yaml")
         assert applied.returncode == 0, applied.stderr
@@ -158,7 +158,7 @@ def test_every_field_is_one_that_the_api_server_knows(api_server, helm, namespac
     assert [line for line in tried.stderr.splitlines() if "PriorityClass" not in line] == []
 
 
-def test_the_pods_are_let_into_a_restricted_namespace(api_server, helm, namespace):
+def test_the_pods_are_admitted_to_a_restricted_namespace(api_server, helm, namespace):
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     api_server.create_namespace(f"{namespace}-restricted", labels)
     rendered = helm.template()

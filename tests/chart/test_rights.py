@@ -15,7 +15,7 @@ from tests.support.repository import ROOT
 
 GOLDEN = ROOT / "tests/chart/golden"
 ACCOUNT = "fedjob-operator"
-OTHER_NAMESPACE = "elsewhere"
+OTHER = "elsewhere"
 """A namespace that a namespaced operator has nothing to do with."""
 ALLOWED = {"fedjob": "allowed"}
 """Labels of the namespaces that jobs run in."""
@@ -47,7 +47,7 @@ def rules(rendered: Rendered) -> set[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("namespaces", [[], ["a"], ["a", "b"]], ids=["all", "one", "two"])
-def test_namespaces_get_the_same_rights_as_a_whole_cluster_and_nothing_is_cluster_wide_then(helm, namespaces):
+def test_a_namespaced_install_has_the_same_permissions_and_none_is_cluster_wide(helm, namespaces):
     rendered = helm.template("--no-hooks", watchNamespaces=namespaces)
     assert rules(rendered) == rules(helm.template("--no-hooks"))
     assert bool(namespaces) != any(
@@ -60,7 +60,7 @@ def test_namespaces_get_the_same_rights_as_a_whole_cluster_and_nothing_is_cluste
         assert binding["subjects"] == [{"kind": "ServiceAccount", "name": ACCOUNT, "namespace": NAMESPACE}]
 
 
-def test_no_rule_has_a_wildcard_or_reads_secrets_but_the_one(helm):
+def test_no_rule_has_a_wildcard_or_reads_secrets_other_than_the_key(helm):
     rendered = helm.template()
     for role in [*rendered.of("Role"), *rendered.of("ClusterRole")]:
         for rule in role["rules"]:
@@ -85,7 +85,7 @@ def test_the_chart_test_may_only_create_read_and_delete_jobs(helm):
 @pytest.fixture(scope="module")
 def cluster(api_server: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """An API server with a fake node, and the chart for two namespaces."""
-    for name in (NAMESPACE, OTHER_NAMESPACE):
+    for name in (NAMESPACE, OTHER):
         api_server.create_namespace(name)
     api_server.create_namespace("jobs", ALLOWED)
     Helm(api_server.kubeconfig(api_server.folder / "helm.kubeconfig")).install(
@@ -107,15 +107,13 @@ def can(server: ApiServer, namespace: str) -> list[str]:
     return sorted(line for line in lines if line and not line.startswith(default_rules))
 
 
-@pytest.mark.parametrize(
-    ("namespace", "file"), [(NAMESPACE, "own.txt"), ("jobs", "jobs.txt"), (OTHER_NAMESPACE, "abroad.txt")]
-)
+@pytest.mark.parametrize(("namespace", "file"), [(NAMESPACE, "own.txt"), ("jobs", "jobs.txt"), (OTHER, "abroad.txt")])
 def test_can_i_matches_the_golden_file(cluster, namespace, file):
     """If a change is intended, update the golden file."""
     assert can(cluster.server, namespace) == (GOLDEN / file).read_text().splitlines()
 
 
-def test_a_job_needs_every_right_and_no_other(cluster, helm, tmp_path: Path):
+def test_a_job_needs_exactly_the_granted_permissions(cluster, helm, tmp_path: Path):
     """The operator under the chart's account, from its first start to the deletion of a finished job."""
     granted = rules(helm.template("--no-hooks"))
     token = cluster.server.service_account_token(NAMESPACE, ACCOUNT)
@@ -190,7 +188,7 @@ def test_the_operators_account_can_write_objects_of_jobs_only(cluster, as_admin)
     assert "with the label" in create("jobs", "pods", a_pod(labels={}))
     for owners in ([], [OWNER | {"controller": False}], [OWNER | {"kind": "Job"}], [OWNER | {"apiVersion": "v1"}]):
         assert "that a FederatedJob controls" in create("jobs", "pods", a_pod(ownerReferences=owners))
-    for namespace in ("kube-system", OTHER_NAMESPACE, NAMESPACE):
+    for namespace in ("kube-system", OTHER, NAMESPACE):
         assert f"may not run in namespace {namespace}" in create(namespace, "pods", a_pod())
     assert create("jobs", "persistentvolumeclaims", a_claim(labels=LABELS)) == ""
     assert "with the label" in create("jobs", "persistentvolumeclaims", a_claim())
@@ -215,7 +213,7 @@ def test_an_operator_of_some_namespaces_is_refused_in_others(cluster):
     api = Api(cluster.access.who(cluster.server.service_account_token(NAMESPACE, ACCOUNT)))
     jobs = "/apis/fedjob.dev/v1alpha1/namespaces/{}/federatedjobs"
     assert api.request("GET", jobs.format("jobs")).status == 200
-    assert api.request("GET", jobs.format(OTHER_NAMESPACE)).status == 403
+    assert api.request("GET", jobs.format(OTHER)).status == 403
     assert api.request("GET", "/apis/fedjob.dev/v1alpha1/federatedjobs").status == 403
     assert api.request("GET", "/api/v1/namespaces/jobs/secrets").status == 403
     api.close()
@@ -229,7 +227,7 @@ def test_an_operator_of_some_namespaces_is_refused_in_others(cluster):
         ("admin", ["get", "list", "watch", "create", "delete", "patch", "update"], []),
     ],
 )
-def test_the_built_in_roles_get_their_part(cluster, helm, role, may, may_not):
+def test_the_built_in_roles_get_aggregated_permissions(cluster, helm, role, may, may_not):
     """No controller aggregates roles here, so check the labels and the rules."""
     (ours,) = [
         found

@@ -14,15 +14,15 @@ DIGEST = "sha256:" + "a" * 64
 MONITORING = {"metrics__serviceMonitor__enabled": True, "metrics__podMonitor__enabled": True}
 
 
-def arguments(rendered):
+def arguments(out):
     """Return the operator's arguments. A kubelet reads `$$` as `$`."""
-    given = [argument.replace("$$", "$") for argument in rendered.operator()["args"]]
+    given = [argument.replace("$$", "$") for argument in out.operator()["args"]]
     return main.make_context("fedjob-operator", given).params
 
 
-def jobs(rendered):
+def jobs(out):
     """Return the job defaults as the operator parses them."""
-    return arguments(rendered)["jobs"]
+    return arguments(out)["jobs"]
 
 
 def test_lint_is_clean(helm):
@@ -42,16 +42,16 @@ def test_images_default_to_the_chart_version(helm):
     assert plain.operator()["image"] == f"fedjob.invalid/operator:{version}"
     assert jobs(plain).client.image == f"fedjob.invalid/client:{version}"
     assert jobs(plain).aggregator.image == f"fedjob.invalid/aggregator:{version}"
-    rendered = helm.template(
+    out = helm.template(
         registry="registry.example.org:5000/fedjob",
         operator__image__tag="7",
         jobs__client__image__digest=DIGEST,
         jobs__client__image__tag="not-this",
         jobs__aggregator__image__repository="mine",
     )
-    assert rendered.operator()["image"] == "registry.example.org:5000/fedjob/operator:7"
-    assert jobs(rendered).client.image == f"registry.example.org:5000/fedjob/client@{DIGEST}"
-    assert jobs(rendered).aggregator.image == f"registry.example.org:5000/fedjob/mine:{version}"
+    assert out.operator()["image"] == "registry.example.org:5000/fedjob/operator:7"
+    assert jobs(out).client.image == f"registry.example.org:5000/fedjob/client@{DIGEST}"
+    assert jobs(out).aggregator.image == f"registry.example.org:5000/fedjob/mine:{version}"
 
 
 def test_the_operator_receives_its_namespaces(helm):
@@ -80,13 +80,13 @@ def test_the_operator_receives_the_defaults_of_jobs(helm):
 
 
 def test_openshift_assigns_users_and_groups(helm):
-    rendered = helm.template("--api-versions", "security.openshift.io/v1")
-    assert jobs(rendered).fs_group is None
-    assert not [key for spec in pods(rendered) for key in spec["securityContext"] if key.endswith(("User", "Group"))]
+    out = helm.template("--api-versions", "security.openshift.io/v1")
+    assert jobs(out).fs_group is None
+    assert not [key for spec in pods(out) for key in spec["securityContext"] if key.endswith(("User", "Group"))]
 
 
 def test_pod_values_apply_to_the_operator_pod(helm):
-    rendered = helm.template(
+    out = helm.template(
         operator__nodeSelector={"disk": "ssd"},
         operator__tolerations=[{"key": "a", "operator": "Exists"}],
         operator__affinity={"nodeAffinity": {}},
@@ -101,32 +101,32 @@ def test_pod_values_apply_to_the_operator_pod(helm):
         operator__securityContext={"runAsUser": 5},
         commonLabels={"team": "ml"},
     )
-    template = rendered.one("Deployment")["spec"]["template"]
+    template = out.one("Deployment")["spec"]["template"]
     spec = template["spec"]
     assert spec["nodeSelector"] == {"disk": "ssd"}
     assert spec["tolerations"] == [{"key": "a", "operator": "Exists"}]
     assert spec["affinity"] == {"nodeAffinity": {}}
     assert spec["priorityClassName"] == "high"
     assert spec["imagePullSecrets"] == [{"name": "pull"}]
-    assert {"name": "HTTPS_PROXY", "value": "http://proxy"} in rendered.operator()["env"]
-    assert rendered.operator()["args"][-1] == "--key-secret=other"
+    assert {"name": "HTTPS_PROXY", "value": "http://proxy"} in out.operator()["env"]
+    assert out.operator()["args"][-1] == "--key-secret=other"
     assert {"name": "ca", "configMap": {"name": "ca"}} in spec["volumes"]
-    assert {"name": "ca", "mountPath": "/ca"} in rendered.operator()["volumeMounts"]
+    assert {"name": "ca", "mountPath": "/ca"} in out.operator()["volumeMounts"]
     assert template["metadata"]["annotations"]["a"] == "b"
     assert template["metadata"]["labels"]["c"] == "d"
-    assert rendered.operator()["securityContext"]["runAsUser"] == 5
-    assert rendered.operator()["securityContext"]["readOnlyRootFilesystem"] is True
+    assert out.operator()["securityContext"]["runAsUser"] == 5
+    assert out.operator()["securityContext"]["readOnlyRootFilesystem"] is True
     assert all(
-        document["metadata"]["labels"]["team"] == "ml" for document in rendered.documents if document["kind"] != "Pod"
+        document["metadata"]["labels"]["team"] == "ml" for document in out.documents if document["kind"] != "Pod"
     )
 
 
 def test_one_operator_runs_at_a_time_and_is_probed(helm):
-    rendered = helm.template()
-    deployment = rendered.one("Deployment")
+    out = helm.template()
+    deployment = out.one("Deployment")
     assert deployment["spec"]["replicas"] == 1
     assert deployment["spec"]["strategy"] == {"type": "Recreate"}
-    container = rendered.operator()
+    container = out.operator()
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
     assert ports == {"health": 8080, "metrics": 9090}
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
@@ -139,20 +139,18 @@ def test_one_operator_runs_at_a_time_and_is_probed(helm):
 
 def test_several_operators_are_spread_and_never_all_disrupted(helm):
     assert helm.template().of("PodDisruptionBudget") == []
-    rendered = helm.template(operator__replicas=2)
-    spec = rendered.one("Deployment")["spec"]
+    out = helm.template(operator__replicas=2)
+    spec = out.one("Deployment")["spec"]
     assert spec["replicas"] == 2
     assert "strategy" not in spec, "the default, RollingUpdate"
     (spread,) = spec["template"]["spec"]["topologySpreadConstraints"]
     assert spread["labelSelector"] == spec["selector"]
-    budget = rendered.one("PodDisruptionBudget")["spec"]
+    budget = out.one("PodDisruptionBudget")["spec"]
     assert budget == {"maxUnavailable": 1, "selector": spec["selector"]}
 
 
-def pods(rendered):
-    return [document["spec"] for document in rendered.of("Pod")] + [
-        rendered.one("Deployment")["spec"]["template"]["spec"]
-    ]
+def pods(out):
+    return [document["spec"] for document in out.of("Pod")] + [out.one("Deployment")["spec"]["template"]["spec"]]
 
 
 def test_every_pod_is_restricted_small_and_writes_to_volumes_only(helm):
@@ -181,42 +179,39 @@ def test_every_pod_is_restricted_small_and_writes_to_volumes_only(helm):
 def test_monitors_are_created_on_request(helm):
     plain = helm.template()
     assert plain.of("ServiceMonitor") + plain.of("PodMonitor") == []
-    rendered = helm.template(metrics__serviceMonitor__labels={"release": "prometheus"}, **MONITORING)
-    monitor = rendered.one("ServiceMonitor")
+    out = helm.template(metrics__serviceMonitor__labels={"release": "prometheus"}, **MONITORING)
+    monitor = out.one("ServiceMonitor")
     assert monitor["metadata"]["labels"]["release"] == "prometheus"
-    service = rendered.one("Service")
+    service = out.one("Service")
     selector = monitor["spec"]["selector"]["matchLabels"]
     assert selector.items() <= service["metadata"]["labels"].items()
     assert (
-        service["spec"]["selector"].items()
-        <= rendered.one("Deployment")["spec"]["template"]["metadata"]["labels"].items()
+        service["spec"]["selector"].items() <= out.one("Deployment")["spec"]["template"]["metadata"]["labels"].items()
     )
-    assert rendered.one("PodMonitor")["spec"]["namespaceSelector"] == {"any": True}
+    assert out.one("PodMonitor")["spec"]["namespaceSelector"] == {"any": True}
     named = helm.template(watchNamespaces=["a"], **MONITORING)
     assert named.one("PodMonitor")["spec"]["namespaceSelector"] == {"matchNames": ["a"]}
 
 
 def test_only_the_operators_pod_is_behind_its_service_and_policy(helm):
-    rendered = helm.template()
-    labels = rendered.one("Pod")["metadata"]["labels"]
+    out = helm.template()
+    labels = out.one("Pod")["metadata"]["labels"]
     for selector in (
-        rendered.one("Service")["spec"]["selector"],
-        rendered.one("NetworkPolicy")["spec"]["podSelector"]["matchLabels"],
+        out.one("Service")["spec"]["selector"],
+        out.one("NetworkPolicy")["spec"]["podSelector"]["matchLabels"],
     ):
         assert not selector.items() <= labels.items()
 
 
 def test_the_operator_receives_the_allowed_peers_for_job_policies(helm):
-    rendered = helm.template(
-        networkPolicy__monitoringNamespaceLabels={"team": "watch", "a": "b"}, watchNamespaces=["x"]
-    )
-    (own,) = rendered.of("NetworkPolicy")
-    network = jobs(rendered).network
+    out = helm.template(networkPolicy__monitoringNamespaceLabels={"team": "watch", "a": "b"}, watchNamespaces=["x"])
+    (own,) = out.of("NetworkPolicy")
+    network = jobs(out).network
     assert network.operator == {
         "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": NAMESPACE}},
         "podSelector": own["spec"]["podSelector"],
     }
-    labels = rendered.one("Deployment")["spec"]["template"]["metadata"]["labels"]
+    labels = out.one("Deployment")["spec"]["template"]["metadata"]["labels"]
     assert own["spec"]["podSelector"]["matchLabels"].items() <= labels.items()
     monitoring = {"a": "b", "kubernetes.io/metadata.name": "monitoring", "team": "watch"}
     assert network.egress is None
@@ -224,11 +219,11 @@ def test_the_operator_receives_the_allowed_peers_for_job_policies(helm):
     assert network.monitoring == {"namespaceSelector": {"matchLabels": monitoring}}
 
 
-def test_without_network_policies_there_is_neither_one_nor_a_right_to_make_one(helm):
-    rendered = helm.template(networkPolicy__enabled=False)
-    assert rendered.of("NetworkPolicy") == []
-    assert jobs(rendered).network is None
-    assert "networkpolicies" not in str(rendered.of("ClusterRole"))
+def test_disabling_network_policies_removes_the_policy_and_the_permission(helm):
+    out = helm.template(networkPolicy__enabled=False)
+    assert out.of("NetworkPolicy") == []
+    assert jobs(out).network is None
+    assert "networkpolicies" not in str(out.of("ClusterRole"))
 
 
 def test_names_follow_the_release(helm):
@@ -241,22 +236,22 @@ def test_names_follow_the_release(helm):
 
 
 def test_the_crd_is_the_generated_one_and_outlives_the_release(helm):
-    rendered = helm.template().one("CustomResourceDefinition")
+    out = helm.template().one("CustomResourceDefinition")
     ours = yaml.safe_load((ROOT / "crds/federatedjobs.fedjob.dev.yaml").read_text())
-    assert rendered["spec"] == ours["spec"]
-    assert rendered["metadata"]["annotations"] == {"helm.sh/resource-policy": "keep"}
+    assert out["spec"] == ours["spec"]
+    assert out["metadata"]["annotations"] == {"helm.sh/resource-policy": "keep"}
     assert "annotations" not in helm.template(crds__keep=False).one("CustomResourceDefinition")["metadata"]
     assert helm.template(crds__enabled=False).of("CustomResourceDefinition") == []
 
 
 def test_a_custom_service_account_is_used_and_not_created(helm):
-    rendered = helm.template("--no-hooks", serviceAccount__create=False, serviceAccount__name="mine")
-    assert rendered.of("ServiceAccount") == []
-    assert rendered.one("Deployment")["spec"]["template"]["spec"]["serviceAccountName"] == "mine"
+    out = helm.template("--no-hooks", serviceAccount__create=False, serviceAccount__name="mine")
+    assert out.of("ServiceAccount") == []
+    assert out.one("Deployment")["spec"]["template"]["spec"]["serviceAccountName"] == "mine"
     assert {
         subject["name"]
         for kind in ("RoleBinding", "ClusterRoleBinding")
-        for binding in rendered.of(kind)
+        for binding in out.of(kind)
         for subject in binding["subjects"]
     } == {"mine"}
 
@@ -314,19 +309,17 @@ def test_the_readme_lists_every_value_with_its_default():
     assert {name: yaml.safe_load(default) for name, default in rows} == values
 
 
-def test_the_manifest_for_people_without_helm_is_up_to_date(helm):
-    rendered = helm.template("--no-hooks", createNamespace=True)
+def test_the_plain_install_manifest_is_up_to_date(helm):
+    out = helm.template("--no-hooks", createNamespace=True)
     committed = parse((ROOT / "dist/install.yaml").read_text())
-    assert committed == rendered, "call `make dist` and commit what it writes"
+    assert committed == out, "run `make dist` and commit what it writes"
     assert committed.documents[0]["kind"] == "Namespace"
     assert committed.documents[0]["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == "restricted"
 
 
-def test_alerts_and_board_are_rendered_as_they_are_in_the_chart(helm):
-    rendered = helm.template(
-        metrics__rules__enabled=True, metrics__rules__docs="https://d", metrics__board__enabled=True
-    )
-    (rules,) = rendered.of("PrometheusRule")
+def test_alerts_and_dashboard_are_rendered_unchanged(helm):
+    out = helm.template(metrics__rules__enabled=True, metrics__rules__docs="https://d", metrics__board__enabled=True)
+    (rules,) = out.of("PrometheusRule")
     (group,) = rules["spec"]["groups"]
     known = yaml.safe_load((CHART / "alerts.yaml").read_text())["groups"][0]["rules"]
     assert [rule["expr"] for rule in group["rules"]] == [rule["expr"] for rule in known]
@@ -334,12 +327,12 @@ def test_alerts_and_board_are_rendered_as_they_are_in_the_chart(helm):
         url, _, anchor = rule["annotations"]["runbook_url"].removeprefix("https://d/").partition("#")
         headings = re.findall(r"^#+ (.*)", (ROOT / "docs" / url).read_text(), re.MULTILINE)
         assert not anchor or anchor in {heading.lower().replace(" ", "-") for heading in headings}
-    (board,) = [item for item in rendered.of("ConfigMap") if "fedjob.json" in item["data"]]
+    (board,) = [item for item in out.of("ConfigMap") if "fedjob.json" in item["data"]]
     assert board["metadata"]["labels"]["grafana_dashboard"] == "1"
     assert json.loads(board["data"]["fedjob.json"])["uid"] == "fedjob"
 
 
 def test_one_value_sets_the_format_of_all_logs(helm):
     assert jobs(helm.template()).log_format == "text"
-    rendered = helm.template(logFormat="json")
-    assert (jobs(rendered).log_format, arguments(rendered)["log_format"]) == ("json", "json")
+    out = helm.template(logFormat="json")
+    assert (jobs(out).log_format, arguments(out)["log_format"]) == ("json", "json")

@@ -22,7 +22,7 @@ TOKEN = "an-agreed-word-of-some-length"
 @contextmanager
 def external_client(image: str, server: str, *options: str) -> Iterator[str]:
     """Run a client outside the cluster and yield its container name."""
-    name = f"outsider-{uuid.uuid4().hex[:8]}"
+    name = f"external-{uuid.uuid4().hex[:8]}"
     words = ["--network", NETWORK, "--env", f"SERVER_URL={server}", "--env", f"FEDJOB_REGISTRATION_TOKEN={TOKEN}"]
     words += ["--env", "FEDJOB_INSECURE=1"]  # without TLS
     words += ["--read-only", "--tmpfs", "/tmp", "--tmpfs", "/home/fedjob"]
@@ -71,7 +71,7 @@ def test_two_external_clients_train_with_two_pods_then_disappear_and_one_returns
     lost = kubectl.wait_for_job(
         "external",
         lambda status: (status["clients"]["ready"], status["clients"].get("lost")) == (2, 2),
-        "the loss of both outsiders",
+        "the loss of both external clients",
         JOB_SECONDS,
     )
     assert lost["clients"]["lostIndices"] == [2, 3]

@@ -127,7 +127,7 @@ def test_clients_claim_and_release_devices_and_report_the_scheduler_message_whil
     (first,) = running(kubectl, client_selector("job"))
     assert prepared_for(kubectl, first) == ["claimed-0"]
     variables = kubectl.get("pod", first)["spec"]["containers"][0]["env"]
-    assert "NVIDIA_VISIBLE_DEVICES" not in {item["name"] for item in variables}, "left to whoever prepares the device"
+    assert "NVIDIA_VISIBLE_DEVICES" not in {item["name"] for item in variables}, "the device driver sets it"
     claimed.set(2, generation=2)
     kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     clients = running(kubectl, client_selector("job"))
@@ -159,10 +159,10 @@ def test_client_state_persists_on_its_volume_between_turns(kubectl, gpus):
     kubectl.apply(digits("always", **PERSONAL))
     # Request all GPUs, so that the idle client's pod is gone before the other one starts.
     group = {"gpus": 4, **volume, "template": {"spec": kept}}
-    kubectl.apply(digits("turns", clientPods="PerRound", group=group, **PERSONAL))
-    learned = [kubectl.wait_for_job(name, is_complete, "Complete", JOB_SECONDS) for name in ("turns", "always")]
+    kubectl.apply(digits("on-demand", clientPods="PerRound", group=group, **PERSONAL))
+    learned = [kubectl.wait_for_job(name, is_complete, "Complete", JOB_SECONDS) for name in ("on-demand", "always")]
     assert learned[0]["model"]["digest"] == learned[1]["model"]["digest"]
-    claims = [name for name in kubectl.names("pvc", job_selector("turns")) if "-state-" in name]
+    claims = [name for name in kubectl.names("pvc", job_selector("on-demand")) if "-state-" in name]
     assert len(claims) == 2, "more clients than one round takes"
 
 

@@ -166,7 +166,7 @@ SAMPLED = {
 
 @pytest.fixture(scope="module")
 def baseline_digest(installation: Installation) -> Iterator[str]:
-    """Digest of the model of a job whose clients take no turns and have no GPU."""
+    """Model digest of the same job without on-demand pods and GPUs."""
     kubectl = Kubectl("always")
     make_namespace(kubectl)
     kubectl.apply(digits("always", **SAMPLED))
@@ -175,9 +175,9 @@ def baseline_digest(installation: Installation) -> Iterator[str]:
 
 
 def test_eight_clients_share_two_gpus_and_train_the_same_model_as_without_gpus(kubectl, gpus, baseline_digest):
-    kubectl.apply(digits("turns", clientPods="PerRound", group={"gpus": 1}, **SAMPLED))
-    with watched(kubectl, "turns") as seen:
-        on_demand = kubectl.wait_for_job("turns", is_complete, "Complete", JOB_SECONDS)
+    kubectl.apply(digits("on-demand", clientPods="PerRound", group={"gpus": 1}, **SAMPLED))
+    with watched(kubectl, "on-demand") as seen:
+        on_demand = kubectl.wait_for_job("on-demand", is_complete, "Complete", JOB_SECONDS)
     assert max(held for _, held in seen) == 2
     assert max(pods for pods, _ in seen) <= 4
     assert on_demand["model"]["digest"] == baseline_digest
@@ -210,8 +210,8 @@ def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
     kubectl.apply(digits("job", clients=2, rounds=2, group={"gpus": 1}))
 
     def refused(status: dict) -> bool:
-        clients_ready = condition(status, "ClientsReady")
-        return clients_ready.get("reason") == "GpuUnavailable" and "can be given" in clients_ready["message"]
+        cond = condition(status, "ClientsReady")
+        return cond.get("reason") == "GpuUnavailable" and "can be given" in cond["message"]
 
     kubectl.wait_for_job("job", refused, "the kubelet's refusal", REASON_SECONDS)
     gpus.set(2)
@@ -228,20 +228,17 @@ def test_a_client_reports_an_unusable_gpu(kubectl, gpus):
         )
 
     def on_the_cpu(status: dict) -> bool:
-        clients_ready = condition(status, "ClientsReady")
-        return (clients_ready.get("status"), clients_ready.get("reason")) == ("True", "GpuUnavailable") and committed(
-            status
-        ) >= 1
+        cond = condition(status, "ClientsReady")
+        return (cond.get("status"), cond.get("reason")) == ("True", "GpuUnavailable") and committed(status) >= 1
 
     auto = kubectl.wait_for_job("auto", on_the_cpu, "a round on the CPU", JOB_SECONDS)
     assert "requested a GPU but computing on the CPU: client 0" in condition(auto, "ClientsReady")["message"]
 
     def waits(status: dict) -> bool:
-        clients_ready = condition(status, "ClientsReady")
-        return (clients_ready.get("status"), clients_ready.get("reason")) == (
-            "False",
-            "GpuUnavailable",
-        ) and "no NVIDIA driver" in clients_ready["message"]
+        cond = condition(status, "ClientsReady")
+        return (cond.get("status"), cond.get("reason")) == ("False", "GpuUnavailable") and "no NVIDIA driver" in cond[
+            "message"
+        ]
 
     kubectl.wait_for_job("gpu", waits, "GpuUnavailable", REASON_SECONDS)
     assert committed(kubectl.status("gpu")) < 1

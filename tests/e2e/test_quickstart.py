@@ -34,7 +34,7 @@ def run(script: str, folder: Path) -> str:
     return done.stdout
 
 
-def test_the_quick_start_works_word_for_word(cluster, installation, tmp_path):
+def test_the_quick_start_works_verbatim(cluster, installation, tmp_path):
     create, *rest = commands()
     assert create.startswith("kind create cluster")  # the test cluster is used instead
     install, apply, fetch, delete = (block.replace("--name fedjob", f"--name {cluster}") for block in rest)

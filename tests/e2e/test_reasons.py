@@ -13,11 +13,9 @@ def wait_for_reason(kubectl: Kubectl, name: str, reason: str) -> str:
     """Wait until a job shows a reason, which `fedjob describe` explains; return its message."""
     status = kubectl.wait_for_job(name, lambda status: status.get("reason") == reason, reason, REASON_SECONDS)
     described = fedjob("describe", name, "-n", kubectl.namespace, "-o", "json", cwd=Path.cwd())
-    description = json.loads(described.stdout)
-    assert description["cause"]
-    assert description["remedy"] == Reason(description["reason"]).remedy.replace(
-        "NAME", f"{name} -n {kubectl.namespace}"
-    )
+    info = json.loads(described.stdout)
+    assert info["cause"]
+    assert info["remedy"] == Reason(info["reason"]).remedy.replace("NAME", f"{name} -n {kubectl.namespace}")
     return status["message"]
 
 

@@ -62,7 +62,7 @@ def undisturbed(programs: Forks, tmp_path_factory: pytest.TempPathFactory) -> Un
     def outcome_of(job: Job) -> Outcome:
         name = repr(job)
         if name not in outcomes:
-            outcomes[name] = run(programs, tmp_path_factory.mktemp("undisturbed") / "calm", job)
+            outcomes[name] = run(programs, tmp_path_factory.mktemp("undisturbed") / "baseline", job)
             assert outcomes[name].exit == 0, outcomes[name].output
         return outcomes[name]
 

@@ -22,11 +22,7 @@ def converges(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) ->
     """O1: the job ends in the same state."""
     if allowance.end is not None:
         seen = (str(faulted.status.phase), str(faulted.status.reason))
-        return (
-            []
-            if seen == allowance.end
-            else [f"the job ended as {_format_end(seen)}, not as {_format_end(allowance.end)}"]
-        )
+        return [] if seen == allowance.end else [f"the job ended as {_shown(seen)}, not as {_shown(allowance.end)}"]
     before, after = _end(undisturbed.status), _end(faulted.status)
     if allowance.same_reporters:
         before |= _learned(undisturbed.status)
@@ -71,7 +67,7 @@ def monotonic(_undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -
 def few_writes(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -> list[str]:
     """O5: the fault costs no more writes than its class allows."""
     if undisturbed.writes <= 0 or faulted.writes <= 0:
-        return [f"{undisturbed.writes} and {faulted.writes} writes were counted: nobody counted them"]
+        return [f"{undisturbed.writes} and {faulted.writes} writes were counted: the counts are missing"]
     margin = WRITES_SHARE * undisturbed.writes + allowance.writes
     if abs(faulted.writes - undisturbed.writes) <= margin:
         return []
@@ -81,7 +77,7 @@ def few_writes(undisturbed: Evidence, faulted: Evidence, allowance: Allowance) -
 def no_leaks(_undisturbed: Evidence, faulted: Evidence, _allowance: Allowance) -> list[str]:
     """O6: neither tokens nor weights are in logs and Events."""
     if not faulted.texts or not faulted.secrets:
-        return [f"{len(faulted.texts)} texts were searched for {len(faulted.secrets)} secrets: nobody looked"]
+        return [f"{len(faulted.texts)} texts were searched for {len(faulted.secrets)} secrets: nothing was checked"]
     return [
         f"{secret} is in {text}"
         for text, content in faulted.texts.items()
@@ -95,9 +91,9 @@ ORACLES: Final[Mapping[str, Oracle]] = MappingProxyType(
         "O1 converges": converges,
         "O2 rounds once": rounds_once,
         "O3 nothing left": nothing_left,
-        "O4 never back": monotonic,
+        "O4 monotonic": monotonic,
         "O5 few writes": few_writes,
-        "O6 nothing told": no_leaks,
+        "O6 no leaks": no_leaks,
     }
 )
 """All oracles, by the names used in reports."""
@@ -190,7 +186,7 @@ def _recorded(faulted: Evidence) -> list[str]:
         recorded = (row.digest, row.attempt, row.resample, list(row.contributors))
         truth = (record.digest, record.attempt, record.resample, _clients(record.contributors))
         if recorded != truth:
-            problems.append(f"the status says {recorded} of round {row.number}, the round log {truth}")
+            problems.append(f"the status has {recorded} for round {row.number}, the round log {truth}")
     return problems
 
 
@@ -222,5 +218,5 @@ def _clients(contributions: Iterable[Contribution]) -> list[int]:
     return sorted(item.client for item in contributions)
 
 
-def _format_end(end: tuple[str, str]) -> str:
+def _shown(end: tuple[str, str]) -> str:
     return f"{end[0]} ({end[1]})"

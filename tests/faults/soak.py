@@ -191,7 +191,7 @@ class Soak:
         return kind.slow(TRAINING_SECONDS).group(backoffLimit=1000).having(rounds=self._rounds)
 
     def _undisturbed(self, kind: Job) -> list[str]:
-        root = self._folder / f"calm-{kind.name}"
+        root = self._folder / f"baseline-{kind.name}"
         baseline = Soaked(root, kind.having(rounds=self._rounds))
         assert baseline.run.finish(BASELINE_SECONDS) == 0, baseline.run.output
         return baseline.run.folder.digests()

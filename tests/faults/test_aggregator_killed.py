@@ -62,13 +62,11 @@ def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
     fault = Fault(program="aggregator", point=point, when=when, nth=nth)
     outcome = disturbed("aggregator killed", JOBS[job], fault)
     calls = undisturbed(JOBS[job]).count(point, program="aggregator")
-    assert outcome.happened or nth > calls or point == "answer", "it was not killed"
+    assert outcome.happened or nth > calls or point == "answer", "the aggregator was not killed"
 
 
 @pytest.mark.parametrize("job", STEPS)
 def test_every_step_of_an_undisturbed_round_is_covered(undisturbed, job):
-    baseline = undisturbed(JOBS[job])
-    seen = {
-        point: baseline.count(point, program="aggregator") for point in STEPS[job] if point not in ("piece", "answer")
-    }
+    base = undisturbed(JOBS[job])
+    seen = {point: base.count(point, program="aggregator") for point in STEPS[job] if point not in ("piece", "answer")}
     assert seen == {point: STEPS[job][point][1] for point in seen}

@@ -81,7 +81,7 @@ def test_percentiles_use_the_nearest_rank(count, share, expected):
     assert percentile([float(number) for number in range(count, 0, -1)], share) == expected
 
 
-def test_the_document_of_recoveries_has_each_goal():
+def test_the_recovery_report_has_each_goal():
     summary = rows({name: [1.0, 2.0, 3.0] for name in GOALS}, GOALS)
     assert [row["goalSeconds"] for row in summary.values()] == list(GOALS.values())
     assert {(row["times"], row["p50Seconds"], row["p95Seconds"]) for row in summary.values()} == {(3, 2.0, 3.0)}

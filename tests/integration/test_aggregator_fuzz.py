@@ -68,7 +68,7 @@ def bodies(draw):
 
 @settings(max_examples=900, **FUZZ)
 @given(bodies(), st.booleans(), st.lists(st.integers(0, 80).map(lambda word: 8 * word), max_size=3).map(sorted))
-def test_the_reader_refuses_or_reads_and_does_nothing_else(body, initial, cuts):
+def test_the_reader_either_parses_or_rejects_any_input(body, initial, cuts):
     check = InitialCheck() if initial else DeltaCheck(TensorSchema.of_arrays(MODEL).as_delta(), NumpyKernels(), 1e9)
     verifier = Verifier(check, len(body))
     edges = [0, *[cut for cut in cuts if cut < len(body)], len(body)]
@@ -185,7 +185,7 @@ def test_garbage_at_the_port_is_harmless(target):
     assert target.get("/health")["status"] == "ok"
 
 
-def test_a_round_still_commits_after_all_that(target):
+def test_a_round_still_commits_after_fuzzing(target):
     target.open(1, clients=1, attempt=2)
     assert target.upload(1, 0, GOOD, attempt=2)[0] == 200
     record = target.wait(1)["record"]

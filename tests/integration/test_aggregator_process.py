@@ -52,7 +52,7 @@ def test_a_full_disk_error_delays_the_commit(tmp_path):
         assert program.wait(1)["record"]["parent"] == first["digest"]
 
 
-def test_sigterm_ends_it_cleanly_though_a_poll_and_an_upload_are_under_way(tmp_path):
+def test_sigterm_stops_the_aggregator_cleanly_during_a_poll_and_an_upload(tmp_path):
     with aggregator(tmp_path) as program:
         program.initialise(MODEL)
         program.open(1)
@@ -72,14 +72,14 @@ def test_sigterm_ends_it_cleanly_though_a_poll_and_an_upload_are_under_way(tmp_p
         connection.close()
 
 
-def test_it_dies_with_its_parent_even_while_it_compiles(tmp_path):
+def test_the_aggregator_dies_with_its_parent_even_while_compiling(tmp_path):
     with aggregator(tmp_path) as program:
         program.initialise({"a": np.zeros(300_000, np.float32)})
         program.process.stdin.close()
         assert program.process.wait(timeout=5) == EXIT_LIFELINE
 
 
-def test_a_port_in_use_is_one_clear_line(tmp_path):
+def test_a_port_in_use_gives_a_one_line_error(tmp_path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()

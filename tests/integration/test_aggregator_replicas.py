@@ -125,7 +125,7 @@ def test_an_old_leader_that_was_only_slow_is_fenced_off(three):
     leader.upload(3, 0, delta(3))
     wait_until(lambda: leader.newest()["round"] == 3, "round 3 is durable on the old leader")
     second.round(3, delta(-3), term=2, attempt=2)
-    assert leader.state()["committed"]["round"] == 2, "it counted although a higher term had begun"
+    assert leader.state()["committed"]["round"] == 2, "the commit counted although a higher term had begun"
     three.appoint(second, term=2, committed=base_of(second.state()["committed"]), recipients=[leader])
     are_equal(second, leader, third)
     status, answer = leader.try_open(4, 1, attempt=3)

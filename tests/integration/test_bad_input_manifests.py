@@ -23,7 +23,7 @@ spec:
 
 
 @pytest.mark.parametrize("arguments", [["run", "absent.yaml"], ["run"], ["run", "job.yaml", "--set", "spec.rounds"]])
-def test_wrong_usage_is_exit_code_two_and_starts_nothing(arguments, tmp_path: Path):
+def test_a_usage_error_exits_with_code_two_and_starts_nothing(arguments, tmp_path: Path):
     (tmp_path / "job.yaml").write_text(GOOD, encoding="utf-8")
     done = fedjob(*arguments, cwd=tmp_path)
     assert done.returncode == 2

@@ -108,7 +108,7 @@ def test_a_wrong_update_is_refused_whole_and_the_model_is_that_of_a_run_without_
     ],
     ids=lambda value: value if isinstance(value, str) else next(iter(value)),
 )
-def test_an_update_with_wrong_headers_is_refused_and_in_no_model(pair, changes, code):
+def test_an_update_with_wrong_headers_is_refused_and_never_aggregated(pair, changes, code):
     number = pair.open()
     body = delta(pair.elements, BAD)
     headers = pair.tried.headers(body) | changes
@@ -118,7 +118,7 @@ def test_an_update_with_wrong_headers_is_refused_and_in_no_model(pair, changes, 
     pair.close(number, failed=False)
 
 
-def test_an_upload_that_breaks_off_is_named_and_the_same_client_may_send_it_again(pair):
+def test_an_interrupted_upload_is_reported_and_can_be_retried(pair):
     number = pair.open()
     body = delta(pair.elements, BAD)
     pair.tried.half_upload(number, BAD, body).close()
@@ -151,7 +151,7 @@ def test_an_upload_to_a_round_that_is_over_and_to_one_that_is_not_open_is_refuse
     assert pair.tried.state()["committed"]["round"] == number
 
 
-def test_an_upload_by_a_client_that_takes_no_part_is_refused(pair):
+def test_an_upload_by_a_non_participant_is_refused(pair):
     number = pair.open()
     status, answer = pair.tried.upload(number, 9, delta(pair.elements, 9))
     assert (status, answer["code"]) == (403, "not-a-participant")

@@ -127,7 +127,7 @@ def test_a_client_that_cannot_load_its_job_reports_why_in_one_line(tmp_path, cha
     assert message in errors.splitlines()[-1]
 
 
-def test_wrong_settings_and_a_port_in_use_are_errors_of_usage(tmp_path: Path):
+def test_wrong_settings_and_a_port_in_use_are_usage_errors(tmp_path: Path):
     code, errors, termination = ended(tmp_path, FEDJOB_CONFIG="{}")
     assert code == EXIT_USAGE
     assert termination == {"reason": "InvalidSpec", "message": "FEDJOB_CONFIG: jobUid: Field required (seen: {})"}
@@ -163,7 +163,7 @@ def test_help_names_the_variable_of_every_flag():
     assert {flag for flag in flags if flag not in shown} == set()
 
 
-async def test_the_simple_forms_as_people_use_them(tmp_path: Path):
+async def test_the_simple_endpoints_work_end_to_end(tmp_path: Path):
     with a_client(tmp_path, None, "--index", "3", token=None) as client:
         async with aiohttp.ClientSession(client.url) as session:
 
@@ -196,7 +196,7 @@ async def test_the_simple_forms_as_people_use_them(tmp_path: Path):
     assert not any("Traceback" in json.dumps(problem) for _, problem in refused)
 
 
-SHORT_TIMEOUTS = """
+QUICK = """
 from fedjob_client.__main__ import main
 from fedjob_protocol import http_server
 
@@ -207,9 +207,7 @@ main()
 
 @pytest.mark.skipif(sys.platform != "linux", reason="limits the files of another process")
 def test_requests_that_never_end_do_not_keep_the_port_busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(
-        "tests.integration.client_support.COMMAND", [sys.executable, "-P", "-c", SHORT_TIMEOUTS, "--port", "0"]
-    )
+    monkeypatch.setattr("tests.integration.client_support.COMMAND", [sys.executable, "-P", "-c", QUICK, "--port", "0"])
 
     def answers(url: str) -> bool:
         try:
@@ -227,7 +225,7 @@ def test_requests_that_never_end_do_not_keep_the_port_busy(tmp_path: Path, monke
         wait_until(lambda: answers(client.url), "an answer although 80 requests never end", 30)
 
 
-def test_a_request_with_an_endless_head_is_cut_off(tmp_path: Path):
+def test_a_request_with_endless_headers_is_cut_off(tmp_path: Path):
     with a_client(tmp_path, None) as client:
         host, _, port = client.url.removeprefix("http://").partition(":")
         with socket.create_connection((host, int(port)), timeout=10) as endless:

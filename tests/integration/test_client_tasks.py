@@ -66,7 +66,7 @@ def refusing(status: int, code: str) -> Behaviour:
 
     async def behave(request: web.Request) -> web.Response:
         await request.read()
-        body = {"title": "no", "status": status, "detail": "it says why", "code": code}
+        body = {"title": "no", "status": status, "detail": "the explanation", "code": code}
         return web.json_response(body, status=status, content_type="application/problem+json")
 
     return behave
@@ -152,7 +152,7 @@ async def test_the_same_work_is_trained_once_although_its_destination_changes(cl
     assert (status, answer["code"]) == (412, "stale-term")
 
 
-async def test_the_model_is_fetched_again_until_it_comes_whole(api, aggregator, number):
+async def test_the_model_download_is_retried_until_it_is_complete(api, aggregator, number):
     async def damaged(_request: web.Request) -> web.StreamResponse:
         return web.Response(body=aggregator.model[:-1] + b"\x7f")
 
@@ -191,7 +191,7 @@ async def test_an_answer_that_is_final_ends_the_task(api, aggregator, number, st
     await aggregator.until(lambda: len(aggregator.failures) == reports)
     assert (view["state"], view["transfersRepeated"]) == (state, 0)
     if state == "Failed":
-        assert (view["reason"], view["message"]) == ("UpdateRefused", f"{code}: it says why")
+        assert (view["reason"], view["message"]) == ("UpdateRefused", f"{code}: the explanation")
 
 
 async def test_an_unreachable_destination_fails_the_task_at_the_deadline(api, aggregator, number):

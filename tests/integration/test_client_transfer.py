@@ -35,7 +35,7 @@ async def transfer() -> AsyncIterator[Transfer]:
 
 
 def in_pieces(status: int, *pieces: bytes, length: int | None = None) -> Callable[..., Awaitable[web.StreamResponse]]:
-    """Answer with a body whose pieces come later than its head; with a length, that is a lie and the end is cut off."""
+    """Send the body in chunks after the headers. If a length is given, declare it and truncate the body."""
 
     async def behave(request: web.Request) -> web.StreamResponse:
         await request.read()
@@ -64,7 +64,7 @@ def recording(peers: list[object], behave: Callable[..., Awaitable[web.StreamRes
     return note
 
 
-async def test_a_connection_is_used_again_when_an_answer_comes_after_its_head(transfer):
+async def test_a_connection_is_reused_when_the_body_arrives_after_the_headers(transfer):
     peers: list[object] = []
     async with an_aggregator() as server:
         target = a_target(f"{server.url}/up/a")
@@ -109,10 +109,10 @@ async def test_the_body_of_a_successful_response_cannot_make_it_fail(transfer, b
 
 
 async def test_a_fragmented_error_response_keeps_its_code(transfer):
-    problem = b'{"title": "no", "status": 409, "detail": "it says why", "code": "round-closed"}'
+    problem = b'{"title": "no", "status": 409, "detail": "the explanation", "code": "round-closed"}'
     async with an_aggregator() as server:
         server.on_upload.append(in_pieces(409, problem[:20], problem[20:]))
-        with pytest.raises(TransferError, match="it says why") as raised:
+        with pytest.raises(TransferError, match="the explanation") as raised:
             await transfer.upload(a_target(f"{server.url}/up/a"), an_update(), seconds=SECONDS)
     assert (raised.value.code, raised.value.retryable) == ("round-closed", False)
 

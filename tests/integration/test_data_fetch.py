@@ -90,7 +90,7 @@ def test_files_are_fetched_once_and_valid_ones_are_kept(tmp_path: Path):
     assert {path.name: path.read_bytes() for path in folder.iterdir()} == CONTENT
 
 
-def test_a_transfer_that_breaks_is_retried_and_given_up_in_the_end(tmp_path: Path):
+def test_a_broken_transfer_is_retried_and_eventually_fails(tmp_path: Path):
     (tmp_path / "other").mkdir()
     with serving(CONTENT) as (server, base):
         server.faults = {"a.gz": ["503", "cut"]}

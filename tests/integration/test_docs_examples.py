@@ -113,7 +113,7 @@ def test_the_package_with_custom_strategies_is_installed_and_runs(tmp_path):
     assert (elsewhere.returncode, '"GeometricMedian" is not built in' in elsewhere.stderr) == (2, True)
 
 
-def test_the_programs_are_installed_as_the_readme_says_and_run(tmp_path):
+def test_the_programs_install_and_run_as_in_the_readme(tmp_path):
     (command,) = re.findall(r"^pip install .+$", (ROOT / "README.md").read_text(encoding="utf-8"), re.MULTILINE)
     offline = f"--quiet --no-deps --no-index --no-build-isolation --target '{tmp_path / 'site'}'"
     script = f". '{PROGRAMS / 'activate'}' && {command} {offline}"

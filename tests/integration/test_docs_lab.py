@@ -163,7 +163,7 @@ def test_every_shell_block_of_the_page_was_run():
 
 
 @pytest.mark.parametrize("option", ["--client-port", "--aggregator-port", "--metrics-port"])
-def test_a_port_in_use_is_named_with_the_option_that_leads_to_another(option):
+def test_a_port_in_use_is_reported_with_the_option_that_changes_it(option):
     ports = ports_of_a_lab()
     taken = ports[option] + (0 if option == "--aggregator-port" else 2)
     with socket.socket() as other:
@@ -178,10 +178,8 @@ def test_a_port_in_use_is_named_with_the_option_that_leads_to_another(option):
             check=False,
         )
     assert done.returncode == 1
-    expected = (
-        f"fedjob: cannot listen on 127.0.0.1:{taken}: Address already in use; choose another port with {option}\n"
-    )
-    assert done.stderr == expected
+    error = f"fedjob: cannot listen on 127.0.0.1:{taken}: Address already in use; choose another port with {option}\n"
+    assert done.stderr == error
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from tests.support.tcp_ports import free_port
 PAGE = ROOT / "docs" / "sites.md"
 
 
-def test_a_script_for_flare_is_converted_as_the_page_says(tmp_path: Path):
+def test_a_flare_script_is_converted_as_documented(tmp_path: Path):
     text = section(ROOT / "docs" / "from-other-systems.md", "NVIDIA FLARE")
     for language, name in (("python", "client.py"), ("yaml", "job.yaml")):
         (block,) = re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
@@ -48,7 +48,7 @@ def test_members_need_tokens_and_the_server_its_own_key(tmp_path: Path):
     assert "the members north-hospital and lab-7 have the same token" in refusal(**settings)
 
 
-def test_two_sites_join_as_the_page_says(tmp_path: Path):
+def test_two_sites_join_as_documented(tmp_path: Path):
     join, check, serve, *_ = blocks(PAGE, "sh")
     policy, job = blocks(PAGE, "yaml")
     (tmp_path / "job.yaml").write_text(job, encoding="utf-8")

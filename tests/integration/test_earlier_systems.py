@@ -21,7 +21,7 @@ def is_free(port: int) -> bool:
         return tried.connect_ex(("127.0.0.1", port)) != 0
 
 
-def test_clients_on_ports_in_a_row_train_in_turns_and_predict_with_the_final_model(tmp_path: Path):
+def test_clients_on_consecutive_ports_are_sampled_and_predict_with_the_final_model(tmp_path: Path):
     """There, a script starts a server at port 3000, and clients at 3001 to 3020, half of which take part in a round."""
     port = next(first for first in range(3000, 20000, 100) if all(map(is_free, range(first, first + NUM_CLIENTS + 1))))
     options = ("--rounds", "3", "--clients-per-round", str(NUM_CLIENTS // 2))
@@ -112,6 +112,6 @@ def test_only_a_client_that_crashed_in_a_round_has_to_be_started_again(tmp_path:
     assert [len(record.contributors) for record in server.session(1).rounds()] == [1, 2, 2]
 
 
-def test_a_client_with_an_address_alone_looks_for_a_server_at_port_5000(tmp_path: Path):
+def test_a_server_address_without_a_port_defaults_to_port_5000(tmp_path: Path):
     with hand_started(tmp_path, "", 1, CLIENT_URL="http://127.0.0.1:5001") as (client,):
         client.wait_for_log("http://127.0.0.1:5000")

@@ -133,5 +133,5 @@ def test_fedprox_holds_clients_near_the_model_and_without_mu_is_fedavg(tmp_path)
         ]
         for name in ("plain", "held")
     }
-    # Held near a model that fits all, a client fits its own classes less.
+    # A client that stays near the global model fits its own classes less well.
     assert all(held > plain for held, plain in zip(sorted(losses["held"]), sorted(losses["plain"]), strict=True))

@@ -48,7 +48,7 @@ def started(folder: Path, server: str, count: int, *arguments: str, **variables:
     return hand_started(folder, server, count, *TRAINS, *arguments, PYTHONPATH=str(folder), **variables)
 
 
-def test_clients_that_register_take_part_next_to_those_that_were_started_here(tmp_path: Path, server: str):
+def test_external_clients_take_part_alongside_managed_ones(tmp_path: Path, server: str):
     file = a_job(tmp_path, replicas=1)
     settings = {"FEDJOB_REGISTRATION_TOKEN": "let-me-in"}
     with (
@@ -131,7 +131,7 @@ def test_a_second_program_with_the_same_secret_takes_over_and_the_first_stops(tm
             assert run.finish() == 0, run.output
 
 
-def test_a_run_with_such_clients_has_to_know_where_it_listens(tmp_path: Path):
+def test_a_run_with_external_clients_requires_a_listen_address(tmp_path: Path):
     with live_run(a_job(tmp_path), tmp_path / "run") as run:
         assert run.finish() == 2
         assert "--listen" in run.output

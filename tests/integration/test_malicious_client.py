@@ -66,7 +66,7 @@ def upload_headers(run: LiveRun) -> dict[str, str]:
     }
 
 
-def test_it_changes_only_its_own_update_and_the_median_keeps_the_model_honest(tmp_path: Path):
+def test_a_malicious_client_changes_only_its_own_update_and_the_median_limits_its_effect(tmp_path: Path):
     (tmp_path / "own_trainer.py").write_text(TRAINER, encoding="utf-8")
     (tmp_path / "hold").touch()
     spec = {

@@ -103,7 +103,7 @@ def test_a_standby_forwards_members_to_the_leader(tmp_path: Path):
     assert all([item.client for item in record.contributors] == [0, 1] for record in records[1:])
 
 
-def test_members_with_names_have_fixed_places_and_lose_them_with_their_tokens(tmp_path):
+def test_named_members_have_fixed_slots_and_lose_them_with_their_tokens(tmp_path):
     tokens = tmp_path / "tokens"
     tokens.mkdir()
     for name in ("north-hospital", "lab-7"):
@@ -140,7 +140,7 @@ def test_members_with_names_have_fixed_places_and_lose_them_with_their_tokens(tm
 
 
 @pytest.mark.skipif(shutil.which("nginx") is None, reason="no nginx on this machine")
-def test_nginx_adds_tls_as_the_example_says(tmp_path):
+def test_nginx_adds_tls_as_in_the_example(tmp_path):
     certificate, inner, outer = make_certificate(tmp_path), free_port(), free_port()
     example = (ROOT / "examples/33-site/nginx.conf").read_text(encoding="utf-8")
     files, here = {"/etc/nginx/tls/server.pem": str(certificate)}, "127.0.0.1"

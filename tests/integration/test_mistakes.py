@@ -109,7 +109,7 @@ def test_try_calls_the_trainer_once_in_the_terminal(tmp_path):
     assert fedjob("try", write_job(tmp_path, "mine:Fine"), "--client", "3", cwd=tmp_path).returncode == 2
 
 
-def test_columns_of_very_different_scale_are_warned_of_once(tmp_path):
+def test_columns_of_very_different_scale_cause_one_warning(tmp_path):
     lines = [f"{number % 50},{number * 37 % 9000},{number % 2}" for number in range(200)]
     (tmp_path / "shops.csv").write_text("\n".join(["age,spend,left", *lines]))
     file = write_manifest(

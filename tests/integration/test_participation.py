@@ -29,7 +29,7 @@ def test_ten_of_twenty_are_chosen_in_each_round_and_one_that_drops_out_is_skippe
     assert dropped not in [contribution.client for contribution in rounds[0].contributors]
     assert len({tuple(record.participants) for record in rounds}) > 1
     assert {client for record in rounds for client in record.participants} > set(rounds[0].participants)
-    assert run.folder.status().clients.ready == 20, "it is back"
+    assert run.folder.status().clients.ready == 20, "the client has returned"
 
 
 def test_a_job_starts_without_late_clients_and_can_reject_them(tmp_path: Path):

@@ -27,13 +27,13 @@ def is_lost(run: LiveRun, *indices: int):
 @pytest.fixture(scope="module")
 def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     """Digests of the job when no client is missing."""
-    folder = tmp_path_factory.mktemp("calm")
+    folder = tmp_path_factory.mktemp("baseline")
     done = fedjob("run", held_job(folder, {"replicas": 3}), "--dir", folder / "run", cwd=folder)
     assert done.returncode == 0, done.stdout + done.stderr
     return Folder(folder / "run").digests()
 
 
-def test_a_client_that_left_for_good_is_replaced_with_its_index_and_its_data(tmp_path: Path, undisturbed: list[str]):
+def test_a_permanently_lost_client_is_replaced_with_its_index_and_its_data(tmp_path: Path, undisturbed: list[str]):
     (tmp_path / "broken-1").touch()
     with live_run(held_job(tmp_path, {"replicas": 3, "backoffLimit": 1}), tmp_path / "run") as run:
         run.wait_until(is_lost(run, 1), "that client 1 is lost")
@@ -52,10 +52,10 @@ def test_a_client_that_left_for_good_is_replaced_with_its_index_and_its_data(tmp
     assert run.folder.digests() == undisturbed
 
 
-def test_an_exception_of_a_trainer_costs_a_pause_and_changes_no_model(tmp_path: Path):
+def test_a_trainer_exception_causes_a_delay_and_changes_no_model(tmp_path: Path):
     """Other participants would learn another model; the trainer that failed would fail again."""
     rounds = {}
-    for name in ("calm", "disturbed"):
+    for name in ("baseline", "disturbed"):
         folder = tmp_path / name
         folder.mkdir()
         file = held_job(folder, {"replicas": 5}, roundPolicy={"clientsPerRound": 2})
@@ -65,7 +65,7 @@ def test_an_exception_of_a_trainer_costs_a_pause_and_changes_no_model(tmp_path: 
         assert done.returncode == 0, done.stdout + done.stderr
         rounds[name] = Folder(folder / "run").rounds()
     assert [record.attempt for record in rounds["disturbed"]] == [1, 1, 1, 2]
-    assert [record.digest for record in rounds["disturbed"]] == [record.digest for record in rounds["calm"]]
+    assert [record.digest for record in rounds["disturbed"]] == [record.digest for record in rounds["baseline"]]
     assert sum(len(file.read_text()) for file in (tmp_path / "disturbed").glob("starts-*")) == 6
 
 

@@ -20,8 +20,8 @@ def run(folder, name, **fields):
     return Folder(folder / name)
 
 
-def test_clients_that_take_turns_make_the_same_model(tmp_path):
-    on_demand = run(tmp_path, "turns", clientPods="PerRound")
+def test_on_demand_clients_train_the_same_model(tmp_path):
+    on_demand = run(tmp_path, "on-demand", clientPods="PerRound")
     always = run(tmp_path, "always")
     assert on_demand.status().model.digest == always.status().model.digest
     assert [record.metrics for record in on_demand.rounds()] == [record.metrics for record in always.rounds()]

@@ -100,7 +100,7 @@ def test_the_model_and_its_card(run):
     assert chain[-1]["digest"] == card["digest"]
 
 
-def test_a_model_as_npz_is_the_same_and_no_file_is_replaced_unasked(run):
+def test_an_npz_export_has_the_same_model_and_no_file_is_silently_overwritten(run):
     arguments = ["model", "pull", run / "run", "--format", "npz"]
     assert invoke(*arguments, cwd=run).exit_code == 0
     with np.load(run / f"served-round-{ROUNDS}.npz", allow_pickle=False) as arrays:
@@ -132,7 +132,7 @@ def events(folder):
             for value in event.summary.value:
                 found.setdefault(value.tag, {})[event.step] = value.simple_value
             at += 12 + length + 4
-        assert at == len(data), "no record is cut short"
+        assert at == len(data), "no record is truncated"
     return found
 
 

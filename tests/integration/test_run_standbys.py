@@ -89,16 +89,14 @@ def test_the_leader_is_replaced_and_nothing_is_lost(tmp_path, undisturbed):
 def test_a_standby_takes_over_the_strategy_state(tmp_path):
     few = {"rounds": 4, "strategy": {"name": "FedAdam"}, "evaluation": {"modes": []}}
     (tmp_path / "one").mkdir()
-    baseline = fedjob(
-        "run", write_manifest(tmp_path / "one", a_job(1, **few)), "--dir", tmp_path / "calm", cwd=tmp_path
-    )
-    assert baseline.returncode == 0, baseline.stdout + baseline.stderr
+    base = fedjob("run", write_manifest(tmp_path / "one", a_job(1, **few)), "--dir", tmp_path / "base", cwd=tmp_path)
+    assert base.returncode == 0, base.stdout + base.stderr
     with live_run(write_manifest(tmp_path, a_job(3, **few)), tmp_path / "run") as run:
         run.wait_until(lambda: run.folder.committed() >= 2, "two rounds")
         kill_leader(run, wipe=True)
         assert run.finish() == 0, run.output
     found = [record.digest for record in records(run.folder, leader_of(run.folder))]
-    assert found == Folder(tmp_path / "calm").digests()
+    assert found == Folder(tmp_path / "base").digests()
 
 
 def test_a_killed_run_continues_with_the_most_advanced_aggregator_and_never_with_one_that_lacks_rounds(
@@ -152,7 +150,7 @@ http.ANSWER_SECONDS, http.WATCH_SECONDS = 3.0, 1
 """The operator waits less for an answer. If it gives up a leader that was only slow, the model is the same."""
 
 
-def test_a_standby_in_place_of_a_frozen_leader(tmp_path, undisturbed):
+def test_a_standby_replaces_a_frozen_leader(tmp_path, undisturbed):
     settings = running_first(tmp_path, SHORT_TIMEOUTS)
     with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run", settings=settings) as run:
         run.wait_until(lambda: run.folder.committed() >= 2 and leader_of(run.folder), "two rounds")

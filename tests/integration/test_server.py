@@ -66,7 +66,7 @@ class Server:
             raise
 
     def kill(self) -> None:
-        """SIGKILL, and wait for the end of its children: until then they serve at its port."""
+        """Send SIGKILL and wait for its children to exit, because they keep serving on its port."""
         children = psutil.Process(self.process.pid).children(recursive=True) if self.process.poll() is None else []
         self.process.kill()
         self.process.wait()
@@ -231,7 +231,7 @@ def test_a_first_session_with_default_settings_learns_digits_and_clients_keep_th
         assert [(answer["round"], answer["outputs"]) for answer in answers] == [(session.rounds, [7])] * 3
 
 
-def test_a_session_that_no_client_can_work_for_fails_with_their_reason_and_the_next_one_runs(tmp_path: Path):
+def test_a_session_that_no_client_can_run_fails_with_their_reason_and_the_next_one_runs(tmp_path: Path):
     patients = tmp_path / "patients.csv"
     patients.write_text("\n".join(["age,outcome", *(f"{age},{int(age > 50)}" for age in range(99))]), encoding="utf-8")
     spec = {"data": {"name": "patients"}, "model": {"name": "logistic"}, "evaluation": {"modes": ["Clients"]}}
@@ -371,7 +371,7 @@ def test_a_session_needs_enough_clients_and_may_start_fresh(tmp_path: Path):
             second.process.terminate()
             assert second.process.wait(20) == 0
         listed = json.loads(server.get("/clients")[1])["clients"]
-        assert sorted(client["state"] for client in listed) == ["connected", "lost"], "it said that it stops"
+        assert sorted(client["state"] for client in listed) == ["connected", "lost"], "the client reported its shutdown"
 
 
 def test_three_servers_start_by_themselves_and_continue_when_one_or_two_are_killed(tmp_path: Path):

@@ -1,4 +1,4 @@
-"""A client that someone started by hand, and a server that asks for more than the site gave it."""
+"""A manually started client, and a server that requests more than the site allows."""
 
 import http.server
 import json
@@ -67,7 +67,7 @@ class Server(http.server.BaseHTTPRequestHandler):
 
 @contextmanager
 def serving() -> Iterator[http.server.ThreadingHTTPServer]:
-    """A server of ours at a free port."""
+    """A fake server on a free port."""
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Server)
     server.asked, server.ended = threading.Event(), threading.Event()  # type: ignore[attr-defined]
     server.requests, server.answers, server.flood = queue.Queue(), queue.Queue(), []  # type: ignore[attr-defined]
@@ -126,7 +126,7 @@ def reading(path: str, delimiter: str) -> dict[str, object]:
     return {"data": {"name": "csv", "path": path, "parameters": {"label": "?", "delimiter": delimiter}}}
 
 
-def test_it_trains_on_files_that_the_site_named_and_reveals_only_their_number(asked):
+def test_a_client_trains_on_the_sites_files_and_reveals_only_the_example_count(asked):
     server, client = asked
     status, answer = call(server, "PUT", "/v1/job", a_job())
     info = json.loads(answer)

@@ -27,7 +27,7 @@ def test_the_example_diverges_goes_back_and_reaches_its_target(tmp_path):
     before = range(again.round - 3, again.round)
     assert all(losses[number] > 10 * losses[again.base.round] for number in before)
     assert again.base.digest == rounds[again.base.round].digest
-    assert again.parent == rounds[again.round - 1].digest, "a step ahead, never back"
+    assert again.parent == rounds[again.round - 1].digest, "the chain continues from the previous round"
     recovery = status["divergence"]["recovery"]
     assert (recovery["round"], recovery["base"]["round"]) == (again.round, again.base.round)
     assert losses[again.round] < losses[again.base.round]

@@ -70,7 +70,7 @@ ORIGINS = {
 
 
 @pytest.mark.parametrize("by", ORIGINS)
-def test_a_job_whose_clients_are_all_outside_begins_with_a_model_too(first, by):
+def test_a_job_with_only_external_clients_can_warm_start(first, by):
     file = second(first, **ORIGINS[by](first))
     outside = 'spec.clientGroups=[{"name": "outside", "external": {"minClients": 1}}]'
     server = f"127.0.0.1:{free_port()}"

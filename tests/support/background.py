@@ -44,7 +44,7 @@ class Background:
     async def _until_closed(self) -> None:
         """Wait for closing connections: a TLS connection waits for its peer's acknowledgement."""
         deadline = self._loop.time() + CLOSE_SECONDS
-        sockets = self._loop._selector.get_map()  # type: ignore[attr-defined] - nobody else knows them
+        sockets = self._loop._selector.get_map()  # type: ignore[attr-defined] - there is no public API for them
         while len(sockets) > 1 and self._loop.time() < deadline:  # noqa: ASYNC110 - one of them wakes the loop itself
             await asyncio.sleep(0.01)
 

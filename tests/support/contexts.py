@@ -105,7 +105,7 @@ TEXTS = ("", "no", "x" * 3000)
 
 
 class RandomContext:
-    """Draws one scene.
+    """A random decision context.
 
     Args:
         seed: Seed for all random choices.

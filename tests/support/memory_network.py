@@ -194,7 +194,7 @@ class MemoryLoop(VirtualLoop):
         await asyncio.sleep(self._rng.random() * LATENCY_SECONDS)
         server = self.servers.get(address[:2])
         if server is None or server.weather.away:
-            raise ConnectionRefusedError(f"nobody listens at {address}")
+            raise ConnectionRefusedError(f"nothing is listening at {address}")
         self._peers[sock] = server
 
     async def create_connection(self, protocol_factory: Any, *_: Any, sock: Any = None, **__: Any) -> Any:

@@ -34,7 +34,7 @@ class _Clock(selectors.DefaultSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """Runs tasks as any event loop does, in no time. Nothing outside the process may be waited for.
+    """An event loop in virtual time. Tasks must not wait for anything outside the process.
 
     Args:
         turn_seconds: Returns the virtual time that the next turn of the loop takes.

@@ -50,11 +50,9 @@ def judge(campaign: Campaign, request: pytest.FixtureRequest) -> Callable[[Case]
     def ask(case: Case) -> None:
         outcome = campaign.outcome(case)
         before = campaign.outcome(UNDISTURBED[case.job]).evidence
-        problems = violations(before, outcome.evidence, ALLOWANCES[case.fault_class]) + outcome.problems
-        count(
-            request.node, case.fault_class, before, outcome.evidence, problems, happened=not outcome.missed, where="api"
-        )
+        found = violations(before, outcome.evidence, ALLOWANCES[case.fault_class]) + outcome.problems
+        count(request.node, case.fault_class, before, outcome.evidence, found, happened=not outcome.missed, where="api")
         assert outcome.happened, "the fault was not triggered"
-        assert not problems, "\n".join([*problems, *outcome.happened])
+        assert not found, "\n".join([*found, *outcome.happened])
 
     return ask

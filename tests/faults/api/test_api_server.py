@@ -47,7 +47,7 @@ def cases_at(fault_class, act, *, of="write", count=3, jobs=(ALL, SOME), waits=F
 
 def freeze(run):
     run.proxy.streams.is_frozen = True
-    run.happened.append("watches tell nothing any more")
+    run.happened.append("watches deliver no more events")
 
 
 def cut(run):
@@ -71,7 +71,7 @@ def repeat(run):
 def lose(every):
     def arm(run):
         run.proxy.streams.lose_every = every
-        run.happened.append(f"every {every}. change is not told")
+        run.happened.append(f"one in {every} events is dropped")
 
     return arm
 

@@ -134,7 +134,7 @@ async def test_an_expired_list_restarts(tmp_path):
         assert [item["n"] for item in await client.list(PODS, None)] == [1, 2]
 
 
-async def test_no_more_is_fetched_than_was_asked_for(tmp_path):
+async def test_no_more_is_fetched_than_requested(tmp_path):
     async with connected(tmp_path) as (api, client):
         api.answer("GET", "/api/v1/pods", (200, {"metadata": {"continue": "next"}, "items": [{"n": 1}]}, {}))
         assert len(await client.list(PODS, None, limit=1)) == 1
@@ -263,7 +263,7 @@ async def test_concurrent_requests_are_limited(tmp_path):
         assert most == 3
 
 
-async def test_names_cannot_lead_elsewhere(tmp_path):
+async def test_names_cannot_change_the_request_path(tmp_path):
     async with connected(tmp_path) as (api, client):
         assert await client.get(PODS, "lab", "p?x=1#y") is None
         assert "%3F" in api.requests[0][1]
@@ -282,7 +282,7 @@ async def test_a_missing_context_is_reported(tmp_path):
         await log_in(kubeconfig(tmp_path, "http://127.0.0.1:1"), "other")
 
 
-async def test_in_a_cluster_proxies_for_the_world_outside_are_not_used(tmp_path, monkeypatch):
+async def test_proxy_variables_are_ignored_in_a_cluster(tmp_path, monkeypatch):
     async with serving(HttpApi()) as api:
         api.answer("GET", POD, FINE)
         monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")

@@ -88,7 +88,7 @@ async def test_existing_added_and_deleted_objects_are_reported_without_writes(tm
     assert selector == "app.kubernetes.io/managed-by=fedjob-operator,fedjob.dev/job-uid"
 
 
-async def test_deletions_lost_in_a_gap_are_hinted_at(tmp_path):
+async def test_a_watch_gap_signals_possibly_missed_deletions(tmp_path):
     async with serving(HttpApi()) as api:
         api.objects[PODS] = [pod()]
         async with watching(tmp_path, api) as (heard, _):
@@ -99,7 +99,7 @@ async def test_deletions_lost_in_a_gap_are_hinted_at(tmp_path):
 
 
 @pytest.mark.parametrize("code", [500, 403, 400])
-async def test_an_error_in_a_watch_ends_no_more_than_that_watch(tmp_path, code, caplog):
+async def test_an_error_in_a_watch_ends_only_that_watch(tmp_path, code, caplog):
     async with serving(HttpApi()) as api:
         api.objects[JOBS] = [job()]
         async with watching(tmp_path, api) as (heard, _):

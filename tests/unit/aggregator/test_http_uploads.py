@@ -156,7 +156,7 @@ async def test_a_stalled_upload_times_out(tmp_path):
         writer.close()
 
 
-async def test_uploads_beyond_the_limit_wait_for_their_turn(tmp_path):
+async def test_uploads_beyond_the_limit_are_queued(tmp_path):
     async with running(tmp_path, max_uploads=1) as api:
         await open_round(api, LARGE)
         body = large()

@@ -68,7 +68,7 @@ def test_a_round_that_may_not_be_opened_is_refused_and_nothing_starts(round_numb
 
 
 @pytest.mark.parametrize("changes", [{"clients": 2}, {"clients": 1, "base": ModelReference(round=0, digest=sha(0))}])
-def test_round_0_is_one_upload_on_no_base(changes):
+def test_round_0_has_one_upload_and_no_base(changes):
     assert code_of(Driver().open, 0, **changes) in {ErrorCode.BAD_REQUEST, ErrorCode.WRONG_BASE}
 
 
@@ -128,7 +128,7 @@ def test_a_new_attempt_waits_while_the_round_is_being_committed():
     assert driver.open(1, clients=1, term=2) == []
 
 
-def test_a_higher_attempt_follows_one_that_ended():
+def test_a_higher_attempt_can_open_after_one_has_ended():
     driver = opened()
     driver.deadline()
     assert driver.open(1) == []
@@ -326,7 +326,7 @@ def test_neither_a_refused_update_nor_a_failure_undoes_a_report():
     assert driver.state == state
     driver.refuse(0, ErrorCode.NON_FINITE)
     driver.refuse(9, ErrorCode.NON_FINITE)
-    assert (list(driver.current.folded), driver.current.failed) == ([0], {}), "nor does a stranger fail"
+    assert (list(driver.current.folded), driver.current.failed) == ([0], {}), "a non-participant cannot fail"
 
 
 def test_only_the_last_refusals_are_kept():
@@ -392,7 +392,7 @@ def test_a_strategy_error_ends_the_attempt_and_marks_its_participants_as_failed(
     assert driver.current.state is RoundState.OPEN
 
 
-def test_a_commit_moves_on_by_one_round():
+def test_a_commit_advances_by_one_round():
     driver = opened(clients=1)
     driver.report(0)
     driver.commit()

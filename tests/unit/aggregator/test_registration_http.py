@@ -128,7 +128,7 @@ async def test_a_client_token_grants_access_to_that_client_only(tmp_path):
         _, other = await register(api, boot="boot-2", secret=None)
         assert (await poll(api, token=other["token"]))[0] == 403, "polls on behalf of another client"
         assert (await register(api, boot="boot-3"))[1]["client"] == 0
-        assert (await poll(api, token=token))[0] == 401, "another program has taken its place"
+        assert (await poll(api, token=token))[0] == 401, "another process has replaced it"
 
 
 async def test_only_a_standby_can_name_the_host_that_a_client_comes_from(tmp_path):

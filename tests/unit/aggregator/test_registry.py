@@ -70,7 +70,7 @@ async def test_after_a_restart_clients_are_absent_until_they_reconnect(tmp_path)
 def test_a_client_without_a_secret_is_a_new_one_after_each_start():
     registry = a_registry()
     assert register(registry, 1, secret=None).index == 0
-    assert register(registry, 1, secret=None).index == 0, "the same start, again"
+    assert register(registry, 1, secret=None).index == 0, "a repeated registration"
     assert register(registry, 1, secret=None, boot="restarted").index == 1
 
 
@@ -79,7 +79,7 @@ def test_an_index_is_granted_if_it_is_free():
     assert register(registry, 1, client=3).index == 3
     assert register(registry, 2, client=3).index == 0
     assert register(registry, 3, client=9).index == 1
-    assert register(registry, 1, client=2, boot="restarted").index == 3, "it keeps the one that it has"
+    assert register(registry, 1, client=2, boot="restarted").index == 3, "a client keeps its index"
 
 
 def test_a_client_is_lost_after_30_seconds_and_reconnects_on_its_next_poll():

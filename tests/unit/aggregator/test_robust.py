@@ -125,7 +125,7 @@ async def test_the_model_matches_the_paper_and_rejected_clients_are_listed(name,
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_the_order_of_arrival_does_not_matter(name, tmp_path):
     updates = deltas()
-    baseline, _ = await train(tmp_path / "calm", strategy(name), updates)
+    baseline, _ = await train(tmp_path / "baseline", strategy(name), updates)
     again, _ = await train(tmp_path / "again", strategy(name), updates, order=(6, 2, 0, 5, 1, 4, 3))
     assert (again["digest"], again["judgements"]) == (baseline["digest"], baseline["judgements"])
 
@@ -137,7 +137,7 @@ async def test_ties_are_broken_by_client_index(tmp_path):
 
 async def test_a_killed_aggregator_repeats_the_round_with_the_same_result(tmp_path):
     updates = deltas()
-    baseline, _ = await train(tmp_path / "calm", strategy("MultiKrum"), updates)
+    baseline, _ = await train(tmp_path / "baseline", strategy("MultiKrum"), updates)
     folder = tmp_path / "killed"
     async with running(folder, boot_id="first") as api:
         await api.initialise(MODEL)
@@ -178,7 +178,7 @@ async def test_a_full_spool_disk_ends_the_attempt_with_a_reason(api, monkeypatch
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_little_memory_gives_the_same_model(name, tmp_path, monkeypatch):
     updates = deltas()
-    baseline, change = await train(tmp_path / "calm", strategy(name), updates)
+    baseline, change = await train(tmp_path / "baseline", strategy(name), updates)
     monkeypatch.setattr("fedjob_aggregator.aggregation.folding.VALUES_IN_MEMORY", 3 * CLIENTS)
     again, blockwise = await train(tmp_path / "again", strategy(name), updates)
     assert blockwise == pytest.approx(change, abs=1e-12)
@@ -244,7 +244,7 @@ async def test_the_norm_has_the_same_bits_in_any_order_of_tensors_and_wherever_i
     monkeypatch.setattr("fedjob_aggregator.uploads.SMALL_BODY_BYTES", 0)
     monkeypatch.setattr("fedjob_aggregator.http.server.SMALL_BODY_BYTES", 0)
     updates = deltas(clients=3, flipped=())
-    baseline, _ = await clipped(tmp_path / "calm", 0.5, updates)
+    baseline, _ = await clipped(tmp_path / "baseline", 0.5, updates)
     disk, _ = await clipped(tmp_path / "disk", 0.5, updates, settings={"staging_bytes": 0})
     assert disk["digest"] == baseline["digest"]
     assert len(baseline["judgements"]) == 3
@@ -269,7 +269,7 @@ class Broken(RobustStrategy):
             raise ZeroDivisionError("of its own")
 
     def select(self, updates):
-        if self.how == "selects nobody":
+        if self.how == "selects nothing":
             return Selection(kept=())
         if self.how == "returns nothing":
             return None
@@ -351,7 +351,7 @@ def test_a_package_cannot_override_a_built_in_strategy(monkeypatch):
 @pytest.mark.parametrize(
     ("how", "message"),
     [
-        ("selects nobody", "Broken selected [] of 2 updates"),
+        ("selects nothing", "Broken selected [] of 2 updates"),
         ("returns nothing", "strategy Broken raised AttributeError"),
         ("has no shape", "Broken returned float32"),
         ("fails", "strategy Broken raised KeyError: 'lost'"),
@@ -373,7 +373,7 @@ async def test_a_strategy_that_breaks_its_contract_harms_no_model_and_is_reporte
         assert (await api.get("/v1/state"))["committed"]["round"] == 0
 
 
-async def test_remarks_on_updates_that_do_not_exist_end_the_attempt(tmp_path, monkeypatch):
+async def test_judgements_of_unknown_updates_end_the_attempt(tmp_path, monkeypatch):
     class Odd(Broken):
         def review(self, distances):
             return {len(distances): Finding(verdict=Verdict.OUTLIER, evidence={})}

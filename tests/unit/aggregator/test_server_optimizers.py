@@ -98,7 +98,7 @@ async def test_the_model_matches_the_paper(name, tmp_path):
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_the_optimizer_resumes_after_a_restart_in_any_arrival_order(name, tmp_path):
     strategy = {"name": name, "parameters": STRATEGIES[name]}
-    baseline, _ = await train(tmp_path / "calm", strategy, ROUNDS)
+    baseline, _ = await train(tmp_path / "baseline", strategy, ROUNDS)
     await train(tmp_path / "stopped", strategy, 2, order=(2, 0, 1))
     again, _ = await train(tmp_path / "stopped", strategy, ROUNDS, first=3, boot_id="another", order=(1, 2, 0))
     assert [record["digest"] for record in again] == [record["digest"] for record in baseline[2:]]

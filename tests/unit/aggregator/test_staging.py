@@ -167,7 +167,7 @@ async def receive(sink, verifier, body):
 
 
 @pytest.mark.parametrize("budget", [0, 16 * MIB])
-async def test_a_reception_shows_every_byte_to_the_verifier_in_order(tmp_path, budget):
+async def test_the_verifier_receives_every_byte_in_order(tmp_path, budget):
     body = body_of(9 * MIB + 5)
     sink, verifier = StagingArea(tmp_path, budget).open(len(body)), Recorder()
     reception = await receive(sink, verifier, body)

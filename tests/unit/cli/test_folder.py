@@ -21,7 +21,7 @@ def test_the_next_run_gets_the_next_number_and_a_job_whose_name_ends_with_one_is
     assert choose("mnist-2", None, resume=False).path == Path("runs/mnist-2-2")
 
 
-def test_a_folder_below_a_file_is_an_error_in_one_line():
+def test_a_folder_below_a_file_gives_a_one_line_error():
     Path("file").write_text("")
 
     with pytest.raises(CommandError, match="file/run"):

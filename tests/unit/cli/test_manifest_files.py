@@ -66,7 +66,7 @@ def test_unreadable_files_are_reported(tmp_path, name, problem):
         load_manifest(tmp_path / name)
 
 
-def test_a_byte_order_mark_and_windows_line_ends_do_no_harm(tmp_path):
+def test_a_byte_order_mark_and_windows_line_endings_are_accepted(tmp_path):
     path = tmp_path / "job.yaml"
     path.write_bytes(b"\xef\xbb\xbf" + GOOD.replace("\n", "\r\n").encode())
     assert load_manifest(path).spec.rounds == 3

@@ -139,7 +139,7 @@ def test_an_error_is_one_line_with_its_location(text, line):
 
 
 @pytest.mark.parametrize("merge", ["", "<<: *a{0}, "])
-def test_aliases_cannot_blow_a_document_up(merge):
+def test_alias_expansion_is_bounded(merge):
     rows = ["a0: &a0 {k0: [x, x, x, x, x, x, x, x, x, x]}"]
     for level in range(1, 9):
         aliases = ", ".join([f"*a{level - 1}"] * 10)

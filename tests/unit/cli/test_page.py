@@ -98,7 +98,7 @@ def test_other_addresses_get_nothing(page, path, headers):
     assert len(body) < 50
 
 
-def test_a_job_that_cannot_be_read_is_an_error_in_one_line(page, tmp_path):
+def test_an_unreadable_job_gives_a_one_line_error(page, tmp_path):
     (tmp_path / "run" / "job.json").unlink()
     status, body, _ = read(f"{page.url}jobs/0")
     assert status == 502
@@ -106,7 +106,7 @@ def test_a_job_that_cannot_be_read_is_an_error_in_one_line(page, tmp_path):
 
 
 @pytest.mark.parametrize("query", ["since=" + "9" * 5000, "since=x", "since=-1&uid=x"])
-def test_absurd_queries_are_answered(page, query):
+def test_invalid_queries_get_a_response(page, query):
     assert read(f"{page.url}jobs/0?{query}")[0] in {200, 502}
 
 

@@ -31,7 +31,7 @@ def test_a_transient_problem_is_not_reported_again(ordinary):
 
 
 def test_a_persistent_problem_is_reported_even_if_the_reason_is_unchanged():
-    unreachable = "1 of 2 are ready; client 1: at http://127.0.0.1:9: nobody answers"
+    unreachable = "1 of 2 are ready; client 1: at http://127.0.0.1:9: no response"
     assert printed(a_status(unreachable), a_status(WAITING)) == [f"Starting: {unreachable}"]
     more = unreachable.replace("1 of 2", "0 of 2").replace("client 1", "client 0: starting; client 1")
     assert printed(a_status(more), a_status(unreachable)) == []

@@ -25,7 +25,7 @@ def session(request=NOTHING, *, job=SERVED, places=3, model=None):
     return made
 
 
-def test_the_first_session_begins_with_nothing_and_the_next_with_a_model():
+def test_the_first_session_starts_from_scratch_and_the_next_from_a_model():
     first, second = session(), session(TrainingRequest(rounds=2), model=Path("/served/model"))
     assert (first.spec.rounds, first.spec.model.init_from) == (3, None)
     assert first.spec.client_groups[0].external.min_clients == 3

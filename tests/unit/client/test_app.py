@@ -221,7 +221,7 @@ def test_a_server_without_a_model_reports_its_requirements():
     ("content", "digest", "expected_message"),
     [(None, None, "No such file"), (b"pickle", None, "safetensors"), (encode({}), f"sha256:{'0' * 64}", "expected")],
 )
-def test_a_model_file_that_is_not_the_model_is_refused(tmp_path, content, digest, expected_message):
+def test_an_invalid_model_file_is_refused(tmp_path, content, digest, expected_message):
     path = tmp_path / "m.safetensors"
     if content is not None:
         path.write_bytes(content)

@@ -76,7 +76,7 @@ def test_a_pickle_that_would_run_code_is_refused_and_runs_nothing(tmp_path, prot
 @pytest.mark.parametrize(
     "name", ["numpy.core.multiarray\nfromfile", "numpy\nload", "builtins\neval", "numpy.ndarray\ntofile"]
 )
-def test_no_other_name_is_allowed_not_even_of_numpy(name):
+def test_no_other_global_is_allowed_even_from_numpy(name):
     with pytest.raises(ValueError, match="is not allowed"):
         read_pickle(f"\x80\x02c{name}\n.".encode("latin-1"))
 

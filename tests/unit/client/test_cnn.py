@@ -68,7 +68,7 @@ def test_the_bits_are_independent_of_thread_count_and_earlier_computations():
     assert all(np.array_equal(first[name], second[name]) for name in params)
 
 
-def test_a_large_batch_has_the_gradient_of_its_blocks_together(monkeypatch):
+def test_a_large_batch_has_the_combined_gradient_of_its_blocks(monkeypatch):
     model = Cnn(CnnParameters(channels=(2, 3), kernel_size=3, hidden_size=4))
     params = some_params(model, (6, 6, 1), 3, 4)
     generator = np.random.default_rng(5)

@@ -156,20 +156,20 @@ def test_images_that_do_not_match_the_labels_are_refused(mnist_folder, images):
 
 
 @pytest.mark.parametrize(
-    ("name", "file", "expected_message"),
+    ("name", "file", "message"),
     [
         ("mnist", ".", r"there is none of train-images-idx3-ubyte, train-images-idx3-ubyte.gz"),
         ("npz", None, r"data.path: the data set npz needs the path of its files"),
         ("npz", "none.npz", "none.npz: there is no such file"),
     ],
 )
-def test_missing_files_are_reported(tmp_path, name, file, expected_message):
-    with pytest.raises(DataError, match=expected_message):
+def test_missing_files_are_reported(tmp_path, name, file, message):
+    with pytest.raises(DataError, match=message):
         load(name, path=file and str(tmp_path / file))
 
 
 @pytest.mark.parametrize(
-    ("file", "content", "expected_message"),
+    ("file", "content", "message"),
     [
         pytest.param("idx3", b"", "requires a buffer of 16 bytes", id="empty"),
         pytest.param("idx3", idx_images()[:10], "requires a buffer of 16 bytes", id="half a header"),
@@ -186,10 +186,10 @@ def test_missing_files_are_reported(tmp_path, name, file, expected_message):
         pytest.param("idx1.gz", gzipped(idx_labels((0, 1)) + bytes(50_000_000)), "it has more", id="unpacks to more"),
     ],
 )
-def test_damaged_idx_files_are_refused_without_taking_the_memory_they_claim(tmp_path, file, content, expected_message):
+def test_damaged_idx_files_are_refused_without_allocating_their_declared_size(tmp_path, file, content, message):
     path = tmp_path / file
     path.write_bytes(content)
-    with pytest.raises(DataError, match=expected_message) as raised:
+    with pytest.raises(DataError, match=message) as raised:
         read_idx(path, dimensions=int(file[3]))
     assert str(path) in str(raised.value)
 
@@ -237,7 +237,7 @@ def test_images_keep_their_shape_and_fortran_order_is_understood(tmp_path, array
 
 
 @pytest.mark.parametrize(
-    ("name", "array", "expected_message"),
+    ("name", "array", "message"),
     [
         ("x_train", None, "has no array x_train"),
         ("x_train", np.array([{}] * 6), "Object arrays cannot be loaded"),
@@ -249,10 +249,10 @@ def test_images_keep_their_shape_and_fortran_order_is_understood(tmp_path, array
         ("y_train", np.full(6, np.inf), "not finite"),
     ],
 )
-def test_unusable_arrays_are_refused_by_name(tmp_path, arrays, name, array, expected_message):
+def test_unusable_arrays_are_refused_by_name(tmp_path, arrays, name, array, message):
     changed = {**arrays, name: array}
     path = write(tmp_path / "a.npz", {key: value for key, value in changed.items() if value is not None})
-    with pytest.raises(DataError, match=expected_message):
+    with pytest.raises(DataError, match=message):
         load("npz", path=path)
 
 
@@ -270,20 +270,18 @@ def lying_header():
 
 
 @pytest.mark.parametrize(
-    ("name", "content", "expected_message"),
+    ("name", "content", "message"),
     [
         ("x_train", lying_header(), "array x_train cannot be read"),
         ("y_train", b"nonsense", "array y_train has the type"),
     ],
 )
-def test_an_archive_with_something_else_is_refused_and_takes_no_memory(
-    tmp_path, arrays, name, content, expected_message
-):
+def test_an_archive_with_invalid_content_is_refused_without_allocating_memory(tmp_path, arrays, name, content, message):
     del arrays[name]
     path = write(tmp_path / "a.npz", arrays)
     with zipfile.ZipFile(path, "a") as archive:
         archive.writestr(f"{name}.npy", content)
-    with pytest.raises(DataError, match=expected_message):
+    with pytest.raises(DataError, match=message):
         load("npz", path=path)
 
 
@@ -315,7 +313,7 @@ many = settings(max_examples=80, suppress_health_check=[HealthCheck.function_sco
 
 @many
 @damages
-def test_a_damaged_npz_is_read_or_refused_and_nothing_else(tmp_path, damage, cut, data):
+def test_a_damaged_npz_is_either_read_or_refused(tmp_path, damage, cut, data):
     arrays = {name: np.arange(6.0) for name in ("x_train", "y_train", "x_test", "y_test")}
     path = tmp_path / "a.npz"
     write(path, arrays, compressed=data.draw(st.booleans()))
@@ -327,7 +325,7 @@ def test_a_damaged_npz_is_read_or_refused_and_nothing_else(tmp_path, damage, cut
 
 @many
 @damages
-def test_damaged_idx_files_are_read_or_refused_and_nothing_else(tmp_path, damage, cut, data):
+def test_damaged_idx_files_are_either_read_or_refused(tmp_path, damage, cut, data):
     content = idx_images()
     is_compressed = data.draw(st.booleans())
     path = tmp_path / ("images.gz" if is_compressed else "images")

@@ -109,7 +109,7 @@ class AcceleratorError(RuntimeError):
         (RuntimeError("CUDA_ERROR_LAUNCH_FAILED: x"), GpuFailedError, "CUDA_ERROR_LAUNCH_FAILED"),
     ],
 )
-def test_errors_of_the_driver_get_names(error, expected, message):
+def test_driver_errors_are_classified(error, expected, message):
     with pytest.raises(expected, match=message) as raised, named("adding"):
         raise error
     assert raised.value.__cause__ is error
@@ -124,7 +124,7 @@ def test_errors_of_the_driver_get_names(error, expected, message):
         HTTPError("http://data", 404, "a code, but not the driver's", Message(), None),
     ],
 )
-def test_other_errors_pass(error):
+def test_other_errors_pass_through(error):
     with pytest.raises(type(error)), named("adding"):
         raise error
     assert code_of(ValueError("x")) is None

@@ -23,7 +23,7 @@ def test_a_batch_needs_no_more_tiles_and_no_larger_ones_than_all_examples(shape,
     assert rows_per_tile(shape, batch) <= rows_per_tile(shape, examples)
 
 
-def test_a_shape_takes_registers_where_they_suffice():
+def test_a_shape_uses_registers_if_it_fits():
     assert shape_of(1, 1).is_narrow
     assert shape_of(32, 1).is_narrow
     assert not shape_of(33, 1).is_narrow

@@ -65,7 +65,7 @@ class Run:
         return self.end(TransferFailed(now=now, retryable=True, message="connection reset"))
 
     def refused(self, code, now=0.0):
-        return self.end(TransferFailed(now=now, retryable=code.retryable, message="it says why", code=code))
+        return self.end(TransferFailed(now=now, retryable=code.retryable, message="the explanation", code=code))
 
     def failed(self):
         return self.end(TrainerFailed(reason=Reason.TRAINER_ERROR, message="ValueError: no"))
@@ -111,7 +111,7 @@ def test_a_new_destination_after_a_refusal_uploads_again_without_training(code):
     assert run.task.reason is None
 
 
-def test_a_new_destination_while_fetching_fetches_from_the_new_place():
+def test_a_new_destination_while_fetching_fetches_from_the_new_address():
     run = Run()(a_post())
     assert run(a_post(target=a_target(attempt=2), url="http://elsewhere/model")).begun is TaskState.FETCHING
     assert run.task.posted.model_url == "http://elsewhere/model"
@@ -204,7 +204,7 @@ def test_rejection_handling_depends_on_the_code(codes, then, reason):
         assert run.begun is then
         assert run.task.transfers_repeated == (then is TaskState.UPLOADING)
         assert (run.task.state, run.task.reason) == (TaskState.FAILED if reason else TaskState.UPLOADING, reason)
-        assert run.task.message == (f"{code}: it says why" if reason else None)
+        assert run.task.message == (f"{code}: the explanation" if reason else None)
 
 
 def test_a_failure_report_is_repeated_until_the_deadline_and_then_dropped():

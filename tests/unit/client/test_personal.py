@@ -102,7 +102,7 @@ def test_a_model_of_an_earlier_round_discards_later_state(store):
     assert sorted(store) == [2]
 
 
-def test_types_and_scalars_survive_the_folder(tmp_path):
+def test_types_and_scalars_round_trip_through_the_folder(tmp_path):
     train(personal(Folder(tmp_path)), 1)
     kept = Folder(tmp_path)[1]
     assert {name: (array.dtype, array.shape) for name, array in kept.items()} == {

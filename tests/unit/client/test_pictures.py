@@ -22,7 +22,7 @@ def test_an_image_becomes_a_row_of_pixels_of_the_models_size(tmp_path):
     assert np.allclose(np.array(inverted), 1 - np.array(row))
 
 
-def test_small_writing_is_enlarged_to_the_size_that_the_model_knows():
+def test_small_handwriting_is_enlarged_to_the_size_that_the_model_expects():
     pixels = np.full((100, 100), 255, np.uint8)
     pixels[60:80, 20:25] = 0  # a stroke of 20 pixels
     file = io.BytesIO()
@@ -33,7 +33,7 @@ def test_small_writing_is_enlarged_to_the_size_that_the_model_knows():
     assert 12 <= columns.min() <= columns.max() <= 15
 
 
-def test_colours_of_a_pixel_are_side_by_side(tmp_path):
+def test_colour_channels_are_interleaved(tmp_path):
     Image.new("RGB", (5, 3), (255, 0, 51)).save(tmp_path / "plain.png")
     (row,) = read_pictures({"plain.png": (tmp_path / "plain.png").read_bytes()}, (2, 2, 3), is_inverted=False)
     assert row == pytest.approx([1.0, 0.0, 0.2] * 4)

@@ -43,7 +43,7 @@ def body(**changes):
     return CONFIG.model_copy(update=changes).model_dump_json(by_alias=True, exclude_none=True)
 
 
-async def test_its_api_for_jobs_is_not_served_over_the_network(outside):
+async def test_the_job_api_is_not_served_over_the_network(outside):
     async with serving(outside) as ask:
         for method, path in (("GET", "/v1/info"), ("PUT", "/v1/job")):
             answer = await ask(method, path, body())
@@ -57,7 +57,7 @@ async def test_dns_rebinding_is_rejected(outside):
         assert (await ask("POST", "/train", "{}", Host="page.example:2")).status == 403
 
 
-async def test_it_runs_the_assigned_job_and_accepts_a_replacement(outside):
+async def test_a_client_runs_the_assigned_job_and_accepts_a_replacement(outside):
     async with serving(outside) as ask:
 
         async def assign(text):

@@ -16,7 +16,7 @@ def trained(index=0, **values):
 
 
 @pytest.mark.parametrize("index", range(12))
-def test_the_figures_that_the_lab_shows_hold_forevery_client(index):
+def test_the_figures_that_the_lab_shows_hold_for_every_client(index):
     default = trained(index)
     assert default.w == pytest.approx(3.5, abs=0.05)
     assert default.b == pytest.approx(2.00, abs=0.05)
@@ -102,7 +102,7 @@ BAD_BODIES = [
 ]
 
 
-async def test_every_bad_body_is_a_problem_with_one_clear_line():
+async def test_every_invalid_body_gets_a_one_line_problem_response():
     async with serving() as call:
         await call("POST", "/train", '{"epochs": 1}')
         for path, body, expected_message in BAD_BODIES:
@@ -122,7 +122,7 @@ async def test_every_bad_body_is_a_problem_with_one_clear_line():
         max_leaves=6,
     )
 )
-async def test_any_json_is_answered(body):
+async def test_any_json_gets_a_response(body):
     async with serving() as call:
         for path in ("/train", "/predict"):
             answer = await call("POST", path, json.dumps(body))

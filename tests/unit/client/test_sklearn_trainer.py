@@ -82,7 +82,7 @@ def test_a_regressor_learns_and_reports_r2():
     assert metrics["rmse"] == pytest.approx(metrics["loss"] ** 0.5)
 
 
-def test_a_client_without_examples_of_a_class_still_knows_it():
+def test_a_class_without_local_examples_is_still_in_the_model():
     data = a_classification()
     data.train.y[:] = 0
     params = learn(trainer_of(classifier, data), rounds=1)

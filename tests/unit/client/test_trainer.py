@@ -171,7 +171,7 @@ def test_a_tensor_of_another_library_is_rejected_with_a_remedy():
         checked_params({"w": Tensor()})
 
 
-def test_scalars_and_transposed_arrays_are_models_too():
+def test_scalars_and_transposed_arrays_are_supported():
     params = checked_params({"w": np.arange(6.0).reshape(2, 3).T, "b": np.float32(2)})
     assert params["w"].flags.c_contiguous
     assert params["b"].shape == ()

@@ -103,7 +103,7 @@ def test_more_rounds_on_a_running_job_are_trained():
     assert settled(job, done)[0].status.current_round.number == 2
 
 
-def test_fewer_rounds_let_the_open_one_end():
+def test_lowering_rounds_lets_the_open_round_finish():
     raised, _ = settled(a_job().rounds(5).in_round(2, 0, 1, 2), seen().aggregator(committed=1).ready(0, 1, 2).round(2))
     lowered = edited(raised, rounds=1)
     job, _ = settled(lowered, seen().aggregator(committed=1).ready(0, 1, 2).round(2))

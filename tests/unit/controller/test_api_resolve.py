@@ -54,7 +54,7 @@ percentages = st.integers(1, 100).map("{}%".format)
     st.none() | st.integers(1, 30),
     st.none() | st.integers(1, 30),
 )
-def test_a_spec_without_problems_can_be_carried_out(replicas, wanted, extra, reports, ready):
+def test_a_valid_spec_can_be_run(replicas, wanted, extra, reports, ready):
     policy = {"clientsPerRound": wanted, "overSelect": extra, "minReports": reports}
     sample = spec(
         clientGroups=[{"name": f"g{index}", "replicas": count} for index, count in enumerate(replicas)],

@@ -75,6 +75,6 @@ def test_an_aggregator_crash_does_not_fail_the_job():
 def test_a_round_that_the_aggregator_cannot_have_fails_the_job(code, reason):
     job = a_job().in_round(1, 0, 1, 2, boot_id=BOOT)
     refused = only(settled(job, ready(0))[1], OpenRound)
-    written, _ = settled(job, ready(0).failing(refused, code, "what it said"))
+    written, _ = settled(job, ready(0).failing(refused, code, "the error message"))
     assert written.status.phase is Phase.FAILED
-    assert (written.status.reason, written.status.message) == (reason, "what it said")
+    assert (written.status.reason, written.status.message) == (reason, "the error message")

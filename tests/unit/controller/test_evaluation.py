@@ -1,4 +1,4 @@
-"""A committed round is evaluated before the next one is intended."""
+"""A committed round is evaluated before the next one starts."""
 
 from dataclasses import replace
 
@@ -101,7 +101,7 @@ def test_record_metrics_have_the_same_limits():
 
 
 def test_the_time_limit_does_not_run_while_the_job_is_interrupted():
-    """The record is from yesterday, the evaluator from today."""
+    """The record is a day old, but the evaluator has just started."""
     what = committed(committed_at=at(-100_000))
     _, decision = settled(IN_ROUND, what, now=at(59))
     assert only(decision, Evaluate)

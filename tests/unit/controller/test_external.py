@@ -26,13 +26,9 @@ def test_external_clients_are_never_created_or_deleted():
 
 def test_a_registered_client_gets_the_job_through_the_aggregator():
     there = seen().aggregator().ready(0).members(1)
-    configure = only(decided(JOB.accepted(), there), ConfigureClient)
-    assert (configure.pod.index, configure.pod.url, configure.holder) == (
-        1,
-        "http://aggregator-0-0/v1/members/1",
-        "aggregator/0",
-    )
-    assert of_type(decided(JOB.accepted(), seen().ready(0).members(1)), ConfigureClient) == [], "nobody passes it on"
+    call = only(decided(JOB.accepted(), there), ConfigureClient)
+    assert (call.pod.index, call.pod.url, call.holder) == (1, "http://aggregator-0-0/v1/members/1", "aggregator/0")
+    assert of_type(decided(JOB.accepted(), seen().ready(0).members(1)), ConfigureClient) == [], "no relay"
 
 
 def test_an_external_client_evaluates_like_a_pod():
@@ -70,7 +66,7 @@ def test_absent_or_unverified_clients_are_not_selected():
 def test_a_disconnected_participant_is_reported_and_the_others_continue():
     there = seen().aggregator(committed=0).ready(0).round(1, "Open")
     unknown = decided(JOB.in_round(1, 0, 1, 2), there)
-    assert of_type(unknown, ReportFailure) == [], "until the aggregator said who is there"
+    assert of_type(unknown, ReportFailure) == [], "not before the aggregator has listed its members"
     decision = decided(JOB.in_round(1, 0, 1, 2), there.configured(1).members(lost=(2,)))
     reported = only(decision, ReportFailure)
     assert (reported.client, reported.report.reason) == (2, Reason.CLIENT_LOST)
@@ -132,9 +128,9 @@ def refusing(
 ):
     """Build observations in which the given clients reject the job with a reason."""
     plain, there = (builder.members(0, 1) for builder in (seen().aggregator(), seen().aggregator(**state)))
-    configure = {action.pod.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
+    call = {action.pod.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
     for each in index:
-        there = there.failing(configure[each], code="bad-request", message=message)
+        there = there.failing(call[each], code="bad-request", message=message)
     return there
 
 

@@ -78,7 +78,7 @@ def test_a_job_that_failed_in_round_0_still_serves_its_log_of_failures():
     assert "`fedjob logs job -n default` starts it again" in released.message
 
 
-@pytest.mark.parametrize("status", [{}, {"completion_time": None}], ids=["", "as its condition says"])
+@pytest.mark.parametrize("status", [{}, {"completion_time": None}], ids=["", "time from the condition"])
 def test_a_job_is_deleted_when_its_time_to_live_is_over(status):
     job = over(TRAINED.having(ttlSecondsAfterFinished=60), **status)
     waiting = decided(job, AGGREGATOR, now=at(59), platform=CLUSTER)
@@ -177,7 +177,7 @@ def test_the_former_leader_is_the_replica_that_restarts():
     assert CreatePod(role=PodRole.AGGREGATOR, index=2, ordinal=0) in decision.actions
 
 
-def test_an_obstacle_to_running_again_is_reported():
+def test_a_blocked_aggregator_restart_is_reported():
     gone = seen().waiting(0, Reason.VOLUME_UNAVAILABLE, 'persistentvolumeclaim "c" not found', PodRole.AGGREGATOR)
     job, _ = settled(over(), gone, platform=CLUSTER)
     ready = job.status.condition(ConditionType.AGGREGATOR_READY)

@@ -277,7 +277,7 @@ async def test_an_endless_response_is_cut_off(monkeypatch):
     assert "the answer has more than 1000 bytes" in str(await failure_of(endless))
 
 
-async def test_a_small_answer_cannot_become_a_large_one(monkeypatch):
+async def test_a_small_response_cannot_expand_into_a_large_one(monkeypatch):
     monkeypatch.setattr(http, "MAX_ANSWER_BYTES", 100_000)
     bomb = gzip.compress(b" " * 10_000_000)
     assert len(bomb) < http.MAX_ANSWER_BYTES

@@ -107,7 +107,7 @@ def test_an_edited_field_is_a_value_error_that_names_it(path, part, field, expec
         JobFile(path).load()
 
 
-async def test_a_file_that_cannot_be_read_now_is_waited_for(tmp_path):
+async def test_a_temporarily_unreadable_file_is_retried(tmp_path):
     path = tmp_path / "job.json"
     path.mkdir()
 

@@ -48,7 +48,7 @@ def state_at(seconds: float, what=None):
     return job.status.current_round.state
 
 
-def test_a_round_waits_for_a_client_that_never_came_as_long_as_the_start_did():
+def test_a_round_waits_for_a_client_that_never_joined_as_long_as_the_start_does():
     assert [state_at(seconds) for seconds in (0, 9.9, 10)] == ["Provisioning", "Provisioning", "Open"]
     assert decided(WAITING, seen().aggregator(committed=0).ready(1, 3).starting(0, 2), now=at(2)).wake_at == at(10)
 

@@ -67,20 +67,11 @@ def commit(number, *, term=1, digest=None, parent=None):
 
 
 def holding(
-    newest,
-    *,
-    index=0,
-    boot=None,
-    term=TERM,
-    bound_term=TERM,
-    leader=None,
-    role=ReplicaRole.STANDBY,
-    view=None,
-    closed=-1,
+    newest, *, index=0, boot=None, term=TERM, bound=TERM, leader=None, role=ReplicaRole.STANDBY, view=None, closed=-1
 ):
     """Build an aggregator's state: its stored rounds, its highest term, and the leader that it knows."""
     replica = ReplicaView(
-        name=f"aggregator-{index}", role=role, leader=leader, term=bound_term, newest=newest, closed=closed
+        name=f"aggregator-{index}", role=role, leader=leader, term=bound, newest=newest, closed=closed
     )
     info = None
     if newest is not None:
@@ -123,7 +114,7 @@ def test_every_aggregator_gets_a_pod_and_is_queried_for_its_state():
 
 def test_a_term_is_claimed_before_any_replica_is_queried():
     status = decided(
-        a_standby_job().accepted(term=TERM), world(*(holding(None, index=i, bound_term=0) for i in range(3)))
+        a_standby_job().accepted(term=TERM), world(*(holding(None, index=i, bound=0) for i in range(3)))
     ).status
     assert (status.term, status.aggregator.boot_id) == (TERM + 1, None)
 
@@ -132,7 +123,7 @@ def test_a_term_is_claimed_before_any_replica_is_queried():
 def test_a_leader_is_chosen_once_a_majority_is_bound(replicas, needed):
     job = electing(job=a_standby_job(replicas))
     for bound in range(replicas):
-        states = [holding(commit(1), index=i, bound_term=TERM if i < bound else 0) for i in range(replicas)]
+        states = [holding(commit(1), index=i, bound=TERM if i < bound else 0) for i in range(replicas)]
         chosen = decided(job, world(*states)).status.aggregator.boot_id
         assert (chosen is not None) == (bound >= needed), f"{bound} of {replicas}"
 
@@ -241,7 +232,7 @@ def test_a_leader_that_does_not_answer_for_a_while_is_deposed():
 
 
 def test_a_leader_that_refuses_to_lead_is_deposed_unless_its_disk_is_full():
-    what = world(*(holding(commit(1), index=index, bound_term=0) for index in range(3)))
+    what = world(*(holding(commit(1), index=index, bound=0) for index in range(3)))
     appoint = only(decided(running(), what), Appoint, lambda action: action.pod.incarnation == "aggregator-0-0")
     assert decided(running(), what.failing(appoint, "wrong-base")).status.term == TERM + 1
     status = decided(running(), what.failing(appoint, "storage-full", "no space left")).status
@@ -250,7 +241,7 @@ def test_a_leader_that_refuses_to_lead_is_deposed_unless_its_disk_is_full():
 
 
 def test_a_higher_term_of_any_aggregator_is_superseded():
-    states = (*followers()[:2], holding(commit(1), index=2, term=9, bound_term=9))
+    states = (*followers()[:2], holding(commit(1), index=2, term=9, bound=9))
     assert decided(running(), world(*states)).status.term == 10
 
 

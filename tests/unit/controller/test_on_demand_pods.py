@@ -40,7 +40,7 @@ def queued(what, *indices):
 # The start
 
 
-def test_before_the_first_round_only_the_client_that_makes_the_model_has_a_pod():
+def test_before_the_first_round_only_the_initializing_client_has_a_pod():
     job, decision = settled(JOB.accepted(), seen().aggregator())
     assert (made(decision), job.status.phase) == ({0}, Phase.STARTING)
     assert made(settled(JOB.accepted(), seen().aggregator().lost(0))[1]) == {1}
@@ -65,7 +65,7 @@ def test_pods_are_created_for_selected_clients_only():
     assert made(settled(IN_ROUND, seen().aggregator(committed=0))[1]) == set(ONE)
 
 
-def test_a_round_opens_once_the_others_have_no_room():
+def test_a_round_opens_once_there_is_no_capacity_for_the_other_participants():
     """Two clients are ready and hold the GPUs that the other two need, so waiting would deadlock."""
     what = queued(seen().aggregator(committed=0).ready(A, B), C, D)
     job, decision = settled(JOB.in_round(1, *ONE, state="Provisioning", deadline=None), what, now=at(20))
@@ -101,7 +101,7 @@ def test_a_client_releases_its_pod_as_soon_as_it_has_reported():
     assert made(decision) == set()
 
 
-def test_the_operator_watches_forevery_report():
+def test_the_operator_watches_for_every_report():
     what = seen().aggregator(committed=0).ready(C, D).round(1, reported=[A], failed=[failure(B)])
     assert only(settled(IN_ROUND, what)[1], WatchRound).settled == 2
     assert only(settled(a_job().in_round(1, 0), seen().aggregator(committed=0).round(1))[1], WatchRound).settled is None
@@ -239,7 +239,7 @@ def test_a_round_continues_unless_too_many_clients_are_lost():
     assert "5 of 6 needed clients are left" in waits.message
 
 
-def test_after_an_attempt_without_quorum_the_next_choice_is_tried():
+def test_after_an_attempt_without_quorum_participants_are_resampled():
     job = JOB.policy(clientsPerRound=4, maxAttempts=1).in_round(1, *ONE)
     lost = [failure(index, Reason.CLIENT_LOST) for index in ONE]
     what = seen().aggregator(committed=0).round(1, RoundState.ABANDONED, failed=lost)

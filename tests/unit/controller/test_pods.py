@@ -1,4 +1,4 @@
-"""Pods: created, replaced, given up, introduced, released."""
+"""Pod lifecycle: creation, replacement, loss, first query and release."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -124,7 +124,7 @@ def test_surplus_pods_are_removed_and_do_not_participate():
     assert planned.evaluator is None
 
 
-def test_clients_of_each_group_have_its_limit():
+def test_each_client_has_the_limit_of_its_group():
     groups = [{"name": "a", "replicas": 1, "backoffLimit": 0}, {"name": "b", "replicas": 1, "backoffLimit": 2}]
     job = a_job().having(clientGroups=groups, minClients=1).committed(0)
     planned = plan(job, seen().exited(index=0, ordinal=1).exited(index=1, ordinal=1), now=at(100))

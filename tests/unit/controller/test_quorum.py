@@ -152,7 +152,7 @@ def test_retry_backoff_grows_up_to_a_limit(failed_attempts, seconds):
 @pytest.mark.parametrize(
     ("failures", "participants", "needed", "reason"),
     [
-        pytest.param([], 0, 1, None, id="nobody took part"),
+        pytest.param([], 0, 1, None, id="no participants"),
         pytest.param([], 2, 3, None, id="too few took part"),
         pytest.param([Reason.TRAINER_ERROR], 3, 2, None, id="the others could do it"),
         pytest.param([Reason.TRAINER_ERROR, Reason.TRAINER_ERROR], 3, 2, Reason.TRAINER_ERROR, id="trainers raise"),

@@ -116,7 +116,7 @@ async def test_nothing_is_done_before_the_claim_is_written():
 @in_virtual_time
 async def test_a_claim_that_loses_a_race_is_recreated():
     stage = Stage()
-    stage.store.problems = [StatusConflictError("somebody was faster")] * 2
+    stage.store.problems = [StatusConflictError("concurrent write")] * 2
     await stage.started()
     await asyncio.sleep(1)
     assert stage.status.term == 1
@@ -206,7 +206,7 @@ async def test_a_hanging_call_does_not_block_the_loop(stage):
 
 
 @within(playing, pods=READY)
-async def test_an_operator_that_sees_a_higher_term_stands_down_and_restarts(stage):
+async def test_an_operator_that_sees_a_higher_term_steps_down_and_restarts(stage):
     """Earlier observations may predate the other operator's writes; in-flight calls are cancelled."""
     assert "open/aggregator-0-0/0/1/1" in stage.programs.called()
     stage.store.change(stage.status.model_copy(update={"term": 5}))

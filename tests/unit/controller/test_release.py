@@ -23,7 +23,7 @@ def deleted(decision):
     return {(action.pod.role, action.pod.index) for action in of_type(decision, DeletePod)}
 
 
-def test_a_job_that_waits_too_long_releases_its_clients_and_makes_them_again():
+def test_a_job_that_waits_too_long_releases_and_recreates_its_clients():
     what = AGGREGATOR.ready(0, 1).waiting(2, Reason.UNSCHEDULABLE, "no node")
     job, decision = settled(WAITING, what, platform=CLUSTER)
     assert (job.status.phase, decision.wake_at) == (Phase.WAITING_FOR_CLIENTS, at(100))
@@ -93,7 +93,7 @@ def ended(decision):
     return {(action.pod.index, action.pod.ordinal) for action in of_type(decision, DeletePod)}
 
 
-def test_the_client_that_made_a_job_fail_is_told_to_exit_and_its_pod_is_kept():
+def test_the_client_that_made_a_job_fail_is_dismissed_and_its_pod_is_kept():
     job = a_job().policy(maxAttempts=1).in_round(1, 0, 1, 2)
     what = AGGREGATOR.ready(0, 1, 2).round(1, RoundState.ABANDONED, reported=[0, 2], failed=[failure(1)])
     over, decision = settled(job, what, platform=CLUSTER)
@@ -190,7 +190,7 @@ def test_the_replacement_is_replaced_only_when_a_further_generation_is_asked_for
         after, decision = settled(job, what)
         assert noted(after) == noted(job)
         assert [*of_type(decision, DeletePod), *of_type(decision, CreatePod)] == []
-    assert only(settled(job, asked(TWO, client_2=1))[1], CreatePod).ordinal == 4, "somebody deleted it"
+    assert only(settled(job, asked(TWO, client_2=1))[1], CreatePod).ordinal == 4, "the pod was deleted externally"
     after, decision = settled(job, asked(there, client_2=2))
     assert noted(after) == [(2, 2, 5)]
     assert only(decision, CreatePod).ordinal == 5

@@ -41,7 +41,7 @@ def test_the_intent_contains_everything_a_successor_needs():
     assert (current.state, current.started_at, current.deadline) == (IntentState.OPEN, at(9), at(3609))
 
 
-def test_one_write_records_a_round_and_intends_the_next():
+def test_one_write_records_a_round_and_the_intent_for_the_next():
     job = a_job().in_round(1, 0, 1, 2).saying(failed_attempts=2)
     decision = decided(job, ALL_READY.round(1, RoundState.EVALUATED, reported=[0, 1, 2]))
     assert decision.status.rounds.committed == 1
@@ -235,8 +235,8 @@ def test_a_client_that_reported_or_failed_needs_no_task():
 @pytest.mark.parametrize(
     ("reason", "reported"),
     [
-        pytest.param(Reason.CRASHED, Reason.CLIENT_LOST, id="a crash says no more than that it is lost"),
-        pytest.param(Reason.DATA_ERROR, Reason.DATA_ERROR, id="its own reason says more"),
+        pytest.param(Reason.CRASHED, Reason.CLIENT_LOST, id="a crash is reported as a lost client"),
+        pytest.param(Reason.DATA_ERROR, Reason.DATA_ERROR, id="a specific reason is kept"),
     ],
 )
 def test_a_failure_is_reported_on_behalf_of_a_lost_client(reason, reported):
@@ -337,7 +337,7 @@ def test_an_aggregator_that_never_answered_is_shown(code):
     assert settled(job, silent, now=at(60))[0].status.reason == Reason.AGGREGATOR_UNREACHABLE
 
 
-def test_a_refusal_is_an_answer():
+def test_a_refusal_counts_as_a_response():
     job = a_job().in_round(1, 0, 1, 2)
     refused = ALL_READY.failing(only(settled(job, ALL_READY)[1], OpenRound), ErrorCode.STORAGE_FULL)
     assert settled(job, refused, now=at(60))[0].status.holds(ConditionType.AGGREGATOR_READY)
@@ -380,7 +380,7 @@ def test_the_status_lists_the_first_ten_flagged_clients_with_evidence():
         ({"name": "Own"}, "Examples"),
     ],
 )
-def test_a_strategy_that_takes_no_mean_counts_each_update_the_same(strategy, weighting):
+def test_weighting_follows_the_spec_except_for_robust_strategies(strategy, weighting):
     job = a_job().having(strategy=strategy).in_round(1, 0, 1, 2)
     spec = only(settled(job, ALL_READY)[1], OpenRound).spec
     assert (spec.strategy.name, spec.weighting) == (strategy["name"], weighting)

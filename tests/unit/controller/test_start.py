@@ -35,7 +35,7 @@ def test_groups_follow_one_another_and_keep_room_to_grow():
     ("schedule", "field"),
     [({"name": "Exponential", "parameters": {"gamma": "much"}}, "parameters.gamma"), ({"name": "Linear"}, "name")],
 )
-def test_a_spec_that_no_client_can_be_given_is_refused_with_the_field(schedule, field):
+def test_a_spec_without_a_valid_client_config_is_refused_with_the_field(schedule, field):
     decision = decided(a_job().having(training={"learningRateSchedule": schedule}), seen())
     assert decision.status.phase is Phase.FAILED
     assert decision.status.reason == Reason.INVALID_SPEC

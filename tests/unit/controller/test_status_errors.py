@@ -122,7 +122,7 @@ def test_an_invalid_status_ends_the_job_and_is_reported(job, status, words):
     assert words in found.message
 
 
-def test_a_layout_of_groups_that_the_spec_does_not_have_holds_the_job():
+def test_a_layout_with_groups_missing_from_the_spec_blocks_the_job():
     """Treated as if the group had been removed from the spec, which can be fixed."""
     found = answer_to(a_job().committed(0), layout=(LayoutEntry(group="others", first=0, count=3),))
     assert found.reason == Reason.INVALID_SPEC

@@ -63,7 +63,7 @@ def test_a_job_whose_status_was_lost_is_suspended_when_the_last_pod_is_gone():
     assert settled(job, seen())[0].status.phase is Phase.SUSPENDED
 
 
-def test_a_pod_that_turns_up_late_is_removed_and_the_job_stays_suspended():
+def test_a_pod_that_appears_late_is_removed_and_the_job_stays_suspended():
     job, decision = settled(suspended(), seen().starting(1))
     assert job.status.phase is Phase.SUSPENDED
     assert only(decision, DeletePod).pod.index == 1
@@ -81,7 +81,7 @@ def test_a_resumed_job_tries_the_same_round_again_with_the_same_participants():
     assert back.status.phase is Phase.RUNNING
 
 
-def test_a_job_resumed_before_its_aggregator_was_gone_counts_on_no_old_attempt():
+def test_a_job_resumed_before_its_aggregator_was_gone_does_not_reuse_the_old_attempt():
     releasing, _ = settled(edited(training(), suspend=True), THERE.round(2))
     back, _ = settled(edited(releasing, generation=3), THERE.round(2))
     assert back.status.current_round.attempt == 2
@@ -96,7 +96,7 @@ def test_a_round_committed_before_the_pods_were_released_is_adopted():
     assert job.status.current_round.number == 3
 
 
-def test_a_job_that_is_created_suspended_makes_no_pods():
+def test_a_job_that_is_created_suspended_has_no_pods():
     job, decision = settled(ROUNDS.having(suspend=True), seen(), platform=CLUSTER)
     assert job.status.phase is Phase.SUSPENDED
     assert decision.actions == ()

@@ -104,7 +104,7 @@ def test_the_choice_is_recorded_before_any_pod_is_created_and_never_changes():
     assert again.status.origin == ORIGIN
 
 
-def test_a_checkpoint_that_never_comes_fails_the_job_with_the_reason():
+def test_a_permanently_unavailable_checkpoint_fails_the_job_with_the_reason():
     written, _ = settled(warm(), finding(OriginSeen(attempt=0, message="it is not kept", is_final=True)))
     assert (written.status.phase, written.status.reason) == (Phase.FAILED, Reason.INITIAL_MODEL_LOST)
     assert written.status.message == "it is not kept"

@@ -44,7 +44,7 @@ def test_an_invalid_credential_has_no_holder(shown):
     assert holder_of(KEY, shown) is None
 
 
-def test_a_registered_client_is_never_taken_for_a_pod():
+def test_a_registered_client_is_never_mistaken_for_a_pod():
     assert member_holder("3") != pod_holder("client", 3)
     assert member_boot_id(member_holder("client/3")) == "client/3"
     assert member_boot_id(pod_holder("client", 3)) is None

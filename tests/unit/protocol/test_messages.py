@@ -120,7 +120,7 @@ def test_invalid_numbers_are_rejected(value):
 
 
 @pytest.mark.parametrize("url", ["ftp://a/x", "//a/x", "javascript:alert(1)", "http:/a", "", "http://" + "x" * 3000])
-def test_only_web_addresses_are_called(url):
+def test_only_http_urls_are_accepted(url):
     with pytest.raises(ValidationError):
         Destination.model_validate({**GOAL, "uploadUrl": url})
 
@@ -132,7 +132,7 @@ def test_request_text_fields_have_length_limits():
         EvaluationReport(job_uid="u", term=1, digest=chain_digest(1), metrics={f"m{index}": 0.0 for index in range(65)})
 
 
-def test_a_peers_text_cannot_drive_a_terminal():
+def test_a_peers_text_cannot_control_a_terminal():
     hostile = "\x1b]0;title\x07\x1b[2J patient\n\x9b31m\u202egnp.exe"
     harmless = " ]0;title  [2J patient  31m gnp.exe"
     given = {"job_uid": "a", "term": 1, "attempt": 1, "boot_id": "b", "reason": "TrainerError"}

@@ -37,7 +37,7 @@ def test_an_unauthenticated_server_listens_on_loopback_by_default(host):
         check_reach(local, "", is_insecure=False)
 
 
-def test_an_unknown_host_is_one_clear_line():
+def test_an_unknown_host_gives_a_one_line_error():
     with pytest.raises(CannotListenError, match="cannot listen on no such host:80"):
         listen("no such host", 80)
 

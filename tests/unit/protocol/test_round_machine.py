@@ -44,7 +44,7 @@ def test_only_a_commit_makes_a_round_durable_and_it_is_irreversible():
     assert changes == {(RoundState.COMMITTING, RoundEvent.COMMITTED): RoundState.COMMITTED}
 
 
-def test_every_state_and_event_has_a_place_in_the_table():
+def test_every_state_and_event_is_in_the_table():
     assert {state for state, _ in TRANSITIONS} | set(TRANSITIONS.values()) == set(RoundState)
     assert {event for _, event in TRANSITIONS} == set(RoundEvent)
 

@@ -176,16 +176,14 @@ def test_tensors_may_be_stored_in_any_order():
     arrays, _ = decode(data)
     assert arrays == {"a": np.float32(1), "b": np.float32(2)}
     assert list(arrays) == ["a", "b"]
-    assert [placement.spec.name for placement in read_header(data).placements] == ["b", "a"]
+    assert [item.spec.name for item in read_header(data).placements] == ["b", "a"]
 
 
 def test_arrays_are_read_only_views_and_aligned():
     data = encode({"narrow": np.ones(3, np.float32), "wide": np.ones(2)}, {"note": "x" * 3})
     arrays, _ = decode(bytearray(data))
     assert all(not array.flags.owndata and not array.flags.writeable for array in arrays.values())
-    assert all(
-        (read_header(data).data_begin + placement.begin) % 8 == 0 for placement in read_header(data).placements[:2]
-    )
+    assert all((read_header(data).data_begin + item.begin) % 8 == 0 for item in read_header(data).placements[:2])
 
 
 def test_blocks_are_bounded_and_do_not_copy():
@@ -244,11 +242,11 @@ def test_a_difference_in_the_tensors_is_reported(got, code):
     assert caught.value.code is code
 
 
-def test_a_schema_counts_and_makes_the_delta():
+def test_a_schema_counts_values_and_derives_the_delta_schema():
     schema = TensorSchema.of([spec("b", DType.F64), spec("a"), spec("scalar", shape=())])
     assert [tensor.name for tensor in schema.tensors] == ["a", "b", "scalar"]
     assert (schema.elements, schema.total_bytes) == (13, 24 + 48 + 4)
-    assert [placement.spec.name for placement in schema.placements] == ["b", "a", "scalar"]
+    assert [item.spec.name for item in schema.placements] == ["b", "a", "scalar"]
     assert schema.as_delta().total_bytes == 13 * 4
     compare_schema(schema, TensorSchema.of(reversed(schema.tensors)))
 

@@ -83,7 +83,7 @@ def test_writable_paths_are_volumes_or_memory():
     assert "models" in compose["volumes"]
 
 
-def test_the_file_for_gpus_adds_nothing_but_gpus_and_their_image_to_the_clients():
+def test_the_gpu_file_only_adds_gpus_and_the_gpu_image_to_the_clients():
     services = read("compose.gpu.yaml")["services"]
     assert services.keys() == CLIENTS.keys()
     for service in services.values():
@@ -126,5 +126,5 @@ def test_a_registering_client_listens_on_the_target_of_published_port_5000():
     assert port_of(None, None) == 8000
     assert port_of(8001, "http://host:5000") == 8001
     image = (ROOT / "images/client/Dockerfile").read_text(encoding="utf-8")
-    assert "FEDJOB_PORT" not in image, "the image must not say otherwise"
+    assert "FEDJOB_PORT" not in image, "the image must not override the port"
     assert "FEDJOB_HOST=0.0.0.0" in image

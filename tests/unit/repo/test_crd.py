@@ -69,7 +69,7 @@ def test_the_status_schema_has_no_defaults_or_validation_rules(nodes):
     assert [path for path, keys in status.items() if keys & {"default", "x-kubernetes-validations"}] == []
 
 
-def test_messages_of_rules_are_the_rest_of_a_line(nodes):
+def test_rule_messages_are_sentence_fragments(nodes):
     rules = [rule for node in nodes.values() for rule in node.get("x-kubernetes-validations", ())]
     assert len(rules) > 50
     assert [rule for rule in rules if not rule["message"][0].islower() or "\n" in rule["rule"]] == []

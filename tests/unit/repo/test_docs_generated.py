@@ -15,7 +15,7 @@ def generate(monkeypatch):
 
 def test_generated_files_are_up_to_date(generate):
     stale = [name for name, make in generate.FILES.items() if (ROOT / name).read_text(encoding="utf-8") != make()]
-    assert stale == [], "call `make generate` and commit what it writes"
+    assert stale == [], "run `make generate` and commit what it writes"
 
 
 @pytest.mark.parametrize("folder", ["docs/reference", "charts/fedjob/files"])

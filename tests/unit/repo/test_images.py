@@ -85,7 +85,7 @@ def test_the_runtime_stage_only_copies_and_runs_as_the_pod_user(image):
     assert "HOME=/home/fedjob" in environment
 
 
-def test_the_image_for_gpus_is_the_same_client_with_one_layer_more():
+def test_the_gpu_image_is_the_client_image_with_one_more_layer():
     found = stages("client")
     assert [name for name, _ in found["client-cuda"]] == ["FROM", "COPY", "LABEL"]
     assert found["client-cuda"][0] == ("FROM", "client")

@@ -13,21 +13,19 @@ PYTHON = [path for path in files() if path.suffix == ".py"]
 
 
 def test_operator_has_python_files_in_its_src_only():
-    misplaced = [str(path) for path in PYTHON if path.parts[0] == "operator" and path.parts[:2] != ("operator", "src")]
-    assert misplaced == []
+    stray = [str(path) for path in PYTHON if path.parts[0] == "operator" and path.parts[:2] != ("operator", "src")]
+    assert stray == []
 
 
-def test_operator_is_the_standard_librarys_from_the_repository_root():
+def test_importing_operator_from_the_repository_root_gives_the_standard_library():
     code = "import operator; print(operator.__file__)"
     found = subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True, capture_output=True, text=True)
     assert Path(found.stdout.strip()).is_relative_to(sysconfig.get_path("stdlib"))
 
 
 def test_tests_are_in_one_place():
-    misplaced = [
-        str(path) for path in PYTHON if path.name.startswith(("test_", "conftest")) and path.parts[0] != "tests"
-    ]
-    assert misplaced == []
+    stray = [str(path) for path in PYTHON if path.name.startswith(("test_", "conftest")) and path.parts[0] != "tests"]
+    assert stray == []
 
 
 def test_every_folder_with_tests_is_a_package():
@@ -56,6 +54,6 @@ def below(folder: str) -> list[Path]:
 
 
 def test_modules_do_not_hide_the_standard_library():
-    """A top-level module or package on our paths with the name of one of Python's would be imported in its place."""
+    """A top-level module or package on our paths would shadow a standard library module of the same name."""
     tops = {path.relative_to(Path(folder) / "src").parts[0] for folder in DISTRIBUTIONS for path in below(folder)}
     assert not {Path(top).stem for top in tops} & sys.stdlib_module_names

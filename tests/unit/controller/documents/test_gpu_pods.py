@@ -29,7 +29,7 @@ def test_slices_shares_and_other_vendors_are_named_in_the_template(name):
     assert gpus_of(pod) == 1
 
 
-def test_a_claim_of_a_device_is_passed_on_and_nothing_is_hidden_from_it():
+def test_a_device_claim_is_passed_on_and_no_device_is_hidden():
     template = asking(claims=[{"name": "gpu"}])
     template["spec"]["resourceClaims"] = [{"name": "gpu", "resourceClaimTemplateName": "one-gpu"}]
     pod = build_pod(a_job(group={"template": template}), CLIENT, SETTINGS)

@@ -45,7 +45,7 @@ def test_egress_is_open_unless_the_settings_limit_it():
     def limited(job, *peers):
         spec = network_policy(job, SETTINGS.model_copy(update={"egress": peers}))["spec"]
         assert spec["policyTypes"] == ["Ingress", "Egress"]
-        assert all(rule["to"] for rule in spec["egress"]), "an empty list allows everybody"
+        assert all(rule["to"] for rule in spec["egress"]), "an empty list allows all destinations"
         return spec["egress"]
 
     dns, aggregators = limited(second)

@@ -168,7 +168,7 @@ def test_images_are_pinned_for_the_life_of_a_job():
     assert container_of(build_pod(own, EVALUATOR, SETTINGS))["image"] == "mine:3"
 
 
-def test_a_template_cannot_take_a_pod_from_its_job():
+def test_a_template_cannot_detach_a_pod_from_its_job():
     template = {
         "metadata": {
             "name": "x",

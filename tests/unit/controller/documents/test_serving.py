@@ -60,7 +60,7 @@ def test_servers_use_the_evaluators_image_trainer_and_template():
     assert environment(pod)["PYTHONPATH"] == "/own"
     assert json.loads(environment(pod)["FEDJOB_CONFIG"])["trainer"] == "own:Trainer"
     assert pod["metadata"]["labels"]["team"] == "a"
-    assert pod["metadata"]["labels"]["fedjob.dev/role"] == "server", "whatever a template says"
+    assert pod["metadata"]["labels"]["fedjob.dev/role"] == "server", "a template cannot override it"
 
 
 def test_a_template_that_removes_the_main_container_is_rejected():

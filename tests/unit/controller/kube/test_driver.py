@@ -20,7 +20,7 @@ class SilentPrograms:
     """Programs that do not answer."""
 
     async def perform(self, action):
-        raise CallError(f"{action.key}: nobody there")
+        raise CallError(f"{action.key}: unreachable")
 
 
 class World:

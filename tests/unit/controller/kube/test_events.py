@@ -16,46 +16,44 @@ def status(phase=Phase.RUNNING, reason=Reason.ROUND_IN_PROGRESS, message="", **m
     return FederatedJobStatus(phase=phase, reason=reason, message=message, **more)
 
 
-def events_for(after, before):
+def events(after, before):
     return [(item.reason, item.message, item.is_warning) for item in changes(after, before)]
 
 
 def test_a_phase_change_emits_an_event():
     after = status(message="round 1 is open")
-    assert events_for(after, status(Phase.STARTING)) == [
-        ("RoundInProgress", "Starting -> Running: round 1 is open", False)
-    ]
+    assert events(after, status(Phase.STARTING)) == [("RoundInProgress", "Starting -> Running: round 1 is open", False)]
 
 
 @pytest.mark.parametrize("phase", [Phase.FAILED, Phase.WAITING_FOR_CLIENTS])
 def test_a_phase_that_needs_attention_is_a_warning(phase):
-    [(reason, _, is_warning)] = events_for(status(phase, Reason.QUORUM_LOST, "too few"), status())
+    [(reason, _, is_warning)] = events(status(phase, Reason.QUORUM_LOST, "too few"), status())
     assert (reason, is_warning) == ("QuorumLost", True)
 
 
 def test_a_reason_that_needs_attention_is_reported_without_a_phase_change():
     after = status(Phase.STARTING, Reason.UNSCHEDULABLE, "0/1 nodes are available")
     before = status(Phase.STARTING, Reason.WAITING_FOR_CLIENTS)
-    assert events_for(after, before) == [("Unschedulable", "0/1 nodes are available", True)]
+    assert events(after, before) == [("Unschedulable", "0/1 nodes are available", True)]
 
 
 def test_normal_rounds_emit_no_events():
     evaluating = status(reason=Reason.EVALUATING, current_round=CurrentRound(number=3))
     opened = status(reason=Reason.ROUND_IN_PROGRESS, current_round=CurrentRound(number=4))
-    assert events_for(evaluating, opened) == events_for(opened, evaluating) == []
+    assert events(evaluating, opened) == events(opened, evaluating) == []
 
 
 def test_lost_clients_are_named_unless_they_are_very_many():
     after = status(clients=Clients(desired=30, lost=2, lost_indices=(3, 17)))
     before = status(clients=Clients(desired=30, lost=1, lost_indices=(3,)))
-    assert events_for(after, before) == [("ClientLost", "lost clients: 17", True)]
-    [(_, message, _)] = events_for(status(clients=Clients(lost_indices=tuple(range(9000)))), status())
+    assert events(after, before) == [("ClientLost", "lost clients: 17", True)]
+    [(_, message, _)] = events(status(clients=Clients(lost_indices=tuple(range(9000)))), status())
     assert len(message) < 200
 
 
 @pytest.mark.parametrize("change", [{"attempt": 2}, {"resample": 1, "attempt": 2}])
 def test_a_round_retry_emits_an_event(change):
-    [(reason, message, _)] = events_for(
+    [(reason, message, _)] = events(
         status(current_round=CurrentRound(number=3, **change)), status(current_round=CurrentRound(number=3))
     )
     assert (reason, "retrying round 3: attempt 2" in message) == ("RoundRetried", True)

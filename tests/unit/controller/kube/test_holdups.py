@@ -60,7 +60,7 @@ def test_a_pod_without_a_container_is_blocked_since_it_was_scheduled(code):
         creating() | {"metadata": creating()["metadata"] | {"deletionTimestamp": "2026-01-01T00:00:09Z"}},
         {"status": {"phase": "Pending", "conditions": "nonsense"}},
     ],
-    ids=["new", "ready", "ended", "says-why", "pulls", "is-stopping", "broken"],
+    ids=["new", "ready", "ended", "has-reason", "pulls", "is-stopping", "broken"],
 )
 def test_other_pods_are_not_blocked(document):
     assert held_up(document) is None
@@ -162,7 +162,7 @@ async def test_only_warnings_about_the_same_pod_count(world):
 async def test_events_are_listed_at_most_every_15_seconds_for_any_number_of_blocked_pods(world):
     await asyncio.sleep(10 + 10 * pods.PAUSE_SECONDS - 1)
     assert len(world.asked()) == 10 * pods.PODS_PER_LOOK
-    assert len(set(world.asked())) == 10 * pods.PODS_PER_LOOK, "each has its turn"
+    assert len(set(world.asked())) == 10 * pods.PODS_PER_LOOK, "every pod is queried eventually"
 
 
 @within(watching, creating())

@@ -52,7 +52,7 @@ async def test_a_secret_without_a_key_is_reported(data):
         await operator_key(api, "ops", "key", KEY)
 
 
-async def test_without_an_answer_no_key_is_made():
+async def test_no_key_is_created_without_a_response():
     api = FakeApi()
     api.fail("get", unavailable())
     with pytest.raises(ApiUnavailableError):

@@ -152,7 +152,7 @@ async def test_a_hanging_api_server_counts_as_unavailable():
 
 
 @in_virtual_time
-async def test_a_holder_replaced_during_renewal_stands_down():
+async def test_a_holder_replaced_during_renewal_steps_down():
     async with operators("a") as (api, first):
         lease = api.find(LEASES, "lease")
         await api.replace(LEASES, "ops", {**lease, "spec": {**lease["spec"], "holderIdentity": "b"}})

@@ -79,7 +79,7 @@ def test_no_label_names_a_pod(metrics, world):
     assert labels <= {"namespace", "phase", "role", "le", "verb", "code", "result"}
 
 
-def test_the_page_is_served_until_it_is_ended(metrics):
+def test_the_page_is_served_until_shutdown(metrics):
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]

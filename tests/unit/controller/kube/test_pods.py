@@ -1,4 +1,4 @@
-"""A job's pods on the API server: the objects created, their order, and obstacles."""
+"""A job's pods on the API server: the objects created, their order, and creation failures."""
 
 import pytest
 
@@ -109,15 +109,15 @@ def owners(api, index=0):
 async def test_a_volume_is_owned_by_its_job_until_it_stores_a_round(api, job_pods):
     await job_pods.pods.create(job(), AGGREGATOR)
     assert owners(api) == [NEW]
-    api.find(CLAIMS, "job-22222222-aggregator-0")["metadata"]["ownerReferences"].append({"uid": "somebody else's"})
+    api.find(CLAIMS, "job-22222222-aggregator-0")["metadata"]["ownerReferences"].append({"uid": "another owner"})
     api.fail("update", conflict())
     with pytest.raises(CallError, match="cannot remove the job from the owners"):
         await job_pods.pods.keep_volumes(job())
     await job_pods.pods.keep_volumes(job())
-    assert owners(api) == ["somebody else's"]
+    assert owners(api) == ["another owner"]
     calls = len(api.calls)
     await job_pods.pods.keep_volumes(job())
-    assert len(api.calls) == calls, "once is enough"
+    assert len(api.calls) == calls, "the update is not repeated"
 
 
 async def test_a_volume_marked_for_deletion_stays_owned_by_the_job(api, job_pods):
@@ -253,7 +253,7 @@ async def test_a_failed_list_keeps_the_known_pods(api, job_pods):
 TWO_GROUPS = [{"name": "small", "replicas": 2}, {"name": "big", "replicas": 1}]
 
 
-async def test_one_pod_of_each_kind_is_checked_and_none_is_made(api, job_pods):
+async def test_one_pod_of_each_kind_is_checked_and_none_is_created(api, job_pods):
     spec = {"clientGroups": TWO_GROUPS, "evaluation": {"modes": ["Evaluator"]}}
     assert (await job_pods.pods.check(job(**spec))).problem is None
     assert sorted(name for verb, _, name in api.calls if verb == "dry-run") == [
@@ -300,7 +300,7 @@ async def test_servers_are_created_with_their_dependencies_and_then_only_scaled(
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 0
 
 
-async def test_servers_of_another_job_of_the_name_are_not_touched(api, job_pods):
+async def test_servers_of_another_job_with_the_same_name_are_not_touched(api, job_pods):
     old = serving(2).model_copy(update={"metadata": job(OLD).metadata})
     await JobPods(api, OLD).serve(old)
     with pytest.raises(CallError, match="is still being deleted"):

@@ -161,7 +161,7 @@ def test_a_lost_key_is_restored_without_replacing_pods():
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_requests_that_outlive_their_cancellation_would_be_found():
+def test_requests_that_outlive_their_cancellation_are_detected():
     """aiohttp's own timeout swallows a `cancel()` that arrives in the same loop iteration."""
     real = aiohttp.ClientTimeout
 

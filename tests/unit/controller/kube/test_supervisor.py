@@ -129,7 +129,7 @@ async def test_pod_events_reach_only_their_job(world):
     for uid in ("uid-2", "uid-of-a-forgotten-job"):
         world.supervisor.on_pod(pod(job_uid=uid, uid="gone"), is_deleted=True)
         world.supervisor.on_pod(pod(job_uid=uid), is_deleted=False)
-    world.supervisor.on_pod({"metadata": {"name": "nobody's"}}, is_deleted=False)
+    world.supervisor.on_pod({"metadata": {"name": "unowned"}}, is_deleted=False)
     assert [driver.heard for driver in world.running] == [[], ["without gone", "mnist-client-3-0"]]
     world.supervisor.listed_again()
     assert [driver.heard[-1] for driver in world.running] == ["refresh", "refresh"]
@@ -225,7 +225,7 @@ async def test_a_standby_tracks_all_jobs_but_drives_none():
 
 
 @in_virtual_time
-async def test_standing_down_waits_also_for_jobs_that_are_just_ending():
+async def test_stepping_down_also_waits_for_jobs_that_are_ending():
     world = World()
     await world.supervisor.lead(True)
     world.hear(document())

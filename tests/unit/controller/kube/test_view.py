@@ -156,7 +156,7 @@ def test_normal_progress_does_not_count_as_blocked(document):
     assert view(document).waiting is None
 
 
-def test_an_init_container_that_cannot_be_pulled_holds_the_pod_up():
+def test_an_init_container_that_cannot_be_pulled_blocks_the_pod():
     document = waiting("PodInitializing")
     state = {"waiting": {"reason": "ErrImagePull", "message": "not found"}}
     document["status"]["initContainerStatuses"] = [{"name": "fetch", "image": "own:1", "state": state, "lastState": {}}]
