@@ -46,7 +46,7 @@ STEPS = {
 }
 """By job and point: the side of the call, and the call count of an undisturbed run (a minimum for chunks)."""
 
-STRIKES = [
+KILL_POINTS = [
     pytest.param(job, point, when, nth, id=f"{job}-{when}-{point}-{nth}".replace(" ", "-"))
     for job, points in STEPS.items()
     for point, (sides, count) in points.items()
@@ -55,18 +55,18 @@ STRIKES = [
 ]
 
 
-@pytest.mark.parametrize(("job", "point", "when", "nth"), STRIKES)
+@pytest.mark.parametrize(("job", "point", "when", "nth"), KILL_POINTS)
 def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
     disturbed, undisturbed, job, point, when, nth
 ):
     fault = Fault(program="aggregator", point=point, when=when, nth=nth)
     outcome = disturbed("aggregator killed", JOBS[job], fault)
     calls = undisturbed(JOBS[job]).count(point, program="aggregator")
-    assert outcome.happened or nth > calls or point == "answer", "it was not killed"
+    assert outcome.happened or nth > calls or point == "answer", "the aggregator was not killed"
 
 
 @pytest.mark.parametrize("job", STEPS)
 def test_every_step_of_an_undisturbed_round_is_covered(undisturbed, job):
-    calm = undisturbed(JOBS[job])
-    seen = {point: calm.count(point, program="aggregator") for point in STEPS[job] if point not in ("piece", "answer")}
+    base = undisturbed(JOBS[job])
+    seen = {point: base.count(point, program="aggregator") for point in STEPS[job] if point not in ("piece", "answer")}
     assert seen == {point: STEPS[job][point][1] for point in seen}

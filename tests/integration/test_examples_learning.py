@@ -80,7 +80,7 @@ def test_ten_of_twenty_clients_take_part_and_the_model_predicts(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("clients", "model", "data", "complaint"),
+    ("clients", "model", "data", "expected_message"),
     [
         (1, "cnn", {"name": "synthetic-logistic"}, "expected images (height, width, channels)"),
         (
@@ -97,14 +97,14 @@ def test_ten_of_twenty_clients_take_part_and_the_model_predicts(tmp_path):
         ),
     ],
 )
-def test_data_that_do_not_fit_end_the_job_before_anything_is_trained(tmp_path, clients, model, data, complaint):
+def test_data_that_do_not_fit_end_the_job_before_anything_is_trained(tmp_path, clients, model, data, expected_message):
     groups = [{"name": "clients", "replicas": clients, "backoffLimit": 0}]
     spec = {"rounds": 2, "model": {"name": model}, "data": data, "clientGroups": groups, "evaluation": {"modes": []}}
     done = fedjob("run", write_manifest(tmp_path, manifest("misfit", **spec)), "--dir", tmp_path / "run", cwd=tmp_path)
     assert done.returncode == 1, done.stderr
     status = Folder(tmp_path / "run").status()
     assert status.phase == "Failed"
-    assert complaint in status.message
+    assert expected_message in status.message
     assert status.rounds.committed < 1
 
 
@@ -133,5 +133,5 @@ def test_fedprox_holds_clients_near_the_model_and_without_mu_is_fedavg(tmp_path)
         ]
         for name in ("plain", "held")
     }
-    # Held near a model that fits all, a client fits its own classes less.
+    # A client that stays near the global model fits its own classes less well.
     assert all(held > plain for held, plain in zip(sorted(losses["held"]), sorted(losses["plain"]), strict=True))

@@ -103,7 +103,7 @@ def test_a_standby_forwards_members_to_the_leader(tmp_path: Path):
     assert all([item.client for item in record.contributors] == [0, 1] for record in records[1:])
 
 
-def test_members_with_names_have_fixed_places_and_lose_them_with_their_tokens(tmp_path):
+def test_named_members_have_fixed_slots_and_lose_them_with_their_tokens(tmp_path):
     tokens = tmp_path / "tokens"
     tokens.mkdir()
     for name in ("north-hospital", "lab-7"):
@@ -123,24 +123,24 @@ def test_members_with_names_have_fixed_places_and_lose_them_with_their_tokens(tm
         started("a stranger") as (stranger,),
         started("north-hospital") as (hospital,),
     ):
-        lab.says("as client 1;")
-        hospital.says("as client 0;")
-        stranger.says("the registration token is missing or wrong")
+        lab.wait_for_log("as client 1;")
+        hospital.wait_for_log("as client 0;")
+        stranger.wait_for_log("the registration token is missing or wrong")
         run.wait_until(lambda: run.folder.committed() >= 2, "round 2")
         names = {each.name for record in run.folder.rounds()[1:] for each in record.contributors}
         assert names == {"north-hospital", "lab-7"}
         with started("lab-7") as (second,):
-            second.says("as client 1;")
-            lab.says("another program with the same")
+            second.wait_for_log("as client 1;")
+            lab.wait_for_log("another program with the same")
             assert lab.process.wait(20) != 0, "one member, one program"
             run.wait_until(lambda: "used the token of lab-7" in run.folder.status().message, "a warning")
             (tokens / "lab-7").unlink()
-            second.says("requires a new registration")
-            second.says("the registration token is missing or wrong")
+            second.wait_for_log("requires a new registration")
+            second.wait_for_log("the registration token is missing or wrong")
 
 
 @pytest.mark.skipif(shutil.which("nginx") is None, reason="no nginx on this machine")
-def test_nginx_adds_tls_as_the_example_says(tmp_path):
+def test_nginx_adds_tls_as_in_the_example(tmp_path):
     certificate, inner, outer = make_certificate(tmp_path), free_port(), free_port()
     example = (ROOT / "examples/33-site/nginx.conf").read_text(encoding="utf-8")
     files, here = {"/etc/nginx/tls/server.pem": str(certificate)}, "127.0.0.1"

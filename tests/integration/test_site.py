@@ -1,4 +1,4 @@
-"""A client that someone started by hand, and a server that asks for more than the site gave it."""
+"""A manually started client, and a server that requests more than the site allows."""
 
 import http.server
 import json
@@ -33,9 +33,9 @@ class Server(http.server.BaseHTTPRequestHandler):
         self._answer(201, {"client_url": "-", "registered": 1, "client": 0, "token": "its-own"})
 
     def do_PUT(self) -> None:
-        told, requests, answers = self._read(), self.server.requests, self.server.answers  # type: ignore[attr-defined]
+        response, requests, answers = self._read(), self.server.requests, self.server.answers  # type: ignore[attr-defined]
         if self.path.startswith("/v1/answers/"):
-            answers.put((told["status"], told["body"]))
+            answers.put((response["status"], response["body"]))
             self._answer(200, {})
             return
         found = list(self.server.flood)  # type: ignore[attr-defined]
@@ -67,7 +67,7 @@ class Server(http.server.BaseHTTPRequestHandler):
 
 @contextmanager
 def serving() -> Iterator[http.server.ThreadingHTTPServer]:
-    """A server of ours at a free port."""
+    """A fake server on a free port."""
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Server)
     server.asked, server.ended = threading.Event(), threading.Event()  # type: ignore[attr-defined]
     server.requests, server.answers, server.flood = queue.Queue(), queue.Queue(), []  # type: ignore[attr-defined]
@@ -97,7 +97,7 @@ def asked(folder):
     """A real client, and a function that sends it what only its server may send."""
     files = [part for name in ("patients", "broken") for part in ("--data", f"{name}={folder / name}.csv")]
     with serving() as server, hand_started(folder, f"http://127.0.0.1:{server.server_port}", 1, *files) as (client,):
-        client.says("201: registered")
+        client.wait_for_log("201: registered")
         yield server, client
 
 
@@ -126,7 +126,7 @@ def reading(path: str, delimiter: str) -> dict[str, object]:
     return {"data": {"name": "csv", "path": path, "parameters": {"label": "?", "delimiter": delimiter}}}
 
 
-def test_it_trains_on_files_that_the_site_named_and_reveals_only_their_number(asked):
+def test_a_client_trains_on_the_sites_files_and_reveals_only_the_example_count(asked):
     server, client = asked
     status, answer = call(server, "PUT", "/v1/job", a_job())
     info = json.loads(answer)
@@ -189,7 +189,7 @@ def test_floods_of_requests_do_not_fill_its_memory(asked):
     process = psutil.Process(client.process.pid)
     before = process.memory_info().rss
     server.flood = [{"id": str(number), "method": "GET", "path": "/v1/info"} for number in range(10_000)]
-    client.says("invalid answer: requests: ")
+    client.wait_for_log("invalid answer: requests: ")
     large = {"method": "PUT", "path": "/v1/job", "body": "[" * MAX_REQUEST_CHARACTERS}
     server.flood = [{"id": f"large-{number}", **large} for number in range(MAX_REQUESTS)]
     assert {server.answers.get(timeout=60)[0] for _ in range(5 * MAX_REQUESTS)} == {422}

@@ -82,7 +82,7 @@ def test_a_regressor_learns_and_reports_r2():
     assert metrics["rmse"] == pytest.approx(metrics["loss"] ** 0.5)
 
 
-def test_a_client_without_examples_of_a_class_still_knows_it():
+def test_a_class_without_local_examples_is_still_in_the_model():
     data = a_classification()
     data.train.y[:] = 0
     params = learn(trainer_of(classifier, data), rounds=1)
@@ -102,11 +102,11 @@ def test_the_same_seed_gives_the_same_bits(make):
 
 
 def test_progress_is_reported_after_each_epoch():
-    told = []
-    config = TrainConfig(round=1, epochs=3, on_epoch=lambda epoch, metrics: told.append((epoch, sorted(metrics))))
+    reported = []
+    config = TrainConfig(round=1, epochs=3, on_epoch=lambda epoch, metrics: reported.append((epoch, sorted(metrics))))
     trainer = trainer_of(classifier, a_classification())
     trainer.train(trainer.init(7), config)
-    assert told == [(1, ["accuracy", "loss"]), (2, ["accuracy", "loss"]), (3, ["accuracy", "loss"])]
+    assert reported == [(1, ["accuracy", "loss"]), (2, ["accuracy", "loss"]), (3, ["accuracy", "loss"])]
 
 
 def test_an_evaluator_reads_no_training_examples_but_evaluates():

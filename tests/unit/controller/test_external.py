@@ -26,9 +26,9 @@ def test_external_clients_are_never_created_or_deleted():
 
 def test_a_registered_client_gets_the_job_through_the_aggregator():
     there = seen().aggregator().ready(0).members(1)
-    told = only(decided(JOB.accepted(), there), ConfigureClient)
-    assert (told.pod.index, told.pod.url, told.holder) == (1, "http://aggregator-0-0/v1/members/1", "aggregator/0")
-    assert of_type(decided(JOB.accepted(), seen().ready(0).members(1)), ConfigureClient) == [], "nobody passes it on"
+    call = only(decided(JOB.accepted(), there), ConfigureClient)
+    assert (call.pod.index, call.pod.url, call.holder) == (1, "http://aggregator-0-0/v1/members/1", "aggregator/0")
+    assert of_type(decided(JOB.accepted(), seen().ready(0).members(1)), ConfigureClient) == [], "no relay"
 
 
 def test_an_external_client_evaluates_like_a_pod():
@@ -40,8 +40,8 @@ def test_an_external_client_evaluates_like_a_pod():
 
 
 def test_the_job_starts_when_all_clients_join_or_the_wait_expires():
-    everybody = seen().aggregator().ready(0).configured(1, 2)
-    assert settled(JOB.accepted(), everybody, now=at(1))[0].status.start_time is not None
+    all_ready = seen().aggregator().ready(0).configured(1, 2)
+    assert settled(JOB.accepted(), all_ready, now=at(1))[0].status.start_time is not None
     two = seen().aggregator().ready(0).configured(1).members(lost=(2,))
     assert settled(JOB.accepted(), two, now=at(12))[0].status.start_time is None, "a registration may be under way"
     assert settled(JOB.accepted(), two, now=at(13))[0].status.start_time is not None
@@ -66,7 +66,7 @@ def test_absent_or_unverified_clients_are_not_selected():
 def test_a_disconnected_participant_is_reported_and_the_others_continue():
     there = seen().aggregator(committed=0).ready(0).round(1, "Open")
     unknown = decided(JOB.in_round(1, 0, 1, 2), there)
-    assert of_type(unknown, ReportFailure) == [], "until the aggregator said who is there"
+    assert of_type(unknown, ReportFailure) == [], "not before the aggregator has listed its members"
     decision = decided(JOB.in_round(1, 0, 1, 2), there.configured(1).members(lost=(2,)))
     reported = only(decision, ReportFailure)
     assert (reported.client, reported.report.reason) == (2, Reason.CLIENT_LOST)
@@ -88,10 +88,10 @@ def test_a_late_joiner_is_notified_when_all_slots_are_taken():
     begun = settled(JOB.accepted(), there, now=at(10))[0]
     assert begun.status.start_time is not None
     known = there.members(1, 2, 9)
-    turned = only(decided(begun, known, now=at(12)), Dismiss)
-    assert (turned.pod.index, turned.notice.reason) == (9, Reason.LATE_JOINER)
+    dismissal = only(decided(begun, known, now=at(12)), Dismiss)
+    assert (dismissal.pod.index, dismissal.notice.reason) == (9, Reason.LATE_JOINER)
     assert (
-        turned.notice.message
+        dismissal.notice.message
         == f"{begun.metadata.name} started without this client and has no free slot: all 3 are taken"
     )
 
@@ -117,7 +117,7 @@ def test_early_registration_does_not_shorten_the_wait_for_other_clients():
 
 def test_after_a_restart_of_the_operator_a_round_waits_for_members_that_may_return():
     there = seen().aggregator(committed=0).ready(0).configured(1).members(2).round(0, "Evaluated", reported=[0])
-    resumed = there.noting(began_at=at(100))
+    resumed = there.with_observed(began_at=at(100))
     job = JOB.in_round(0, 0)
     assert settled(job, resumed, now=at(106))[0].status.rounds.committed == -1
     assert settled(job, resumed, now=at(107))[0].status.current_round.selected == (0, 1)
@@ -128,9 +128,9 @@ def refusing(
 ):
     """Build observations in which the given clients reject the job with a reason."""
     plain, there = (builder.members(0, 1) for builder in (seen().aggregator(), seen().aggregator(**state)))
-    told = {action.pod.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
+    call = {action.pod.index: action for action in of_type(decided(OUTSIDE.accepted(), plain), ConfigureClient)}
     for each in index:
-        there = there.failing(told[each], code="bad-request", message=message)
+        there = there.failing(call[each], code="bad-request", message=message)
     return there
 
 

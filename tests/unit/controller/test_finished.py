@@ -78,7 +78,7 @@ def test_a_job_that_failed_in_round_0_still_serves_its_log_of_failures():
     assert "`fedjob logs job -n default` starts it again" in released.message
 
 
-@pytest.mark.parametrize("status", [{}, {"completion_time": None}], ids=["", "as its condition says"])
+@pytest.mark.parametrize("status", [{}, {"completion_time": None}], ids=["", "time from the condition"])
 def test_a_job_is_deleted_when_its_time_to_live_is_over(status):
     job = over(TRAINED.having(ttlSecondsAfterFinished=60), **status)
     waiting = decided(job, AGGREGATOR, now=at(59), platform=CLUSTER)
@@ -119,7 +119,7 @@ def test_suspending_a_finished_job_releases_the_aggregator_and_resuming_restarts
 
 
 def test_the_aggregator_makes_room_for_pods_of_other_jobs_and_leaves_it_to_them():
-    crowded = AGGREGATOR.noting(others_lack_room=True)
+    crowded = AGGREGATOR.with_observed(others_lack_room=True)
     assert decided(over(), crowded, now=at(1), platform=CLUSTER).actions == RELEASE
     released, _ = settled(over(), crowded, now=at(1), platform=CLUSTER)
     assert decided(released, seen(), now=at(2), platform=CLUSTER).actions == ()
@@ -152,7 +152,7 @@ def test_an_annotation_without_a_time_in_the_next_hour_is_ignored_and_reported(v
 
 
 def test_the_aggregator_restarts_for_another_jobs_warm_start():
-    asked = seen().noting(model_wanted_at=at(5000))
+    asked = seen().with_observed(model_wanted_at=at(5000))
     decision = decided(over(), asked, now=at(5001), platform=CLUSTER)
     assert (decision.actions, decision.wake_at) == (RUN, at(5600))
     assert decided(over(), asked, now=at(5600), platform=CLUSTER).actions == ()
@@ -177,7 +177,7 @@ def test_the_former_leader_is_the_replica_that_restarts():
     assert CreatePod(role=PodRole.AGGREGATOR, index=2, ordinal=0) in decision.actions
 
 
-def test_an_obstacle_to_running_again_is_reported():
+def test_a_blocked_aggregator_restart_is_reported():
     gone = seen().waiting(0, Reason.VOLUME_UNAVAILABLE, 'persistentvolumeclaim "c" not found', PodRole.AGGREGATOR)
     job, _ = settled(over(), gone, platform=CLUSTER)
     ready = job.status.condition(ConditionType.AGGREGATOR_READY)

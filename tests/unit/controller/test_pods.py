@@ -1,4 +1,4 @@
-"""Pods: created, replaced, given up, introduced, released."""
+"""Pod lifecycle: creation, replacement, loss, first query and release."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -40,7 +40,7 @@ def test_pods_with_credentials_from_a_lost_key_are_replaced():
 
 
 def since(what, began_at, *, has_rival=False):
-    return what.noting(began_at=began_at, has_rival=has_rival)
+    return what.with_observed(began_at=began_at, has_rival=has_rival)
 
 
 def test_pods_of_another_active_operator_are_left_alone():
@@ -124,7 +124,7 @@ def test_surplus_pods_are_removed_and_do_not_participate():
     assert planned.evaluator is None
 
 
-def test_clients_of_each_group_have_its_limit():
+def test_each_client_has_the_limit_of_its_group():
     groups = [{"name": "a", "replicas": 1, "backoffLimit": 0}, {"name": "b", "replicas": 1, "backoffLimit": 2}]
     job = a_job().having(clientGroups=groups, minClients=1).committed(0)
     planned = plan(job, seen().exited(index=0, ordinal=1).exited(index=1, ordinal=1), now=at(100))

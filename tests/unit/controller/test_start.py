@@ -35,7 +35,7 @@ def test_groups_follow_one_another_and_keep_room_to_grow():
     ("schedule", "field"),
     [({"name": "Exponential", "parameters": {"gamma": "much"}}, "parameters.gamma"), ({"name": "Linear"}, "name")],
 )
-def test_a_spec_that_no_client_can_be_given_is_refused_with_the_field(schedule, field):
+def test_a_spec_without_a_valid_client_config_is_refused_with_the_field(schedule, field):
     decision = decided(a_job().having(training={"learningRateSchedule": schedule}), seen())
     assert decision.status.phase is Phase.FAILED
     assert decision.status.reason == Reason.INVALID_SPEC
@@ -144,8 +144,8 @@ def test_the_start_is_retried_once_the_pods_are_gone_and_the_delay_has_passed():
 
 
 def test_a_start_at_the_last_moment_counts():
-    everybody = seen().checked().aggregator().ready(0, 1, 2)
-    job, _ = settled(started(), everybody, now=at(60), platform=CLUSTER)
+    all_ready = seen().checked().aggregator().ready(0, 1, 2)
+    job, _ = settled(started(), all_ready, now=at(60), platform=CLUSTER)
     assert job.status.start_time == at(60)
     assert job.status.startup is None
 

@@ -23,7 +23,7 @@ def warm():
 
 def finding(found, what=None):
     begun = what or seen()
-    return begun.noting(origin=found)
+    return begun.with_observed(origin=found)
 
 
 def another(committed=5, *, best=None, over=True, failed=False):
@@ -55,17 +55,17 @@ def test_the_newest_best_and_previous_models_of_a_finished_job_are_available(ask
 
 
 @pytest.mark.parametrize(
-    ("ask", "complaint"),
+    ("ask", "expected_message"),
     [
         ({"checkpoint": "Best"}, "has no best model; set an objective"),
         ({"checkpoint": "Round", "round": 1}, "does not keep the checkpoint of round 1; it has round 4 and 5"),
         ({"checkpoint": "Round", "round": 9}, "does not keep the checkpoint of round 9"),
     ],
 )
-def test_a_checkpoint_that_a_finished_job_lacks_is_permanently_unavailable(ask, complaint):
+def test_a_checkpoint_that_a_finished_job_lacks_is_permanently_unavailable(ask, expected_message):
     found = choose_checkpoint(JobCheckpoint(name="job", **ask), another())
     assert found.is_final
-    assert complaint in found.message
+    assert expected_message in found.message
 
 
 @pytest.mark.parametrize("checkpoint", ["Best", "Final"])
@@ -104,7 +104,7 @@ def test_the_choice_is_recorded_before_any_pod_is_created_and_never_changes():
     assert again.status.origin == ORIGIN
 
 
-def test_a_checkpoint_that_never_comes_fails_the_job_with_the_reason():
+def test_a_permanently_unavailable_checkpoint_fails_the_job_with_the_reason():
     written, _ = settled(warm(), finding(OriginSeen(attempt=0, message="it is not kept", is_final=True)))
     assert (written.status.phase, written.status.reason) == (Phase.FAILED, Reason.INITIAL_MODEL_LOST)
     assert written.status.message == "it is not kept"

@@ -83,7 +83,7 @@ def test_messages_round_trip(message):
     assert type(message).model_validate_json(message.model_dump_json(by_alias=True)) == message
 
 
-def spoiled(**changes):
+def spec_with(**changes):
     document = {**SPEC, **changes}
     return {name: value for name, value in document.items() if value is not ...}
 
@@ -104,7 +104,7 @@ def spoiled(**changes):
 )
 def test_a_contradictory_request_is_rejected_with_the_location(changes, where):
     with pytest.raises(ValidationError) as refused:
-        RoundSpec.model_validate(spoiled(**changes))
+        RoundSpec.model_validate(spec_with(**changes))
     assert ".".join(str(part) for part in refused.value.errors()[0]["loc"]) == where
 
 
@@ -120,7 +120,7 @@ def test_invalid_numbers_are_rejected(value):
 
 
 @pytest.mark.parametrize("url", ["ftp://a/x", "//a/x", "javascript:alert(1)", "http:/a", "", "http://" + "x" * 3000])
-def test_only_web_addresses_are_called(url):
+def test_only_http_urls_are_accepted(url):
     with pytest.raises(ValidationError):
         Destination.model_validate({**GOAL, "uploadUrl": url})
 
@@ -132,7 +132,7 @@ def test_request_text_fields_have_length_limits():
         EvaluationReport(job_uid="u", term=1, digest=chain_digest(1), metrics={f"m{index}": 0.0 for index in range(65)})
 
 
-def test_a_peers_text_cannot_drive_a_terminal():
+def test_a_peers_text_cannot_control_a_terminal():
     hostile = "\x1b]0;title\x07\x1b[2J patient\n\x9b31m\u202egnp.exe"
     harmless = " ]0;title  [2J patient  31m gnp.exe"
     given = {"job_uid": "a", "term": 1, "attempt": 1, "boot_id": "b", "reason": "TrainerError"}

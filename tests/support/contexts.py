@@ -104,8 +104,8 @@ ORIGIN = Origin(job="before", uid="other", round=4, digest=chain_digest(4))
 TEXTS = ("", "no", "x" * 3000)
 
 
-class SceneMaker:
-    """Draws one scene.
+class RandomContext:
+    """A random decision context.
 
     Args:
         seed: Seed for all random choices.

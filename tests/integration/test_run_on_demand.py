@@ -20,11 +20,11 @@ def run(folder, name, **fields):
     return Folder(folder / name)
 
 
-def test_clients_that_take_turns_make_the_same_model(tmp_path):
-    turns = run(tmp_path, "turns", clientPods="PerRound")
+def test_on_demand_clients_train_the_same_model(tmp_path):
+    on_demand = run(tmp_path, "on-demand", clientPods="PerRound")
     always = run(tmp_path, "always")
-    assert turns.status().model.digest == always.status().model.digest
-    assert [record.metrics for record in turns.rounds()] == [record.metrics for record in always.rounds()]
+    assert on_demand.status().model.digest == always.status().model.digest
+    assert [record.metrics for record in on_demand.rounds()] == [record.metrics for record in always.rounds()]
 
 
 def test_unselected_clients_have_no_process(tmp_path):

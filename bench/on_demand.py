@@ -4,7 +4,7 @@ Needs the installed chart, with its images on the nodes. Jobs with eight clients
 alternate between the two modes. Round time is the mean interval between commits. With `--gpus 1`, each client requests
 a GPU; if the nodes have fewer than four, a round runs in waves.
 
-    python bench/turns.py [TIMES] [--gpus N]
+    python bench/on_demand.py [TIMES] [--gpus N]
 """
 
 import argparse
@@ -45,7 +45,7 @@ def manifest(name: str, way: str, gpus: int) -> dict[str, Any]:
 
 def measure(way: str, gpus: int) -> float:
     """Run a job; return the seconds of a round."""
-    name = f"turns-{uuid.uuid4().hex[:6]}"
+    name = f"on-demand-{uuid.uuid4().hex[:6]}"
     kubectl("create", "namespace", name)
     kubectl("apply", "--namespace", name, "-f", "-", text=json.dumps(manifest(name, way, gpus)))
     watch = ["kubectl", "get", RESOURCE, name, "--namespace", name, "-o", f"jsonpath={PATH}{{'\\n'}}"]
@@ -71,13 +71,13 @@ def measure(way: str, gpus: int) -> float:
 
 def main() -> None:
     """Measure, and print."""
-    parser = argparse.ArgumentParser(description="Measure what clients' turns cost a round.")
+    parser = argparse.ArgumentParser(description="Measure the round overhead of on-demand pods.")
     parser.add_argument("times", type=int, nargs="?", default=5, help="runs of each (default: 5)")
     parser.add_argument("--gpus", type=int, default=0, help="GPUs that each client of PerRound asks for (default: 0)")
     options = parser.parse_args()
     runs = [(measure("PerJob", 0), measure("PerRound", options.gpus)) for _ in range(options.times)]
-    ways = {"PerJob": [always for always, _ in runs], "PerRound": [turns for _, turns in runs]}
-    extra = [turns - always for always, turns in runs]
+    ways = {"PerJob": [per_job for per_job, _ in runs], "PerRound": [per_round for _, per_round in runs]}
+    extra = [per_round - per_job for per_job, per_round in runs]
     print(f"{f'seconds of a round, {PER_ROUND} of {CLIENTS} clients':40} {'median':>8} {'range':>16}")
     for title, values in {**ways, f"extra (goal: {GOAL_SECONDS:.0f})": extra}.items():
         print(f"{title:40} {statistics.median(values):8.2f} {min(values):7.2f} - {max(values):.2f}")
