@@ -14,12 +14,13 @@ import yaml
 from fedjob import EXIT_USAGE, CommandError, answer, say
 from fedjob.child import run_module
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.routes import __version__
 
 FLOWER_TRAINER: Final = "fedjob_client.flower:App"
 """Trainer of every Flower app; it has no method predict."""
 
-TEMPLATE: Final = """\
+TEMPLATE: Final = f"""\
 # A federated training job. Run it on this machine with `fedjob run FILE`, check it with `fedjob validate FILE`, or
 # submit it to a cluster with `kubectl apply -f FILE`. Optional fields are commented out: remove "# " to use them.
 apiVersion: fedjob.dev/v1alpha1
@@ -31,13 +32,13 @@ spec:
   seed: 0                       # the same seed gives the same model
 
   model:
-    name: mlp                   # built in: linear, logistic, softmax, mlp, cnn; any name with your own trainer
-    parameters: {hiddenSizes: [64]}
-    # initFrom: {file: start.safetensors}
+    name: mlp                   # built in: {", ".join(MODELS)}; any name with your own trainer
+    parameters: {{hiddenSizes: [64]}}
+    # initFrom: {{file: start.safetensors}}
 
   data:
-    name: digits                # built in: synthetic-linear, synthetic-logistic, digits, mnist, cifar10, npz, csv
-    # path: /data/mnist         # files for mnist, cifar10, npz and csv
+    name: digits                # built in: {", ".join(DATA_SETS)}
+    # path: /data/mnist         # for data sets that are read from files
     partition:                  # how to divide the data among the clients; by default each uses all the data it finds
       scheme: Dirichlet         # IID, Dirichlet, Shards, ByLabel, QuantitySkew
       alpha: 0.5                # smaller values make the clients more different
@@ -47,9 +48,9 @@ spec:
     epochs: 5
     batchSize: 32
     learningRate: 0.1
-    # optimizer: {name: SGD, parameters: {momentum: 0.9}}
+    # optimizer: {{name: SGD, parameters: {{momentum: 0.9}}}}
 
-  # strategy: {name: FedAdam, parameters: {clipNorm: 10}}   # how to aggregate the updates; default: FedAvg
+  # strategy: {{name: FedAdam, parameters: {{clipNorm: 10}}}}   # how to aggregate the updates; default: FedAvg
 
   roundPolicy:
     # clientsPerRound: 50%      # a number or a percentage; default: all clients
@@ -63,14 +64,14 @@ spec:
   - name: clients
     replicas: 5
     # trainer: my_package.client:MyTrainer    # your own model, imported from the folder of this file
-    # data: {path: /data/hospital-a}          # instead of spec.data
+    # data: {{path: /data/hospital-a}}          # instead of spec.data
 
   evaluation:
     periodRounds: 1             # evaluate after every round, on held-out data
     # modes: []                 # no evaluation; remove the objective, too
 
-  objective: {metric: accuracy, mode: Max}    # selects the best model
-  # stop: {target: 0.97, patienceRounds: 5}   # stop before the last round
+  objective: {{metric: accuracy, mode: Max}}    # selects the best model
+  # stop: {{target: 0.97, patienceRounds: 5}}   # stop before the last round
   # activeDeadlineSeconds: 3600
 """
 _FLOWER_COMMENT: Final = """\
