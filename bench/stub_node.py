@@ -17,7 +17,7 @@ from tests.support.cluster.access import Access, path
 from tests.support.cluster.kubelet import Kubelet
 from tests.support.memory_network import Request
 from tests.support.world.aggregator import SimulatedAggregator, Volume
-from tests.support.world.clients import Habits, SimulatedClient
+from tests.support.world.clients import Behaviour, SimulatedClient
 from tests.support.world.cluster import ready_status, serve
 from tests.support.world.network import Network
 from tests.support.world.simulation import Simulation, no_faults
@@ -89,12 +89,12 @@ class StubNode(Kubelet):
 
     def _program(self, role: PodRole, index: int, job_uid: str, pod_uid: str) -> Any:
         if role is PodRole.CLIENT:
-            habits = Habits(train_seconds=0.0)
+            behaviour = Behaviour(train_seconds=0.0)
             return SimulatedClient(
                 self._time,
                 self._network,
                 index=index,
-                habits=habits,
+                behaviour=behaviour,
                 trained=lambda _: None,
                 raises=lambda: False,
             )

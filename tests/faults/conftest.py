@@ -83,7 +83,7 @@ def disturbed(
         log: Callable[[], tuple[RoundRecord, ...]] | None = None,
         **how: Any,
     ) -> Outcome:
-        """Run a job like `run`. ``calm`` is the baseline job; ``log`` supplies the log if a fault damaged it."""
+        """Run a job like `run`. ``baseline`` is the baseline job; ``log`` supplies the log if a fault damaged it."""
         allowance = ALLOWANCES[fault_class]
         outcome = run(programs, tmp_path, job, *faults, **how)
         assert outcome.exit == (0 if allowance.end is None else 1), outcome.output

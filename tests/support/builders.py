@@ -122,7 +122,7 @@ class JobBuilder:
         """Change fields of the spec and increment the generation."""
         return replace(self.having(**fields), generation=self.generation + 1)
 
-    def saying(self, **status: Any) -> Self:
+    def with_status(self, **status: Any) -> Self:
         """Set fields of the status, using Python field names."""
         return replace(self, status=self.status.model_copy(update=status))
 
@@ -130,7 +130,7 @@ class JobBuilder:
         """Mark the job as claimed and accepted, with no round opened."""
         job = self.build()
         entries = layout(job.spec)
-        return self.saying(
+        return self.with_status(
             term=term,
             layout=entries,
             rounds=Rounds(committed=-1, total=job.spec.rounds),
@@ -140,7 +140,7 @@ class JobBuilder:
     def committed(self, round_number: int) -> Self:
         """Mark the job as accepted and started, with the rounds up to this one committed."""
         begun = self if self.status.layout else self.accepted()
-        return begun.saying(
+        return begun.with_status(
             rounds=begun.status.rounds.model_copy(update={"committed": round_number}),
             model=CommittedModel(round=round_number, digest=chain_digest(round_number)) if round_number >= 0 else None,
             start_time=begun.status.start_time or EPOCH,
@@ -155,7 +155,7 @@ class JobBuilder:
             "deadline": at(3600),
             **fields,
         }
-        return self.committed(number - 1).saying(
+        return self.committed(number - 1).with_status(
             current_round=CurrentRound(number=number, selected=selected, **values),
         )
 

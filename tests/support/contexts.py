@@ -152,9 +152,9 @@ class RandomContext:
             builder = builder.accepted(term=self._pick((1, 2, 3)))
             committed = self._pick((-1, -1, 0, 0, 1, 2, ROUNDS))
             if committed >= 0:
-                builder = builder.committed(committed).saying(**self._results(committed))
+                builder = builder.committed(committed).with_status(**self._results(committed))
             else:
-                builder = builder.saying(startup=self._startup())
+                builder = builder.with_status(startup=self._startup())
             if committed < ROUNDS and self._maybe(0.85):
                 builder = builder.in_round(committed + 1, *self._selection(builder, committed + 1), **self._intent())
             builder = replace(builder, status=self._conditions(builder.status))

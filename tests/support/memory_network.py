@@ -1,7 +1,7 @@
 """An event loop without real time and without a network: its connections lead to HTTP servers in memory.
 
 aiohttp's client runs on it unchanged. Loop iterations take time, as on a busy machine, so timers expire together.
-Servers are slow, hang or disconnect according to their `Weather`. All randomness comes from one generator.
+Servers are slow, hang or disconnect according to their `NetworkFaults`. All randomness comes from one generator.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ class Request:
 
 
 @dataclass(slots=True, kw_only=True)
-class Weather:
+class NetworkFaults:
     """Fault settings of a server. All but the first two are probabilities."""
 
     frozen: bool = False
@@ -120,14 +120,14 @@ class Server:
         self._serve = serve
         self._frozen: list[tuple[Connection, Request]] = []
         self.connections: set[Connection] = set()
-        self.weather = Weather()
+        self.faults = NetworkFaults()
 
-    def change(self, weather: Weather) -> None:
+    def change(self, faults: NetworkFaults) -> None:
         """Replace the fault settings."""
-        self.weather = weather
-        if weather.away:
+        self.faults = faults
+        if faults.away:
             self.close()
-        if not weather.frozen:
+        if not faults.frozen:
             thawed, self._frozen = self._frozen, []
             for connection, request in thawed:
                 self.take(connection, request)
@@ -140,12 +140,12 @@ class Server:
 
     def take(self, connection: Connection, request: Request) -> None:
         """Serve a request that has arrived."""
-        weather, rng = self.weather, self._rng
-        if weather.frozen:
+        faults, rng = self.faults, self._rng
+        if faults.frozen:
             self._frozen.append((connection, request))
-        elif rng.random() < weather.unavailable:
+        elif rng.random() < faults.unavailable:
             self._answer(connection, rng.choice((429, 503)), {})
-        elif rng.random() < weather.delayed:
+        elif rng.random() < faults.delayed:
             seconds = rng.random() * rng.choice((1.0, 10.0, 30.0))
             asyncio.get_running_loop().call_later(seconds, self._begin, connection, request)
         else:
@@ -155,17 +155,17 @@ class Server:
         self._serve(request, lambda status, document: self._answer(connection, status, document))
 
     def _answer(self, connection: Connection, status: int, document: Any) -> None:
-        weather, rng, loop = self.weather, self._rng, asyncio.get_running_loop()
+        faults, rng, loop = self.faults, self._rng, asyncio.get_running_loop()
         data = _encoded(status, document)
         seconds = rng.random() * LATENCY_SECONDS
         lost = ConnectionResetError("reset")
-        if not status or rng.random() < weather.reset:
+        if not status or rng.random() < faults.reset:
             loop.call_later(seconds, connection.end, lost)
-        elif rng.random() < weather.half:
+        elif rng.random() < faults.half:
             loop.call_later(seconds, connection.deliver, data[: rng.randrange(len(data))])
             if rng.random() < 0.5:
                 loop.call_later(seconds + rng.random(), connection.end, lost)
-        elif rng.random() >= weather.silent:
+        elif rng.random() >= faults.silent:
             loop.call_later(seconds, connection.deliver, data)
 
 
@@ -193,7 +193,7 @@ class MemoryLoop(VirtualLoop):
     async def sock_connect(self, sock: socket.socket, address: Any) -> None:
         await asyncio.sleep(self._rng.random() * LATENCY_SECONDS)
         server = self.servers.get(address[:2])
-        if server is None or server.weather.away:
+        if server is None or server.faults.away:
             raise ConnectionRefusedError(f"nothing is listening at {address}")
         self._peers[sock] = server
 

@@ -27,7 +27,7 @@ from tests.support.world.simulation import Simulation
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Habits:
+class Behaviour:
     """Behaviour of a job's simulated clients."""
 
     train_seconds: float = 2.0
@@ -49,7 +49,7 @@ class SimulatedClient:
         simulation: The virtual clock.
         network: Network that connects it to the aggregator.
         index: The client's index.
-        habits: Behaviour settings.
+        behaviour: Behaviour settings.
         trained: Called after every training run that produces an update.
         raises: Returns whether the trainer should raise now.
     """
@@ -60,7 +60,7 @@ class SimulatedClient:
         network: Network,
         *,
         index: int,
-        habits: Habits,
+        behaviour: Behaviour,
         trained: Callable[[int], None],
         raises: Callable[[], bool],
     ) -> None:
@@ -68,7 +68,7 @@ class SimulatedClient:
         self._simulation = simulation
         self._network = network
         self._index = index
-        self._habits = habits
+        self._behaviour = behaviour
         self._trained = trained
         self._raises = raises
         self._task: Task | None = None
@@ -106,7 +106,7 @@ class SimulatedClient:
             TaskState.FAILED: self._report,
         }[task.state]
         if task.state is TaskState.TRAINING:
-            pause = self._simulation.rng.random() * self._habits.train_seconds
+            pause = self._simulation.rng.random() * self._behaviour.train_seconds
         self._simulation.later(pause, self._unless_replaced(lambda: perform(task)))
 
     def _unless_replaced(self, effect: Callable[..., None]) -> Callable[..., None]:
@@ -130,7 +130,7 @@ class SimulatedClient:
         self._call(model.model_url, lambda aggregator, reply: aggregator.serve_model(number, reply), answered)
 
     def _train(self, task: Task) -> None:
-        if self._index in self._habits.failing or self._raises():
+        if self._index in self._behaviour.failing or self._raises():
             self._end(TrainerFailed(reason=Reason.TRAINER_ERROR, message="ValueError: no"))
         else:
             self._trained(task.round)
@@ -141,7 +141,7 @@ class SimulatedClient:
         reference = TaskReference(
             job_uid=task.posted.job_uid, term=target.term, attempt=target.attempt, boot_id=target.boot_id
         )
-        value = math.nan if self._index in self._habits.poisonous else 1.0
+        value = math.nan if self._index in self._behaviour.poisonous else 1.0
         self._call(
             target.upload_url,
             lambda aggregator, reply: aggregator.upload(task.round, self._index, reference, value, reply),
@@ -191,13 +191,13 @@ class SimulatedEvaluator:
 
     Args:
         simulation: The virtual clock.
-        habits: Timing settings.
+        behaviour: Timing settings.
     """
 
-    def __init__(self, simulation: Simulation, habits: Habits) -> None:
+    def __init__(self, simulation: Simulation, behaviour: Behaviour) -> None:
         self.alive = True
         self._simulation = simulation
-        self._habits = habits
+        self._behaviour = behaviour
         self._done: dict[ModelReference, EvaluationView] = {}
         self._waiting: dict[ModelReference, list[Reply]] = {}
 
@@ -214,10 +214,10 @@ class SimulatedEvaluator:
             self._waiting[base].append(reply)
         else:
             self._waiting[base] = [reply]
-            self._simulation.soon(lambda: self._end(base), most=self._habits.evaluate_seconds)
+            self._simulation.soon(lambda: self._end(base), most=self._behaviour.evaluate_seconds)
 
     def _end(self, base: ModelReference) -> None:
-        diverged = base.round == self._habits.diverged
+        diverged = base.round == self._behaviour.diverged
         self._done[base] = EvaluationView(
             base=base,
             state=EvaluationState.DONE,

@@ -40,10 +40,10 @@ from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
 from tests.support.builders import JobBuilder
-from tests.support.memory_network import Answer, MemoryLoop, Request, Server, Weather
+from tests.support.memory_network import Answer, MemoryLoop, NetworkFaults, Request, Server
 from tests.support.virtual_time import now
 from tests.support.world.aggregator import SimulatedAggregator, Volume, simulated_edges
-from tests.support.world.clients import Habits, SimulatedClient, SimulatedEvaluator
+from tests.support.world.clients import Behaviour, SimulatedClient, SimulatedEvaluator
 from tests.support.world.invariants import Invariants
 from tests.support.world.network import Network
 from tests.support.world.simulation import Simulation, no_faults
@@ -187,19 +187,19 @@ class SimulatedCluster:
 
     # Fault injection
 
-    def change(self, weather: Weather) -> None:
+    def change(self, faults: NetworkFaults) -> None:
         """Replace the API server's fault settings. Disconnected watchers relist."""
-        was_away = self.api_server.weather.away
-        self.api_server.change(weather)
-        if self.watches is not None and not weather.away and not weather.frozen:
+        was_away = self.api_server.faults.away
+        self.api_server.change(faults)
+        if self.watches is not None and not faults.away and not faults.frozen:
             if was_away:
                 self.watches.list()
             self.watches.tell()
 
-    def change_pods(self, weather: Weather) -> None:
+    def change_pods(self, faults: NetworkFaults) -> None:
         """Replace the fault settings of the running programs."""
         for address, _ in self._pods.values():
-            self.loop.servers[address].change(weather)
+            self.loop.servers[address].change(faults)
 
     # Watch events and node behaviour
 
@@ -245,15 +245,15 @@ class SimulatedCluster:
             self.loop.servers.pop(address).close()
 
     def _program(self, role: PodRole, index: int, job_uid: str) -> Any:
-        habits = Habits(train_seconds=8.0)
+        behaviour = Behaviour(train_seconds=8.0)
         if role is PodRole.EVALUATOR:
-            return SimulatedEvaluator(self._simulation, habits)
+            return SimulatedEvaluator(self._simulation, behaviour)
         if role is PodRole.CLIENT:
             return SimulatedClient(
                 self._simulation,
                 self._network,
                 index=index,
-                habits=habits,
+                behaviour=behaviour,
                 trained=lambda _: None,
                 raises=lambda: False,
             )
@@ -382,8 +382,8 @@ class _Watches:
 
     def tell(self) -> None:
         """Deliver pending events unless the API server withholds them."""
-        weather = self._cluster.api_server.weather
-        if self._is_stopped or weather.frozen or weather.away:
+        faults = self._cluster.api_server.faults
+        if self._is_stopped or faults.frozen or faults.away:
             return
         waiting, self._waiting = self._waiting, []
         for kind, document, is_gone in waiting:

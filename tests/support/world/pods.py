@@ -14,7 +14,7 @@ STOP_SECONDS = 2.0
 """Longest time that a pod takes to end."""
 NO_ROOM = "0/1 nodes are available: 1 Insufficient nvidia.com/gpu."
 
-Place = tuple[PodRole, int, int]
+PodKey = tuple[PodRole, int, int]
 
 
 class SimulatedPods:
@@ -41,9 +41,9 @@ class SimulatedPods:
         self._network = network
         self._begin = begin
         self._changed = changed
-        self._pods: dict[Place, PodView] = {}
+        self._pods: dict[PodKey, PodView] = {}
         self._programs: dict[str, Any] = {}
-        self._visible: dict[Place, PodView] = {}
+        self._visible: dict[PodKey, PodView] = {}
         self._count = 0
         self._gpus = gpus
         self.max_held = 0
@@ -60,18 +60,18 @@ class SimulatedPods:
         ready = [view for view in self._pods.values() if view.role is role and view.phase is PodPhase.READY]
         return sorted(ready, key=lambda view: view.index)
 
-    def begin_ready(self, places: Iterable[tuple[PodRole, int]]) -> None:
+    def begin_ready(self, slots: Iterable[tuple[PodRole, int]]) -> None:
         """Start with these programs already running, as after an operator failover."""
-        for role, index in places:
+        for role, index in slots:
             self.create(CreatePod(role=role, index=index, ordinal=0))
-        for place, view in list(self._pods.items()):
-            self._become_ready(place, view.incarnation)
+        for key, view in list(self._pods.items()):
+            self._become_ready(key, view.incarnation)
         self._visible = dict(self._pods)
 
     def create(self, action: CreatePod) -> None:
         """Create a pod unless it exists."""
-        place = (action.role, action.index, action.ordinal)
-        if place in self._pods:
+        key = (action.role, action.index, action.ordinal)
+        if key in self._pods:
             return
         self._count += 1
         view = PodView(
@@ -83,9 +83,9 @@ class SimulatedPods:
             since=self._simulation.now,
         )
         if self._has_room(action.role):
-            self._place(place, view)
+            self._bind(key, view)
         else:
-            self._show(place, replace(view, waiting=Cause(reason=Reason.GPU_UNAVAILABLE, message=NO_ROOM)))
+            self._show(key, replace(view, waiting=Cause(reason=Reason.GPU_UNAVAILABLE, message=NO_ROOM)))
 
     def _has_room(self, role: PodRole) -> bool:
         return role is not PodRole.CLIENT or self._gpus is None or self._held() < self._gpus
@@ -93,35 +93,35 @@ class SimulatedPods:
     def _held(self) -> int:
         return sum(view.gpus_held for view in self._pods.values() if view.phase is not PodPhase.EXITED)
 
-    def _place(self, place: Place, view: PodView) -> None:
+    def _bind(self, key: PodKey, view: PodView) -> None:
         """Give a pod its node."""
         held = 1 if view.role is PodRole.CLIENT else 0
-        self._show(place, replace(view, waiting=None, gpus_held=held))
+        self._show(key, replace(view, waiting=None, gpus_held=held))
         self.max_held = max(self.max_held, self._held())
-        self._simulation.soon(lambda: self._become_ready(place, view.incarnation), most=2.0)
+        self._simulation.soon(lambda: self._become_ready(key, view.incarnation), most=2.0)
 
     def _schedule(self) -> None:
         """Assign released GPUs to the pods that have waited longest."""
-        for place, view in list(self._pods.items()):
+        for key, view in list(self._pods.items()):
             if view.waiting is not None and view.phase is PodPhase.STARTING and self._has_room(view.role):
-                self._place(place, view)
+                self._bind(key, view)
 
-    def _become_ready(self, place: Place, incarnation: str) -> None:
-        view = self._pods.get(place)
+    def _become_ready(self, key: PodKey, incarnation: str) -> None:
+        view = self._pods.get(key)
         if view is None or view.incarnation != incarnation or view.phase is not PodPhase.STARTING:
             return
         program = self._begin(view.role, view.index)
         self._programs[incarnation] = program
         self._network.attach(incarnation, program)
         ready = replace(view, phase=PodPhase.READY, since=self._simulation.now, url=f"http://{incarnation}")
-        self._show(place, ready)
+        self._show(key, ready)
 
     def kill(self, view: PodView, reason: Reason = Reason.CRASHED) -> None:
         """Crash a program."""
-        place = (view.role, view.index, view.ordinal)
+        key = (view.role, view.index, view.ordinal)
         self._end(view.incarnation)
         end = Cause(reason=reason, message="exit code 1")
-        self._show(place, replace(view, phase=PodPhase.EXITED, since=self._simulation.now, url=None, exit=end))
+        self._show(key, replace(view, phase=PodPhase.EXITED, since=self._simulation.now, url=None, exit=end))
         self._schedule()
 
     def restart_in_place(self, view: PodView) -> None:
@@ -143,21 +143,21 @@ class SimulatedPods:
 
     def delete(self, action: DeletePod) -> None:
         """Delete this pod instance. Its program keeps running until termination completes."""
-        place = (action.pod.role, action.pod.index, action.pod.ordinal)
-        view = self._pods.get(place)
+        key = (action.pod.role, action.pod.index, action.pod.ordinal)
+        view = self._pods.get(key)
         if view is None or view.incarnation != action.pod.incarnation or view.phase is PodPhase.STOPPING:
             return
-        self._show(place, replace(view, phase=PodPhase.STOPPING, since=self._simulation.now))
-        self._simulation.soon(lambda: self._remove(place, view.incarnation), most=STOP_SECONDS)
+        self._show(key, replace(view, phase=PodPhase.STOPPING, since=self._simulation.now))
+        self._simulation.soon(lambda: self._remove(key, view.incarnation), most=STOP_SECONDS)
 
-    def _remove(self, place: Place, incarnation: str) -> None:
-        view = self._pods.get(place)
+    def _remove(self, key: PodKey, incarnation: str) -> None:
+        view = self._pods.get(key)
         if view is not None and view.incarnation == incarnation:
             self._end(incarnation)
-            self._show(place, None)
+            self._show(key, None)
             self._schedule()
 
-    def there_is_any(self) -> bool:
+    def any_exists(self) -> bool:
         """Return whether any pod actually exists, regardless of the operator's view."""
         return bool(self._pods)
 
@@ -174,23 +174,23 @@ class SimulatedPods:
         if program is not None:
             program.kill()
 
-    def _show(self, place: Place, view: PodView | None) -> None:
+    def _show(self, key: PodKey, view: PodView | None) -> None:
         """Change a pod; operators see it a moment later."""
         if view is None:
-            self._pods.pop(place, None)
+            self._pods.pop(key, None)
         else:
-            self._pods[place] = view
+            self._pods[key] = view
         there = (PodPhase.STARTING, PodPhase.READY)
         clients = [pod for pod in self._pods.values() if pod.role is PodRole.CLIENT and pod.phase in there]
         self.max_clients = max(self.max_clients, len(clients))
 
         def appear() -> None:
-            if self._pods.get(place) is not view:
+            if self._pods.get(key) is not view:
                 return  # something newer is on its way, or all are gone
             if view is None:
-                self._visible.pop(place, None)
+                self._visible.pop(key, None)
             else:
-                self._visible[place] = view
+                self._visible[key] = view
             self._changed()
 
         self._simulation.soon(appear)

@@ -115,7 +115,7 @@ STANDBY_RATES = {**RATES, "volume lost": 0.03, "aggregator frozen": 0.03}
 """Faults for jobs with standbys."""
 
 
-def late_words(rng: Random) -> Faults:
+def late_requests(rng: Random) -> Faults:
     """Duplicate or delay an operator's requests so that they arrive after a takeover."""
     rates = {
         "request duplicated": 0.3,

@@ -23,7 +23,7 @@ from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.reasons import Reason
 from tests.support.virtual_time import run
 from tests.support.world.aggregator import SimulatedAggregator, Volume, simulated_edges
-from tests.support.world.clients import Habits, SimulatedClient, SimulatedEvaluator
+from tests.support.world.clients import Behaviour, SimulatedClient, SimulatedEvaluator
 from tests.support.world.driver import Driver, Store
 from tests.support.world.invariants import Invariants
 from tests.support.world.network import Network
@@ -44,7 +44,7 @@ class Setting:
     name: str
     job: FederatedJob
     num_clients: int
-    habits: Habits = field(default_factory=Habits)
+    behaviour: Behaviour = field(default_factory=Behaviour)
     spare: int = 0
     """Clients that may be lost for good."""
     reaches: frozenset[str] = frozenset()
@@ -236,12 +236,12 @@ class World:
                     self.simulation,
                     self.network,
                     index=index,
-                    habits=self.setting.habits,
+                    behaviour=self.setting.behaviour,
                     trained=self._trained(f"boot-{self._boots}", index),
                     raises=self._raises,
                 )
             case PodRole.EVALUATOR:
-                return SimulatedEvaluator(self.simulation, self.setting.habits)
+                return SimulatedEvaluator(self.simulation, self.setting.behaviour)
 
     def _replica_name(self, index: int) -> str | None:
         return None if self.setting.job.spec.aggregator.replicas == 1 else replica_name(index)
@@ -335,7 +335,7 @@ class World:
         condition = self.store.status.condition(ConditionType.SUSPENDED)
         if self.store.status.phase is Phase.SUSPENDED and condition and self.drivers:
             seconds = (self.simulation.now - condition.last_transition_time).total_seconds()
-            self.invariants.suspended(seconds, has_pods=self.pods.there_is_any())
+            self.invariants.suspended(seconds, has_pods=self.pods.any_exists())
         self.store.edit(suspend=False)
 
 
@@ -352,25 +352,25 @@ class FailedScheduleError(AssertionError):
         self.faults = tuple(faults)
 
 
-def check(setting: Setting, seed: int, calm: Outcome, **rules: Any) -> Outcome:
+def check(setting: Setting, seed: int, baseline: Outcome, **rules: Any) -> Outcome:
     """Run one schedule and check its outcome. On failure, shrink it to the fewest faults.
 
     Args:
         setting: The job.
         seed: The schedule.
-        calm: Outcome of the schedule without faults.
+        baseline: Outcome of the schedule without faults.
         rules: Extra arguments for `World`: other faults, broken rules.
 
     Raises:
         FailedScheduleError: An invariant was violated.
     """
     try:
-        return play(setting, seed, calm, **rules)
+        return play(setting, seed, baseline, **rules)
     except FailedScheduleError as error:
-        raise explained(error, setting, seed, calm, **rules) from error
+        raise explained(error, setting, seed, baseline, **rules) from error
 
 
-def play(setting: Setting, seed: int, calm: Outcome, **rules: Any) -> Outcome:
+def play(setting: Setting, seed: int, baseline: Outcome, **rules: Any) -> Outcome:
     """Run like `check`, but skip shrinking, which takes at least one extra run per fault."""
     world = World(setting, seed, **rules)
     title = f"{setting.name}, seed {seed}"
@@ -379,7 +379,7 @@ def play(setting: Setting, seed: int, calm: Outcome, **rules: Any) -> Outcome:
         # A client whose data is unavailable past the round's deadline does not report, so others are selected.
         has_waited = any(fault.name == "data away" for fault in world.faults.happened)
         setting = replace(setting, is_fixed=setting.is_fixed and not has_waited)
-        check_outcome(setting, outcome, calm, title=title)
+        check_outcome(setting, outcome, baseline, title=title)
     except Exception as error:
         message = f"{title}: {type(error).__name__}: {error}; {world.faults.happened}"
         raise FailedScheduleError(message, world.faults.happened) from error
@@ -387,7 +387,7 @@ def play(setting: Setting, seed: int, calm: Outcome, **rules: Any) -> Outcome:
 
 
 def explained(
-    error: FailedScheduleError, setting: Setting, seed: int, calm: Outcome, **rules: Any
+    error: FailedScheduleError, setting: Setting, seed: int, baseline: Outcome, **rules: Any
 ) -> FailedScheduleError:
     """Describe a failed schedule with only the faults needed to fail it, and how to replay it."""
     found = error
@@ -395,7 +395,7 @@ def explained(
     def fails(faults: Sequence[Fault]) -> bool:
         nonlocal found
         try:
-            play(setting, seed, calm, **{**rules, "faults": exactly(faults)})
+            play(setting, seed, baseline, **{**rules, "faults": exactly(faults)})
         except FailedScheduleError as smaller:
             found = smaller
             return True
@@ -406,7 +406,7 @@ def explained(
     return FailedScheduleError(f"{len(faults)} of {len(error.faults)} faults do it: {repeat}: {found}", faults)
 
 
-def check_outcome(setting: Setting, outcome: Outcome, calm: Outcome, *, title: str) -> None:
+def check_outcome(setting: Setting, outcome: Outcome, baseline: Outcome, *, title: str) -> None:
     """Check the final invariants of a schedule.
 
     Raises:
@@ -416,6 +416,8 @@ def check_outcome(setting: Setting, outcome: Outcome, calm: Outcome, *, title: s
     assert outcome.finished, f"never finished: {story}"
     assert outcome.status.phase is Phase.COMPLETE, story
     committed = [record.round for record in outcome.records]
-    assert committed == list(range(len(calm.records))), f"{committed} instead of {len(calm.records)} rounds: {story}"
-    if setting.is_fixed or outcome.contributors[1:] == calm.contributors[1:]:
-        assert outcome.chain == calm.chain, f"model differs from the fault-free run: {story}"
+    assert committed == list(range(len(baseline.records))), (
+        f"{committed} instead of {len(baseline.records)} rounds: {story}"
+    )
+    if setting.is_fixed or outcome.contributors[1:] == baseline.contributors[1:]:
+        assert outcome.chain == baseline.chain, f"model differs from the fault-free run: {story}"

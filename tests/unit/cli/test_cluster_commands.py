@@ -179,6 +179,6 @@ def test_a_failed_job_is_continued_with_the_rounds_that_are_left():
 )
 def test_a_job_that_diverged_is_continued_from_its_best_model(reason, begins):
     best = BestModel(round=1, value=0.9, digest=chain_digest(1))
-    job = a_job().committed(3).saying(best=best).build()
+    job = a_job().committed(3).with_status(best=best).build()
     status = finish(job.status, failed=True, reason=reason, message="", now=EPOCH)
     assert resume_point(status) == begins

@@ -19,7 +19,7 @@ RATE = {"learningRate": 0.8}
 
 def minimising(**status):
     job = a_job().rounds(9).evaluated().objective("loss", "Min").having(training=RATE)
-    return job.committed(5).saying(best=BEST, metrics=(Metric(name="loss", value=90.0),), **status)
+    return job.committed(5).with_status(best=BEST, metrics=(Metric(name="loss", value=90.0),), **status)
 
 
 def spec_of(builder):
@@ -98,7 +98,7 @@ def test_the_second_time_the_job_fails_and_the_best_model_is_kept():
 
 
 def test_where_there_is_no_best_model_yet_the_job_fails():
-    job = minimising(divergence=Divergence(rounds=3)).saying(best=None, metrics=())
+    job = minimising(divergence=Divergence(rounds=3)).with_status(best=None, metrics=())
     written, _ = settled(job, seen().aggregator(committed=5).ready(0, 1, 2).evaluator())
     assert (written.status.phase, written.status.reason) == (Phase.FAILED, Reason.DIVERGED)
     assert written.status.message == "loss is not finite"
@@ -115,7 +115,7 @@ def exploding(**status):
     lost = [failure(index, Reason.NON_FINITE_UPDATE, "NaN") for index in range(3)]
     ready = seen().aggregator(committed=5).ready(0, 1, 2).evaluator()
     what = ready.round(6, RoundState.ABANDONED, attempt=3, failed=lost)
-    job = minimising(**status).in_round(6, 0, 1, 2, attempt=3).saying(failed_attempts=2)
+    job = minimising(**status).in_round(6, 0, 1, 2, attempt=3).with_status(failed_attempts=2)
     return job, what
 
 
@@ -136,7 +136,7 @@ def test_repeated_non_finite_updates_fail_the_job():
 
 def test_without_a_best_model_the_round_is_retried_from_the_newest():
     job, what = exploding()
-    written, _ = settled(job.saying(best=None), what)
+    written, _ = settled(job.with_status(best=None), what)
     assert written.status.divergence.recovery.base.round == 5
 
 

@@ -167,7 +167,7 @@ def test_the_aggregator_runs_while_model_servers_are_requested(suspend):
 
 
 def test_the_former_leader_is_the_replica_that_restarts():
-    several = TRAINED.having(aggregator={"replicas": 3}).saying(
+    several = TRAINED.having(aggregator={"replicas": 3}).with_status(
         aggregator=AggregatorStatus(leader="job-aggregator-2-1", uid="u", boot_id="b", replicas=3)
     )
     released, _ = settled(over(several), seen(), now=LATER, platform=CLUSTER)

@@ -238,7 +238,7 @@ async def test_an_invalid_response_is_a_descriptive_error(body):
 
 
 async def test_fields_of_a_newer_release_are_ignored():
-    newer = json.loads(STATE.model_dump_json(by_alias=True)) | {"weather": "fine"}
+    newer = json.loads(STATE.model_dump_json(by_alias=True)) | {"faults": "fine"}
     async with connected(answering("200 OK", json.dumps(newer).encode())) as (peer, programs):
         assert await programs.perform(read_state(peer)) == STATE
 

@@ -11,7 +11,7 @@ from fedjob_operator.adapters.local import JobFile
 from fedjob_operator.ports import StatusConflictError, StoreUnavailableError
 from tests.support.builders import a_job, seen, settled
 
-JOB = a_job().saying(term=0).build()
+JOB = a_job().with_status(term=0).build()
 RICH = settled(a_job().evaluated().objective().in_round(1, 0, 1, 2), seen().aggregator(committed=0).ready(0, 1, 2))[0]
 
 

@@ -27,7 +27,7 @@ def test_a_client_not_ready_at_the_start_is_recorded_and_gets_no_more_pods():
 
 @pytest.mark.parametrize("number", range(1, 6))
 def test_selection_ignores_late_joiners_even_once_they_are_ready(number):
-    job = REFUSING.rounds(9).committed(number - 1).saying(clients=Clients(late_indices=(2,)))
+    job = REFUSING.rounds(9).committed(number - 1).with_status(clients=Clients(late_indices=(2,)))
     there = seen().aggregator(committed=number - 1).ready(0, 1, 2, 3)
     wanted = select(seed=7, round_number=number, resample=0, candidates=[0, 1, 3], count=2)
     assert settled(job, there)[0].status.current_round.selected == wanted

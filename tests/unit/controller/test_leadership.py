@@ -47,7 +47,7 @@ def running(committed=1, *, leader=0, boot="boot-0"):
     known = AggregatorStatus(
         leader=f"job-aggregator-{leader}-0", uid=f"aggregator-{leader}-0", boot_id=boot, replicas=3
     )
-    return a_standby_job().committed(committed).saying(term=TERM, aggregator=known)
+    return a_standby_job().committed(committed).with_status(term=TERM, aggregator=known)
 
 
 def electing(committed=1, job=None):
@@ -55,7 +55,7 @@ def electing(committed=1, job=None):
     return (
         (job or a_standby_job())
         .committed(committed)
-        .saying(term=TERM, aggregator=AggregatorStatus(replicas=3), start_time=EPOCH)
+        .with_status(term=TERM, aggregator=AggregatorStatus(replicas=3), start_time=EPOCH)
     )
 
 
@@ -166,7 +166,7 @@ def running_round(job, number=2):
     current = CurrentRound(
         number=number, selected=(0, 1), boot_id="boot-0", state=IntentState.OPEN, started_at=EPOCH, deadline=at(3600)
     )
-    return job.saying(current_round=current)
+    return job.with_status(current_round=current)
 
 
 @pytest.mark.parametrize(

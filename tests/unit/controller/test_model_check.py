@@ -35,9 +35,9 @@ from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import JobBuilder, a_job
 from tests.support.world import clients
-from tests.support.world.clients import Habits
+from tests.support.world.clients import Behaviour
 from tests.support.world.driver import Store
-from tests.support.world.simulation import Faults, exactly, late_words, no_faults
+from tests.support.world.simulation import Faults, exactly, late_requests, no_faults
 from tests.support.world.world import (
     FailedScheduleError,
     Outcome,
@@ -58,18 +58,18 @@ FURTHER: Final = 2
 
 
 def unclaimed() -> JobBuilder:
-    return a_job().saying(term=0)
+    return a_job().with_status(term=0)
 
 
 def setting(name: str, job: JobBuilder, *, reaching: tuple[str, ...] = (), **fields) -> Setting:
     built = job.build()
-    reaches = frozenset({"a new operator", "a new attempt", "a round of an earlier reign", *reaching})
+    reaches = frozenset({"a new operator", "a new attempt", "a round of an earlier term", *reaching})
     num_clients = built.spec.client_groups[0].replicas
     return Setting(name=name, job=built, num_clients=num_clients, reaches=reaches, **fields)
 
 
 SETTINGS: Final = (
-    setting("everybody takes part", unclaimed().clients(3)),
+    setting("all clients take part", unclaimed().clients(3)),
     setting("two of five are selected", unclaimed().clients(5).policy(clientsPerRound=2)),
     setting(
         "evaluated, with patience",
@@ -78,22 +78,22 @@ SETTINGS: Final = (
     setting(
         "the training diverges",
         unclaimed().rounds(3).clients(2).evaluated().objective(),
-        habits=Habits(diverged=2),
+        behaviour=Behaviour(diverged=2),
         reaching=("a round from the best model",),
     ),
     setting(
-        "evaluations are given up",
+        "evaluations time out",
         unclaimed().rounds(1).clients(2).evaluated(deadlineSeconds=1),
-        habits=Habits(evaluate_seconds=2.5),
+        behaviour=Behaviour(evaluate_seconds=2.5),
         reaching=("a round without evaluation",),
     ),
     setting(
-        "more are asked than needed",
+        "over-selection",
         unclaimed().rounds(1).clients(4).policy(clientsPerRound=2, overSelect=1, minReports=1),
         is_fixed=False,
     ),
     setting(
-        "clients are lost for good",
+        "clients are lost permanently",
         unclaimed().clients(4, backoffLimit=0).policy(clientsPerRound=2, minReports=1),
         spare=2,
         reaching=("a lost client", "a failed client"),
@@ -102,8 +102,8 @@ SETTINGS: Final = (
     setting(
         "the deadline is short",
         unclaimed().clients(3).policy(minReports=2, deadlineSeconds=5),
-        habits=Habits(train_seconds=5.5),
-        reaching=("a failed client", "a new choice"),
+        behaviour=Behaviour(train_seconds=5.5),
+        reaching=("a failed client", "a resample"),
         is_fixed=False,
     ),
     setting(
@@ -120,14 +120,14 @@ SETTINGS: Final = (
         reaching=("a suspension",),
     ),
     setting(
-        "turns are taken, with room for two",
+        "on-demand pods with two GPUs",
         unclaimed().clients(6).policy(clientsPerRound=4).having(clientPods="PerRound").evaluated(),
         platform=CLUSTER,
         gpus=2,
         reaching=("a suspension", "an abandoned round"),
     ),
     setting(
-        "turns are taken, and clients are lost",
+        "on-demand pods, lost clients",
         unclaimed().clients(5, backoffLimit=0).policy(clientsPerRound=3, minReports=1).having(clientPods="PerRound"),
         spare=2,
         gpus=2,
@@ -137,11 +137,11 @@ SETTINGS: Final = (
     setting(
         "one client is poisonous, one fails",
         unclaimed().rounds(1).clients(4).policy(minReports=2),
-        habits=Habits(poisonous=frozenset({1}), failing=frozenset({2})),
+        behaviour=Behaviour(poisonous=frozenset({1}), failing=frozenset({2})),
         reaching=("a failed client",),
     ),
     replace(
-        setting("what operators say comes late", unclaimed().clients(3), faults=late_words),
+        setting("late requests of operators", unclaimed().clients(3), faults=late_requests),
         reaches=frozenset({"a new operator"}),
     ),
 )
@@ -153,10 +153,10 @@ SEEDS: Final = range(-(-SCHEDULES // len(SETTINGS)))
 
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_every_round_is_committed_once_under_any_faults(which):
-    calm = undisturbed(which)
+    baseline = undisturbed(which)
     seen = set[str]()
     for seed in SEEDS:
-        seen |= {*seen_in(check(which, seed, calm))}
+        seen |= {*seen_in(check(which, seed, baseline))}
     missed = which.reaches - seen
     assert not missed, f"no schedule covered: {', '.join(sorted(missed))}"
 
@@ -164,45 +164,45 @@ def test_every_round_is_committed_once_under_any_faults(which):
 @pytest.mark.slow
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_every_round_is_committed_once_in_the_long_run(which):
-    calm = undisturbed(which)
+    baseline = undisturbed(which)
     for seed in range(len(SEEDS), (1 + FURTHER) * len(SEEDS)):
-        check(which, seed, calm)
+        check(which, seed, baseline)
 
 
 def test_on_demand_pods_give_the_same_model_and_request_only_one_rounds_resources():
     job = unclaimed().rounds(4).clients(8).policy(clientsPerRound=4).evaluated()
-    calm = undisturbed(setting("all the time", job))
-    turns = setting("in turns", job.having(clientPods="PerRound"), gpus=2)
+    baseline = undisturbed(setting("permanent pods", job))
+    on_demand = setting("on demand", job.having(clientPods="PerRound"), gpus=2)
     for seed in range(6):
-        world = World(turns, seed, faults=no_faults)
-        check_outcome(turns, world.run(), calm, title=f"in turns, seed {seed}")
+        world = World(on_demand, seed, faults=no_faults)
+        check_outcome(on_demand, world.run(), baseline, title=f"on demand, seed {seed}")
         assert (world.pods.max_held, world.pods.max_clients) == (2, 4)
 
 
 def test_a_takeover_during_a_wave_causes_no_retraining():
     """Clients that have reported have no pod by then, and their work is in the sums."""
-    turns = setting(
-        "in turns", unclaimed().rounds(4).clients(6).policy(clientsPerRound=4).having(clientPods="PerRound")
+    on_demand = setting(
+        "on demand", unclaimed().rounds(4).clients(6).policy(clientsPerRound=4).having(clientPods="PerRound")
     )
-    calm = undisturbed(turns)
+    baseline = undisturbed(on_demand)
     killed = 0
 
     def dying(rng: Random) -> Faults:
         return Faults(rng=rng, rates={"operator killed": 0.02, "operator doubled": 0.05}, budget=6)
 
     for seed in range(20):
-        world = World(replace(turns, gpus=2, platform=CLUSTER), seed, faults=dying)
+        world = World(replace(on_demand, gpus=2, platform=CLUSTER), seed, faults=dying)
         world.shares_machine = False  # or the clients would end with the operator
         trained = list[tuple[int, int]]()
         report = world.invariants.trained
 
-        def noted(boot: str, index: int, number: int, trained=trained, report=report) -> None:
+        def record(boot: str, index: int, number: int, trained=trained, report=report) -> None:
             report(boot, index, number)
             trained.append((index, number))
 
-        world.invariants.trained = noted
+        world.invariants.trained = record
         outcome = world.run()
-        check_outcome(turns, outcome, calm, title=f"seed {seed}")
+        check_outcome(on_demand, outcome, baseline, title=f"seed {seed}")
         killed += len(outcome.faults)
         assert len(trained) == len(set(trained)), f"seed {seed}: {sorted(trained)}"
     assert killed > 20, "too few operators were killed"
@@ -216,7 +216,7 @@ def seen_in(outcome: Outcome) -> Iterator[str]:
     if any(record.attempt > 1 for record in records):
         yield "a new attempt"
     if any(record.resample > 0 for record in records):
-        yield "a new choice"
+        yield "a resample"
     if any(record.base is not None and record.base.round == 1 for record in records):
         yield "a round from the best model"
     suspended = outcome.status.condition(ConditionType.SUSPENDED)
@@ -231,20 +231,20 @@ def seen_in(outcome: Outcome) -> Iterator[str]:
     if any(record.expects_evaluation and not record.metrics for record in records):
         yield "a round without evaluation"
     if any(record.term != outcome.status.term for record in records) and rounds:
-        yield "a round of an earlier reign"
+        yield "a round of an earlier term"
 
 
 # The checks themselves are checked: with a broken rule, some schedule has to fail.
 
 
 def is_found(which: Setting, *, within: int, **rules) -> bool:
-    calm = undisturbed(which)
-    return any(failed(which, seed, calm, **rules) for seed in range(within))
+    baseline = undisturbed(which)
+    return any(failed(which, seed, baseline, **rules) for seed in range(within))
 
 
-def failed(which: Setting, seed: int, calm: Outcome, **rules) -> FailedScheduleError | None:
+def failed(which: Setting, seed: int, baseline: Outcome, **rules) -> FailedScheduleError | None:
     try:
-        play(which, seed, calm, **rules)
+        play(which, seed, baseline, **rules)
     except FailedScheduleError as error:
         return error
     return None
@@ -253,10 +253,10 @@ def failed(which: Setting, seed: int, calm: Outcome, **rules) -> FailedScheduleE
 def first_failure(**rules) -> FailedScheduleError | None:
     """Explain the first of the schedules above that fails with a broken rule; return ``None`` if all pass."""
     for which in SETTINGS:
-        calm = undisturbed(which)
+        baseline = undisturbed(which)
         for seed in SEEDS:
-            if error := failed(which, seed, calm, **rules):
-                return explained(error, which, seed, calm, **rules)
+            if error := failed(which, seed, baseline, **rules):
+                return explained(error, which, seed, baseline, **rules)
     return None
 
 
@@ -328,10 +328,10 @@ def test_an_aggregator_without_compare_and_set_is_found_by_late_copies():
 
 def test_a_schedule_is_reproducible_from_its_faults():
     which = SETTINGS[1]
-    calm = undisturbed(which)
+    baseline = undisturbed(which)
     for seed in range(20):
-        outcome = play(which, seed, calm)
-        assert play(which, seed, calm, faults=exactly(outcome.faults)) == outcome
+        outcome = play(which, seed, baseline)
+        assert play(which, seed, baseline, faults=exactly(outcome.faults)) == outcome
 
 
 def test_an_operator_that_acts_before_its_intent_is_written_is_detected():

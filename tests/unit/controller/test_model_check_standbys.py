@@ -17,7 +17,7 @@ from fedjob_aggregator.rounds.machine import Claim, Event, State, Step
 from fedjob_aggregator.rounds.machine import step as real_step
 from fedjob_operator.core.decide import decide
 from tests.support.builders import JobBuilder, a_job
-from tests.support.world.simulation import STANDBY_RATES, Faults, draw_faults, late_words
+from tests.support.world.simulation import STANDBY_RATES, Faults, draw_faults, late_requests
 from tests.support.world.world import Outcome, Setting, check, undisturbed
 from tests.unit.controller.test_model_check import is_found
 
@@ -32,7 +32,7 @@ def setting(name: str, job: JobBuilder, **fields) -> Setting:
 
 
 def with_aggregators(replicas: int, ack: str = "Majority") -> JobBuilder:
-    return a_job().saying(term=0).having(aggregator={"replicas": replicas, "replication": {"ack": ack}})
+    return a_job().with_status(term=0).having(aggregator={"replicas": replicas, "replication": {"ack": ack}})
 
 
 REACHES: Final = {"aggregator killed", "aggregator frozen", "volume lost", "operator doubled", "another leader"}
@@ -44,7 +44,7 @@ SETTINGS: Final = (
     setting("two aggregators", with_aggregators(2).clients(2), reaches=frozenset({"aggregator frozen", "volume lost"})),
     setting("five aggregators", with_aggregators(5).rounds(2).clients(2)),
     setting(
-        "three aggregators, and clients that take turns",
+        "three aggregators, on-demand pods",
         with_aggregators(3).clients(4).policy(clientsPerRound=2).having(clientPods="PerRound").evaluated(),
         gpus=1,
     ),
@@ -53,10 +53,10 @@ SETTINGS: Final = (
 
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_every_round_is_committed_once_under_any_aggregator_faults(which):
-    calm = undisturbed(which)
+    baseline = undisturbed(which)
     seen = set[str]()
     for seed in range(-(-SCHEDULES // len(SETTINGS))):
-        outcome = check(which, seed, calm)
+        outcome = check(which, seed, baseline)
         seen |= {*(fault.name for fault in outcome.faults), *led_by(outcome)}
     missed = (which.reaches or REACHES) - seen
     assert not missed, f"no schedule covered: {', '.join(sorted(missed))}"
@@ -84,8 +84,8 @@ def without_term_fence(state: State, event: Event) -> Step:
 
 
 def test_aggregators_without_the_term_fence_are_detected():
-    assert is_found(SETTINGS[0], within=200, faults=late_words, machine=without_term_fence)
-    assert not is_found(SETTINGS[0], within=40, faults=late_words)
+    assert is_found(SETTINGS[0], within=200, faults=late_requests, machine=without_term_fence)
+    assert not is_found(SETTINGS[0], within=40, faults=late_requests)
 
 
 def test_a_leader_that_does_not_wait_for_standbys_is_detected(monkeypatch):

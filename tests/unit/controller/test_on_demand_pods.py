@@ -109,7 +109,7 @@ def test_the_operator_watches_for_every_report():
 
 def test_a_successor_propagates_its_term_after_half_of_the_round_has_reported():
     what = queued(seen().aggregator(committed=0).ready(C), D).round(1, reported=[A, B], term=1)
-    _, decision = settled(IN_ROUND.saying(term=2), what)
+    _, decision = settled(IN_ROUND.with_status(term=2), what)
     assert only(decision, OpenRound).spec.term == 2
     assert made(decision) == set()
 

@@ -27,7 +27,7 @@ def test_pods_with_credentials_from_a_lost_key_are_replaced():
     what = seen().aggregator(committed=0).ready(0, 1).exited(index=2)
     first = decided(job, what, platform=platform)
     assert (first.status.key_id, first.actions) == ("new", ())
-    keyed = job.saying(key_id="new")
+    keyed = job.with_status(key_id="new")
     then = decided(keyed, what, platform=platform)
     assert then.status == keyed.status
     assert [action.key for action in then.actions] == [
@@ -45,7 +45,7 @@ def since(what, began_at, *, has_rival=False):
 
 def test_pods_of_another_active_operator_are_left_alone():
     """An operator that lost its key takes over permanently; a rival with its own key returns within seconds."""
-    job, platform = a_job().in_round(1, 0, 1, 2).saying(key_id="new"), replace(CLUSTER, key_id="new")
+    job, platform = a_job().in_round(1, 0, 1, 2).with_status(key_id="new"), replace(CLUSTER, key_id="new")
     what = seen().aggregator(committed=0).ready(0, 1, 2)
     early = decided(job, since(what, EPOCH), now=at(24), platform=platform)
     assert (early.status, early.actions, early.wake_at) == (job.status, (), at(25))
@@ -217,7 +217,7 @@ def test_a_job_is_suspended_without_confirmation_from_a_lost_node(now, phase):
 
 
 def test_a_failed_start_is_retried_without_confirmation_from_a_lost_node():
-    job = a_job().having(startupDeadlineSeconds=60).accepted().saying(startup=Startup(began_at=EPOCH))
+    job = a_job().having(startupDeadlineSeconds=60).accepted().with_status(startup=Startup(began_at=EPOCH))
     released, _ = settled(job, seen().starting(0), now=EPOCH + timedelta(seconds=61))
     assert released.status.startup.retry_at is not None
     at = released.status.startup.retry_at

@@ -21,7 +21,7 @@ def abandoned(attempt=1, *, reported=(1,), failed=(LATE,)):
 def in_round(*, failed_attempts=0, **policy):
     job = a_job().clients(5).policy(clientsPerRound=2, **policy)
     attempt = failed_attempts + 1
-    return job.in_round(1, 1, 3, attempt=attempt, resample=failed_attempts).saying(failed_attempts=failed_attempts)
+    return job.in_round(1, 1, 3, attempt=attempt, resample=failed_attempts).with_status(failed_attempts=failed_attempts)
 
 
 def test_an_abandoned_attempt_is_resampled():

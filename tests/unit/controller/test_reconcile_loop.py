@@ -27,9 +27,9 @@ from tests.support.ports import FakePods, FakePrograms, FakeStore
 from tests.support.virtual_time import now, settle
 from tests.unit.controller.virtual import in_virtual_time, within
 
-APPLIED = a_job().saying(term=0).build()
+APPLIED = a_job().with_status(term=0).build()
 DONE = a_job().committed(2)
-FINISHED = DONE.saying(
+FINISHED = DONE.with_status(
     **dict(finish(DONE.status, failed=False, reason=Reason.ROUNDS_COMPLETED, message="done", now=EPOCH))
 ).build()
 READY = seen().aggregator().ready(0, 1, 2).observed.pods
@@ -133,7 +133,7 @@ async def test_every_operator_has_its_own_term(stage):
 
 
 RUNNING, _ = settled(
-    a_job().in_round(1, 0, 1, 2).saying(start_time=at(-60)), seen().aggregator(committed=0).ready(0, 1, 2).round(1)
+    a_job().in_round(1, 0, 1, 2).with_status(start_time=at(-60)), seen().aggregator(committed=0).ready(0, 1, 2).round(1)
 )
 
 

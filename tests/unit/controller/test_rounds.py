@@ -42,7 +42,7 @@ def test_the_intent_contains_everything_a_successor_needs():
 
 
 def test_one_write_records_a_round_and_the_intent_for_the_next():
-    job = a_job().in_round(1, 0, 1, 2).saying(failed_attempts=2)
+    job = a_job().in_round(1, 0, 1, 2).with_status(failed_attempts=2)
     decision = decided(job, ALL_READY.round(1, RoundState.EVALUATED, reported=[0, 1, 2]))
     assert decision.status.rounds.committed == 1
     assert (decision.status.current_round.number, decision.status.failed_attempts) == (2, 0)
@@ -351,7 +351,7 @@ def test_a_round_committed_during_operator_downtime_is_adopted():
     job = a_job().clients(5).policy(clientsPerRound=2).in_round(1, 1, 3, attempt=2)
     done = record(1, 1, 3, attempt=2, examples=30, refused=[], failed=[failure(4)], duration_seconds=2.5)
     what = seen().aggregator(committed=1).ready(*range(5)).round(1, RoundState.EVALUATED, record=done, attempt=2)
-    status = decided(job.saying(term=4), what).status
+    status = decided(job.with_status(term=4), what).status
     assert status.rounds.committed == 1
     assert (status.model.round, status.model.digest) == (1, chain_digest(1))
     assert status.model.path == "checkpoints/round-000001.safetensors"
@@ -398,9 +398,9 @@ def test_only_the_last_ten_rounds_are_kept_in_the_status():
     for number in range(1, 15):
         what = seen().aggregator(committed=number).ready(0, 1, 2)
         status = job.in_round(number, 0, 1, 2).status.model_copy(update={"recent_rounds": job.status.recent_rounds})
-        job = job.saying(**dict(status))
+        job = job.with_status(**dict(status))
         done = decided(job, what.round(number, RoundState.EVALUATED, reported=[0, 1, 2])).status
-        job = job.saying(recent_rounds=done.recent_rounds)
+        job = job.with_status(recent_rounds=done.recent_rounds)
     assert [row.number for row in job.status.recent_rounds] == list(range(5, 15))
 
 

@@ -70,7 +70,7 @@ def test_a_job_that_has_not_failed_gets_no_hint_to_continue():
     condition = Condition(type=ConditionType.FAILED, status=ConditionStatus.FALSE, reason=Reason.ACCEPTED, message="",
                           last_transition_time=EPOCH)  # fmt: skip
     model = CommittedModel(round=0, digest="sha256:" + "04" * 32)
-    job, _ = settled(a_job().saying(conditions=(condition,), model=model), seen(), platform=CLUSTER)
+    job, _ = settled(a_job().with_status(conditions=(condition,), model=model), seen(), platform=CLUSTER)
     assert job.status.condition(ConditionType.FAILED).message == ""
 
 
@@ -78,7 +78,7 @@ THERE = seen().checked().aggregator(committed=0).ready(0, 1, 2).evaluator()
 
 
 def answer_to(job, **status):
-    return settled(job.saying(**status), THERE)[0].status
+    return settled(job.with_status(**status), THERE)[0].status
 
 
 @pytest.mark.parametrize(
@@ -141,6 +141,6 @@ def test_a_term_that_was_taken_away_is_claimed_again():
 
 def test_an_impossible_pod_count_is_a_status_error():
     entry = ReplacedClient(index=0, generation=1, first_ordinal=10**9)
-    job, _ = settled(a_job().accepted().saying(clients=Clients(replaced=(entry,))), seen())
+    job, _ = settled(a_job().accepted().with_status(clients=Clients(replaced=(entry,))), seen())
     assert (job.status.phase, job.status.reason) == (Phase.FAILED, Reason.INVALID_SPEC)
     assert "more than 900000 pods" in job.status.message

@@ -20,9 +20,9 @@ def job_at(committed, *, best=None, value=None, mode="Max", rounds=10, stop=None
     job = job.having(stop=stop) if stop else job
     if best is not None:
         model = BestModel(round=best[0], value=best[1], digest=chain_digest(best[0]))
-        job = job.saying(best=model, last_improvement=model)
+        job = job.with_status(best=model, last_improvement=model)
     if value is not None:
-        job = job.saying(metrics=(Metric(name="accuracy", value=value),))
+        job = job.with_status(metrics=(Metric(name="accuracy", value=value),))
     return job.build()
 
 
@@ -49,7 +49,7 @@ def test_a_model_is_better_by_more_than_min_delta(mode, best, value, min_delta, 
 def test_patience_resets_at_min_delta_but_any_improvement_updates_the_best_model(value, best, improved):
     job = a_job().rounds(9).evaluated().objective().having(stop={"minDelta": 0.1, "patienceRounds": 5})
     model = BestModel(round=2, value=0.5, digest=chain_digest(2))
-    job = job.in_round(6, 0, 1, 2).saying(best=model, last_improvement=model)
+    job = job.in_round(6, 0, 1, 2).with_status(best=model, last_improvement=model)
     done = record(6, 0, 1, 2, expects_evaluation=True, metrics={"accuracy": value})
     what = seen().aggregator(committed=5).ready(0, 1, 2).evaluator().round(6, RoundState.EVALUATED, record=done)
     status = settled(job, what)[0].status

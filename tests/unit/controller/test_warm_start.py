@@ -29,9 +29,9 @@ def finding(found, what=None):
 def another(committed=5, *, best=None, over=True, failed=False):
     """Build the source job, with its last rounds in the status."""
     rows = tuple(RecentRound(number=number, digest=chain_digest(number)) for number in range(committed + 1))
-    builder = a_job().rounds(5).committed(committed).saying(recent_rounds=rows)
+    builder = a_job().rounds(5).committed(committed).with_status(recent_rounds=rows)
     if best is not None:
-        builder = builder.saying(best=BestModel(round=best, value=0.9, digest=chain_digest(best)))
+        builder = builder.with_status(best=BestModel(round=best, value=0.9, digest=chain_digest(best)))
     job = builder.build()
     status = job.status
     if over:

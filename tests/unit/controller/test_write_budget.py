@@ -6,7 +6,7 @@ import pytest
 
 from fedjob_operator.core.context import Platform
 from tests.support.builders import CLUSTER, a_job
-from tests.support.world.clients import Habits
+from tests.support.world.clients import Behaviour
 from tests.support.world.simulation import no_faults
 from tests.support.world.world import Setting, World
 
@@ -14,9 +14,11 @@ ROUNDS: Final = 10
 PLATFORM: Final = Platform(images=CLUSTER.images)
 
 
-def writes(seed, *, num_clients=3, platform=PLATFORM, **habits):
-    job = a_job().saying(term=0).rounds(ROUNDS).clients(num_clients).evaluated().objective().build()
-    setting = Setting(name="budget", job=job, num_clients=num_clients, habits=Habits(**habits), platform=platform)
+def writes(seed, *, num_clients=3, platform=PLATFORM, **behaviour):
+    job = a_job().with_status(term=0).rounds(ROUNDS).clients(num_clients).evaluated().objective().build()
+    setting = Setting(
+        name="budget", job=job, num_clients=num_clients, behaviour=Behaviour(**behaviour), platform=platform
+    )
     world = World(setting, seed, faults=no_faults)
     outcome = world.run()
     assert outcome.finished

@@ -54,7 +54,7 @@ def test_jobs_and_pods_are_counted_as_they_are(metrics, world):
 def test_an_unfinished_job_has_metrics_of_its_own(metrics, world):
     row = RecentRound(number=2, digest=chain_digest(2), committed_at=at(5))
     values = (Metric(name="accuracy", value=0.9),)
-    job = a_job().rounds(7).committed(2).saying(recent_rounds=(row,), metrics=values, reason=Reason.EVALUATING)
+    job = a_job().rounds(7).committed(2).with_status(recent_rounds=(row,), metrics=values, reason=Reason.EVALUATING)
     world["jobs"] = [job.build()]
     page = figures(metrics)
     assert page['fedjob_job_info{job_name="job",namespace="default",phase="Pending",reason="Evaluating"}'] == "1.0"

@@ -17,7 +17,7 @@ import aiohttp
 import pytest
 
 from tests.support.builders import a_job
-from tests.support.memory_network import MemoryLoop, Weather
+from tests.support.memory_network import MemoryLoop, NetworkFaults
 from tests.support.world.cluster import SimulatedCluster
 
 DISTURBANCES = 8
@@ -33,11 +33,11 @@ KNOWN_BUG_SEEDS = 30
 
 
 def draw_server_faults(rng):
-    kind = rng.choice(("calm", "frozen", "frozen", "away", "rough"))
+    kind = rng.choice(("none", "frozen", "frozen", "away", "rough"))
     if kind in ("frozen", "away"):
-        return Weather(**{kind: True})
+        return NetworkFaults(**{kind: True})
     rates = {name: rng.choice((0.0, 0.1, 0.5)) for name in ("delayed", "unavailable", "silent", "reset", "half")}
-    return Weather(**rates) if kind == "rough" else Weather()
+    return NetworkFaults(**rates) if kind == "rough" else NetworkFaults()
 
 
 async def disturbed(loop, rng):
@@ -59,8 +59,8 @@ async def disturbed(loop, rng):
             cluster.change_pods(draw_server_faults(rng))
             await asyncio.sleep(rng.uniform(1.0, 20.0))
         cluster.loop.long_turns = 0.0
-        cluster.change(Weather())
-        cluster.change_pods(Weather())
+        cluster.change(NetworkFaults())
+        cluster.change_pods(NetworkFaults())
         await recovered(cluster, f"new-{number}")
     for name in cluster.statuses():
         cluster.delete(name)

@@ -150,7 +150,7 @@ def accepted(api):
 
 
 async def test_a_parse_error_is_reported_once_in_the_status_with_its_field(api, store):
-    nonsense(api, rounds="many", weather=1)
+    nonsense(api, rounds="many", faults=1)
     for _ in range(3):
         with pytest.raises(UnreadableJobError, match=r"spec\.rounds"):
             await store.read()
@@ -162,7 +162,7 @@ async def test_a_parse_error_is_reported_once_in_the_status_with_its_field(api, 
         1,
     )
     assert "spec.rounds" in condition["message"]
-    assert "spec.weather" in condition["message"]
+    assert "spec.faults" in condition["message"]
     status = api.find(JOBS, "mnist")["status"]
     assert (status["phase"], status["reason"]) == ("Pending", Reason.INVALID_SPEC)
 
