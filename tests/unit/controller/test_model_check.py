@@ -155,7 +155,9 @@ SEEDS: Final = range(-(-SCHEDULES // len(SETTINGS)))
 def test_every_round_is_committed_once_under_any_faults(which):
     baseline = undisturbed(which)
     seen = set[str]()
-    for seed in SEEDS:
+    for seed in range((1 + FURTHER) * len(SEEDS)):
+        if seed not in SEEDS and which.reaches <= seen:
+            break  # further seeds are only for rare events
         seen |= {*seen_in(check(which, seed, baseline))}
     missed = which.reaches - seen
     assert not missed, f"no schedule covered: {', '.join(sorted(missed))}"
