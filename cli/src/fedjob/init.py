@@ -73,7 +73,7 @@ spec:
   objective: {{metric: accuracy, mode: Max}}    # selects the best model
   # stop: {{target: 0.97, patienceRounds: 5}}   # stop before the last round
   # activeDeadlineSeconds: 3600
-"""
+"""  # noqa: S608 - not SQL
 _FLOWER_COMMENT: Final = """\
 # A Flower app. Run it on this machine with: fedjob run FILE. For a cluster: build the image with the Dockerfile in
 # this folder, push it to your registry, replace {image} below with its name, then run kubectl apply -f FILE.
