@@ -1,6 +1,7 @@
 """The client's side of the aggregator's API, against servers that are real, slow or lying."""
 
 import asyncio
+import resource
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import numpy as np
@@ -11,7 +12,7 @@ from aiohttp import web
 from fedjob_client.transfer import MAX_ANSWER_BYTES, EncodedUpdate, Transfer, TransferError, encode_update, open_session
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.client_api import Destination
+from fedjob_protocol.client_api import Destination, ModelOrigin
 from tests.integration.client_support import an_aggregator
 from tests.support.aggregators import JOB, aggregator
 
@@ -127,3 +128,17 @@ async def test_a_redirect_is_not_followed(transfer):
         with pytest.raises(TransferError, match="status 307"):
             await transfer.upload(a_target(f"{server.url}/up/a"), an_update(), seconds=SECONDS)
     assert other.uploads == []
+
+
+@pytest.mark.parametrize(
+    ("length", "message", "retryable"),
+    [(1 << 30, "ended after|not enough data", True), (1 << 62, "more than fit into memory", False)],
+)
+async def test_a_false_model_length_uses_no_memory(transfer, length, message, retryable):
+    async with an_aggregator() as server:
+        server.on_fetch.append(in_pieces(200, b"half", length=length))
+        before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        with pytest.raises(TransferError, match=f"(?i){message}") as raised:
+            await transfer.load(ModelOrigin(model_url=f"{server.url}/model", max_model_bytes=length), seconds=SECONDS)
+    assert raised.value.retryable is retryable
+    assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss < 1.5 * before

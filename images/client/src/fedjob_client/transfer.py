@@ -18,6 +18,7 @@ from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
 import aiohttp
+import numpy as np
 import tenacity
 from aiohttp.abc import AbstractStreamWriter
 from aiohttp.payload import Payload
@@ -33,7 +34,7 @@ from fedjob_protocol.aggregator_api import ROUND_KEY, FailureReport, TrainingRep
 from fedjob_protocol.client_api import Destination, ModelOrigin
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails, Refusal
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.tensors import Digest, decode, encode_chunks, sha256_of, xxh3_of
+from fedjob_protocol.tensors import Block, Digest, decode, encode_chunks, sha256_of, xxh3_of
 
 EXPECT_BYTES: Final = 1 << 20
 """Larger updates are sent with ``Expect: 100-continue``, so that a refused one costs nothing."""
@@ -183,7 +184,7 @@ class Transfer:
 
         return await load()
 
-    async def fetch(self, model: ModelOrigin, *, seconds: float) -> tuple[bytearray, str]:
+    async def fetch(self, model: ModelOrigin, *, seconds: float) -> tuple[memoryview, str]:
         """Return a model's file and its digest; verify the size and, if it is known, the digest."""
         headers = {"Accept-Encoding": "identity", **self._authority()}
         if model.token is not None:
@@ -383,25 +384,24 @@ def _payload(body: EncodedUpdate, limit: asyncio.Timeout) -> UpdatePayload | byt
     return UpdatePayload(body, limit) if body.size > ONE_PIECE_BYTES else b"".join(body.blocks)
 
 
-async def _read_model(response: aiohttp.ClientResponse, model: ModelOrigin, most: int) -> tuple[bytearray, str]:
+async def _read_model(response: aiohttp.ClientResponse, model: ModelOrigin, most: int) -> tuple[memoryview, str]:
     length = response.content_length
     if length is None:
         raise TransferError(f"{model.model_url} answers without a Content-Length", retryable=False)
+    has = f"{model.model_url} has {length} bytes"
     if length > most:
-        raise TransferError(
-            f"{model.model_url} has {length} bytes, the limit is {most}",
-            retryable=False,
-            code=ErrorCode.TOO_LARGE,
-        )
-    data = bytearray()  # grows with the data: a false length allocates nothing
-    hasher = Digest()
-    async for chunk in response.content.iter_any():
-        if len(data) + len(chunk) > length:
-            break
-        data += chunk
+        raise TransferError(f"{has}, the limit is {most}", retryable=False, code=ErrorCode.TOO_LARGE)
+    try:
+        data = np.empty(length, dtype=np.uint8).data  # only written pages use memory, so a false length costs nothing
+    except MemoryError:
+        raise TransferError(f"{has}, more than fit into memory", retryable=False, code=ErrorCode.TOO_LARGE) from None
+    hasher, received = Digest(), 0
+    async for chunk in response.content.iter_any():  # never more than the length
+        data[received : received + len(chunk)] = chunk
+        received += len(chunk)
         hasher.update(chunk)
-    if len(data) != length:
-        raise TransferError(f"{model.model_url} ended after {len(data)} of {length} bytes", retryable=True)
+    if received != length:
+        raise TransferError(f"{model.model_url} ended after {received} of {length} bytes", retryable=True)
     return data, hasher.digest()
 
 
@@ -461,7 +461,7 @@ def read_model_file(path: str, digest: str | None) -> LoadedModel:
         raise DataError(f"modelFile {path}: {refusal.detail}") from refusal
 
 
-def _decoded(data: bytes | bytearray, digest: str, round_number: int | None) -> LoadedModel:
+def _decoded(data: Block, digest: str, round_number: int | None) -> LoadedModel:
     params, metadata = decode(data)
     number = metadata.get(ROUND_KEY, "")
     if round_number is None and number.isascii() and number.isdigit() and len(number) <= 9:
