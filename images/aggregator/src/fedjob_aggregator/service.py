@@ -210,11 +210,11 @@ class Service:
             if round_number == self.state.committed + 1:
                 load_for_round(spec)  # may refuse it
             event = Open(round=round_number, spec=spec, now=time.monotonic(), at=self._wall_clock())
-            await self._settle(self._apply(event))
+            await self._await_steps(self._apply(event))
             program_fields["round"] = round_number
             last = self.state.last
             if last is not None and last.record.round == round_number - 1 and self.state.current is None:
-                await self._settle(self._apply(event))  # the first time only closed the record of the round before
+                await self._await_steps(self._apply(event))  # the first time only closed the record of the round before
             return self.view(round_number)
 
     async def evaluate(self, round_number: int, evaluation: EvaluationReport) -> RoundView:
@@ -225,7 +225,7 @@ class Service:
         """
         async with self._operator:
             await self._claim_as_leader(evaluation.job_uid, evaluation.term)
-            await self._settle(self._apply(Evaluate(round=round_number, evaluation=evaluation)))
+            await self._await_steps(self._apply(Evaluate(round=round_number, evaluation=evaluation)))
         self._metrics.model.values = evaluation.metrics
         await self._wait_while(lambda: self._is_unacknowledged(round_number), ACKNOWLEDGE_SECONDS)
         return self.view(round_number)
@@ -245,7 +245,7 @@ class Service:
             if known is not None and known.generation > generation:
                 return known
             request = ClientReplacements(client=client, generation=generation + 1)
-            await self._settle([self._writer.perform(lambda: self.store.replace_client(request))])
+            await self._await_steps([self._writer.perform(lambda: self.store.replace_client(request))])
             _log.info("replacement of client %d requested: generation %d", client, request.generation)
             return request
 
@@ -258,7 +258,7 @@ class Service:
         claim, manifest = Claim(job_uid=job_uid, term=term), self.store.manifest
         step(self.state, claim)  # may refuse it, before anything is written
         if (manifest.job_uid, manifest.term) != (job_uid, term):
-            await self._settle([self._writer.perform(lambda: self.store.claim(job_uid, term))])
+            await self._await_steps([self._writer.perform(lambda: self.store.claim(job_uid, term))])
         self._apply(claim)
 
     # Requests of the clients
@@ -394,7 +394,7 @@ class Service:
         store, base = replica.store, leadership.committed
         if not replica.has_led:
             replica.check_base(base)
-        await self._settle([self._writer.perform(lambda: store.stamp(leadership.term))])
+        await self._await_steps([self._writer.perform(lambda: store.stamp(leadership.term))])
         if replica.has_led:
             return
         replica.has_led = True
@@ -418,7 +418,7 @@ class Service:
         if replica.has_led:
             self._receiver.stop_all(Refusal(ErrorCode.NOT_LEADER, "another aggregator leads now"))
             self._cancel_timers()
-            await self._settle([self._writer.perform(replica.store.settle_log)])  # after what was being written
+            await self._await_steps([self._writer.perform(replica.store.settle_log)])  # after what was being written
             self._writer.release()
             replica.has_led = False
             self._resume(replica.store.record)
@@ -575,7 +575,7 @@ class Service:
             metrics.judged.labels(judgement.verdict).inc()
         self._apply(Committed(record=record))
 
-    async def _settle(self, futures: "list[asyncio.Future[Any]]") -> None:
+    async def _await_steps(self, futures: "list[asyncio.Future[Any]]") -> None:
         """Wait for the steps that a request started; refuse it if one fails for lack of disk space or memory."""
         for future in futures:
             try:

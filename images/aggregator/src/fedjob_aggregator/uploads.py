@@ -117,16 +117,16 @@ def max_header_bytes(delta: TensorSchema) -> int:
 
 
 class DeltaCheck:
-    """Requires the model's tensors in float32, finite, and with at most `MAX_LARGE` values above ``fitting``."""
+    """Requires the model's tensors in float32, up to `LARGEST`; at most `MAX_LARGE` values may exceed the sums."""
 
-    def __init__(self, delta: TensorSchema, kernels: Kernels, fitting: float) -> None:
+    def __init__(self, delta: TensorSchema, kernels: Kernels, max_summable: float) -> None:
         self.max_header_bytes = max_header_bytes(delta)
         self._expected = delta
         self._kernels = kernels
-        self._fitting = fitting
+        self._max_summable = max_summable
         self._num_large = 0
         self.limit = math.inf
-        """For `VerifiedUpload.limit`, once all values were checked."""
+        """Largest absolute value that fits into the 64-bit sums; infinity while all values do."""
 
     def header(self, header: Header) -> None:
         """Refuse unexpected tensors."""
@@ -139,19 +139,19 @@ class DeltaCheck:
         if bits >= INFINITY_BITS:
             element = int(np.flatnonzero(~np.isfinite(values))[0])
             raise _non_finite(header, begin + 4 * element, values[element])
-        if float(np.array(bits, dtype=np.uint32).view(np.float32)) > self._fitting:
+        if float(np.array(bits, dtype=np.uint32).view(np.float32)) > self._max_summable:
             self._count_large(header, begin, np.abs(values))
 
     def _count_large(self, header: Header, begin: int, sizes: npt.NDArray[np.float32]) -> None:
-        self.limit = self._fitting
-        self._num_large += int(np.count_nonzero(sizes > self._fitting))
+        self.limit = self._max_summable
+        self._num_large += int(np.count_nonzero(sizes > self._max_summable))
         element = int(sizes.argmax())
         if sizes[element] > LARGEST or self._num_large > MAX_LARGE:
             name, index = _where(header, begin + 4 * element)
             raise Refusal(
                 ErrorCode.VALUE_OUT_OF_RANGE,
                 f"tensor {name} has the absolute value {sizes[element]:.4g} at {index}, and {self._num_large} values "
-                f"are larger than {self._fitting:.4g}: use a smaller learning rate, or scale the features",
+                f"are larger than {self._max_summable:.4g}: use a smaller learning rate, or scale the features",
             )
 
 

@@ -1,7 +1,7 @@
 """The input that the parts of a decision share, and the result that each of them returns.
 
-The input includes the clients of a job, and its pods by role and index. Participants and seeds do not depend on timing,
-process or attempt, so the same manifest gives the same model whatever crashed.
+The input includes the clients of a job, and its pods by role and index. Given the same available clients, participants
+and seeds do not depend on the process or the attempt, so the same manifest gives the same model whatever crashed.
 
 A pod on an unreachable node may keep running. A second client with the same index is harmless: attempts and terms keep
 the two apart, and both upload the same bytes. Two writers on one volume are not. So the successor of a client starts at
@@ -152,7 +152,7 @@ def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[
 def draw(context: "Context", *, round_number: int, resample: int) -> tuple[int, ...]:
     """Return the participants of a round; for round 0 one ready client, which creates the initial model."""
     spec, pods = context.spec, context.pods
-    excluded = pods.lost | pods.absent | pods.joining
+    excluded = pods.lost | pods.disconnected | pods.joining
     candidates = [index for index in pods.wanted if index not in excluded]
     if round_number == 0:
         # Only clients with a pod can load an initial model from a volume or another job.
@@ -509,7 +509,7 @@ class PodPlan:
     """With on-demand pods: needed clients whose pods wait for resources that others hold."""
     released_until: datetime | None = None
     """Set while the clients have no pods because the job waited too long for some of them."""
-    absent: frozenset[int] = frozenset()
+    disconnected: frozenset[int] = frozenset()
     """Members that are known to be disconnected."""
     joining: frozenset[int] = frozenset()
     """Members that registered, but are not ready; they are not selected."""

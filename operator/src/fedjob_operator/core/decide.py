@@ -348,7 +348,7 @@ def _too_few_left(context: Context) -> tuple[Reason, str] | None:
 def observe(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with current counts and readiness."""
     pods, now = context.pods, context.now
-    lost = tuple(sorted(pods.lost | (pods.absent & pods.clients.keys())))
+    lost = tuple(sorted(pods.lost | (pods.disconnected & pods.clients.keys())))
     clients = {"ready": len(pods.ready), "lost": len(lost), "lost_indices": lost}
     status = with_counts(context, status, clients, _aggregators(context, status))
     holds, reason, message = _clients_condition(context, status)

@@ -89,7 +89,7 @@ def plan_pods(context: Context) -> PodPlan:
     awaited = [state for state in unready if state.role is not PodRole.CLIENT or state.index in plan.needed]
     leaders = {index: pod for (role, index), pod in pods.items() if role is PodRole.AGGREGATOR}
     members = [state for state in unready if state.is_external and seen.members is not None]
-    absent = _clients(state.slot for state in members if state.pod is None or state.pod.phase is PodPhase.EXITED)
+    disconnected = _clients(state.slot for state in members if state.pod is None or state.pod.phase is PodPhase.EXITED)
     return replace(
         plan,
         actions=(*actions, *_late_dismissals(context)),
@@ -102,8 +102,8 @@ def plan_pods(context: Context) -> PodPlan:
         clients={index: pod for (role, index), pod in pods.items() if role is PodRole.CLIENT},
         ready=_clients(state.slot for state in states if state.is_ready),
         lost=_clients(lost),
-        absent=absent,
-        joining=_clients(state.slot for state in members) - absent,
+        disconnected=disconnected,
+        joining=_clients(state.slot for state in members) - disconnected,
     )
 
 

@@ -147,7 +147,7 @@ def _with_attempt(context: Context, status: FederatedJobStatus, current: Current
     boot_id = context.state.boot_id if context.state else None
     current = current.model_copy(update={"boot_id": boot_id, "started_at": context.now})
     if context.pods.ready.issuperset(current.selected):
-        current = _opened(context, current)
+        current = _with_open_intent(context, current)
     if status.start_time is None:
         status = _started(context, status)
     status = status.model_copy(update={"current_round": current})
@@ -164,7 +164,7 @@ def _started(context: Context, status: FederatedJobStatus) -> FederatedJobStatus
     return status.model_copy(update=update)
 
 
-def _opened(context: Context, current: CurrentRound) -> CurrentRound:
+def _with_open_intent(context: Context, current: CurrentRound) -> CurrentRound:
     """Return the intent with the deadline and the largest weight; repeated attempts keep the latter."""
     deadline = after(context.now, context.spec.round_policy.deadline_seconds)
     limit = current.max_weight or max_weight(context, current)
@@ -227,12 +227,12 @@ def _open(context: Context, current: CurrentRound, view: RoundView | None) -> St
     if not may_be_gone and (waiting := _await_participants(context, current)):
         return waiting
     if current.state is not IntentState.OPEN:
-        current = _opened(context, current)
+        current = _with_open_intent(context, current)
         status = status.model_copy(update={"current_round": current})
         return Step(status=progressing(context, status, Reason.ROUND_IN_PROGRESS, _title(current, status)))
     if current.number == 0 and (search := await_model_url(context, current.attempt, Step(status=status))):
         return search
-    action = open_round(context, current)
+    action = _open_action(context, current)
     failure = context.seen.failures.get(action.key)
     if failure is None or failure.code is None:
         return Step(status=status, actions=(action,))
@@ -255,16 +255,16 @@ def _await_participants(context: Context, current: CurrentRound) -> Step | None:
     have finished.
     """
     pods = context.pods
-    wanted = frozenset(pods.wanted) - pods.lost - pods.absent
-    absent = [index for index in current.selected if index in wanted and index not in pods.ready]
-    starting = [index for index in absent if index not in pods.queued]
+    wanted = frozenset(pods.wanted) - pods.lost - pods.disconnected
+    not_ready = [index for index in current.selected if index in wanted and index not in pods.ready]
+    starting = [index for index in not_ready if index not in pods.queued]
     num_ready = len(pods.ready.intersection(current.selected))
     limit = _latest_opening(context, current)
     if starting and context.now < limit:
         return Step(status=_provisioning(context, current, starting), wake_at=limit)
-    if absent and not num_ready and not starting:
-        return Step(status=_provisioning(context, current, absent))
-    num_queued = len(absent) - len(starting)
+    if not_ready and not num_ready and not starting:
+        return Step(status=_provisioning(context, current, not_ready))
+    num_queued = len(not_ready) - len(starting)
     if not num_ready or num_ready + num_queued < _needed_reports(context, current.number):
         return _after_failure(context, current, missing_clients(context), view=None)
     return None
@@ -283,13 +283,13 @@ def _latest_opening(context: Context, current: CurrentRound) -> datetime:
     return after(current.started_at or context.now, seconds)
 
 
-def _provisioning(context: Context, current: CurrentRound, absent: Sequence[int]) -> FederatedJobStatus:
+def _provisioning(context: Context, current: CurrentRound, not_ready: Sequence[int]) -> FederatedJobStatus:
     """Return the status with the problem that blocks the participants, if the user can fix it."""
     status, title = context.status, _title(current, context.status)
     if num_available(context) < _needed_clients(context, current.number):
         message = f"{title} waits: {_too_few_clients(context)}"
         return progressing(context, status, Reason.WAITING_FOR_CLIENTS, message, holds=False)
-    for index in absent:
+    for index in not_ready:
         found = context.pods.not_ready.get((PodRole.CLIENT, index))
         if found and found.reason and found.is_actionable:
             message = f"{title} waits for {client_title(context.job, index)}: {found.message}"
@@ -340,7 +340,7 @@ def _cause(context: Context, index: int, wanted: Collection[int]) -> tuple[Reaso
     pods = context.pods
     if index not in wanted:
         return Reason.CLIENT_LOST, "the job was scaled down"
-    if index in pods.absent:
+    if index in pods.disconnected:
         return Reason.CLIENT_LOST, pods.not_ready[PodRole.CLIENT, index].message
     if index not in pods.lost:
         return None
@@ -487,7 +487,7 @@ MAX_LABEL_COUNTS: Final = 20_000
 """Maximum number of label counts, of all participants together, in the request that opens a round."""
 
 
-def open_round(context: Context, current: CurrentRound) -> OpenRound:
+def _open_action(context: Context, current: CurrentRound) -> OpenRound:
     """Return the action that opens the round of the intent, or passes the current term to an open one."""
     job, spec = context.job, context.spec
     is_init = current.number == 0

@@ -71,7 +71,7 @@ class Attempt:
     refused: tuple[RefusedUpdate, ...] = ()
     """The last `KEPT_REFUSALS`."""
     closing: CloseReason | None = None
-    """Set at the deadline, otherwise when the round closes; it closes when all folds are done."""
+    """Reason why no more reports are accepted. Folds in progress finish before the round closes."""
     storage: StorageProblem | None = None
 
     @property
@@ -571,7 +571,7 @@ def _report_failure(state: State, event: ReportFailure) -> Step:
     current = _check_reference(state, event.round, event.client, report)
     if not current.accepts or _reported(current, event.client) is not None or event.client in current.failed:
         return Step(state=state)
-    return _settle(state, _with_failed(current, [event.client], report.reason, report.message))
+    return _close_if_due(state, _with_failed(current, [event.client], report.reason, report.message))
 
 
 # Facts
@@ -588,14 +588,14 @@ def _fact(state: State, event: Fact) -> Step:
         return Step(state=state)
     match event:
         case Folded():
-            return _settle(state, _with_folded(current, event))
+            return _close_if_due(state, _with_folded(current, event))
         case SumsLost():
             problem = StorageProblem(message=event.message, failures=1)
             return _abandon(state, replace(current, storage=problem, folding={}))
         case UploadRefused():
-            return _settle(state, _with_refused(current, event.refused))
+            return _close_if_due(state, _with_refused(current, event.refused))
         case DeadlinePassed():
-            return _settle(state, replace(current, closing=CloseReason.DEADLINE))
+            return _close_if_due(state, replace(current, closing=CloseReason.DEADLINE))
         case _:
             assert_never(event)
 
@@ -624,7 +624,7 @@ def _with_failed(current: Attempt, clients: Iterable[int], reason: str, message:
     return replace(current, failed={**failed, **current.failed})
 
 
-def _settle(state: State, current: Attempt) -> Step:
+def _close_if_due(state: State, current: Attempt) -> Step:
     """Close the round if it is time; wait for folds in progress, so that every accepted update counts."""
     if not current.folding:
         if len(current.folded) >= current.spec.clients_per_round:
