@@ -30,33 +30,29 @@ def main() -> None:
     options = parser.parse_args()
     checkouts = {"other": options.other.resolve(), "this": HERE.parent}
     for name in options.only or MEASUREMENTS:
-        runs: dict[str, list[list[dict[str, Any]]]] = defaultdict(list)
+        runs: dict[str, list[dict[str, Any]]] = defaultdict(list)
         for run in range(options.runs):
             for label in sorted(checkouts, reverse=run % 2 == 1):
-                runs[label].append(_checks(checkouts[label], name, quick=options.quick))
-        print(f"{name}: a ratio above 1 means that this checkout is worse")
-        for other, this in zip(zip(*runs["other"], strict=True), zip(*runs["this"], strict=True), strict=True):
-            _print_pair(other, this)
+                runs[label].append(_measure(checkouts[label], name, quick=options.quick))
+        print(f"{name}: each ratio is this checkout's median divided by the other's")
+        for kind, key in (("rows", "median"), ("checks", "value")):
+            for position, result in enumerate(runs["this"][0][kind]):
+                other, this = (
+                    Row(name=label, unit=result["unit"], values=tuple(run[kind][position][key] for run in runs[label]))
+                    for label in checkouts
+                )
+                ratio = f"{this.median / other.median:.2f}" if other.median else "none"
+                print(f"{result['name']}: ratio {ratio}", other.line(), this.line(), sep="\n", flush=True)
 
 
-def _checks(checkout: Path, name: str, *, quick: bool) -> list[dict[str, Any]]:
+def _measure(checkout: Path, name: str, *, quick: bool) -> dict[str, Any]:
     """Run one benchmark of a checkout, and return its results."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "results.json"
         command = [checkout / ".venv/bin/python", "-c", ONE_REPEAT, "--only", name, "--json", file]
         subprocess.run([*command, *["--quick"] * quick], cwd=checkout / "bench", stdout=subprocess.DEVNULL, check=True)
-        checks: list[dict[str, Any]] = json.loads(file.read_bytes())["sections"][0]["checks"]
-    return checks
-
-
-def _print_pair(other: tuple[dict[str, Any], ...], this: tuple[dict[str, Any], ...]) -> None:
-    before, after = (
-        Row(name=label, unit=checks[0]["unit"], values=tuple(check["value"] for check in checks))
-        for label, checks in (("other", other), ("this", this))
-    )
-    cost, reference = (after, before) if this[0]["at_most"] else (before, after)
-    ratio = f"{cost.median / reference.median:.2f}" if reference.median else "none"
-    print(f"{this[0]['name']}: ratio {ratio}", before.line(), after.line(), sep="\n", flush=True)
+        section: dict[str, Any] = json.loads(file.read_bytes())["sections"][0]
+    return section
 
 
 if __name__ == "__main__":
