@@ -49,7 +49,7 @@ def _measure(checkout: Path, name: str, *, quick: bool) -> dict[str, Any]:
     """Run one benchmark of a checkout, and return its results."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "results.json"
-        command = [checkout / ".venv/bin/python", "-c", ONE_REPEAT, "--only", name, "--json", file]
+        command = [str(checkout / ".venv/bin/python"), "-c", ONE_REPEAT, "--only", name, "--json", str(file)]
         subprocess.run([*command, *["--quick"] * quick], cwd=checkout / "bench", stdout=subprocess.DEVNULL, check=True)
         section: dict[str, Any] = json.loads(file.read_bytes())["sections"][0]
     return section
