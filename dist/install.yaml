@@ -431,7 +431,7 @@ spec:
                       - GPU
                       type: string
                     external:
-                      description: 'Let clients register themselves, instead of replicas.
+                      description: 'Clients that register themselves, instead of replicas.
                         Immutable. Default: none.'
                       properties:
                         members:
@@ -1005,7 +1005,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   initFrom:
                     description: 'Source of the initial model. Default: the ready
-                      client with the lowest index makes it from `seed`.'
+                      client with the lowest index creates it from `seed`.'
                     properties:
                       claim:
                         description: A safetensors file on a volume.
@@ -2106,12 +2106,6 @@ spec:
                     maximum: 1000000
                     minimum: 0
                     type: integer
-                  resample:
-                    description: Number of earlier selections of participants for
-                      this round.
-                    maximum: 9007199254740991
-                    minimum: 0
-                    type: integer
                   repeats:
                     description: Number of repetitions with the same participants
                       because a trainer or its data failed.
@@ -2121,6 +2115,12 @@ spec:
                   reported:
                     description: Number of verified reports.
                     maximum: 10000
+                    minimum: 0
+                    type: integer
+                  resample:
+                    description: Number of earlier selections of participants for
+                      this round.
+                    maximum: 9007199254740991
                     minimum: 0
                     type: integer
                   selected:
@@ -2510,11 +2510,6 @@ spec:
                       maximum: 1000000
                       minimum: 0
                       type: integer
-                    resample:
-                      description: Number of earlier selections of participants.
-                      maximum: 9007199254740991
-                      minimum: 0
-                      type: integer
                     refused:
                       description: Number of refused updates.
                       maximum: 10000
@@ -2523,6 +2518,11 @@ spec:
                     reported:
                       description: Number of updates in the model.
                       maximum: 10000
+                      minimum: 0
+                      type: integer
+                    resample:
+                      description: Number of earlier selections of participants.
+                      maximum: 9007199254740991
                       minimum: 0
                       type: integer
                   required:
