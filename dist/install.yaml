@@ -1290,12 +1290,13 @@ spec:
               serve:
                 default:
                   replicas: 0
-                description: 'Servers of the model once the job is complete. May be
-                  changed. Default: none.'
+                description: 'Model servers, which start once the job is complete.
+                  May be changed. Default: none.'
                 properties:
                   replicas:
                     default: 0
-                    description: Number of servers of `/predict`. Default 0.
+                    description: Number of model servers, which answer `/predict`.
+                      Default 0.
                     maximum: 100
                     minimum: 0
                     type: integer
@@ -2554,7 +2555,7 @@ spec:
                     type: integer
                 type: object
               serving:
-                description: The servers of `/predict`; unset if none were requested.
+                description: The model servers; unset if none were requested.
                 properties:
                   model:
                     description: 'The served model: the best, or without an objective
@@ -2581,7 +2582,7 @@ spec:
                     - digest
                     type: object
                   replicas:
-                    description: Requested number of servers.
+                    description: Requested number of model servers.
                     maximum: 100
                     minimum: 0
                     type: integer

@@ -102,7 +102,7 @@ def federated_job() -> str:
         KIND,
         f"`apiVersion: {API_VERSION}`, `kind: {KIND}`. Durations are whole seconds. Unknown fields of `spec` are "
         "refused. A dash in the column *default* means that the field is not set; the last column explains the effect.",
-        f"This release has the models {_names(MODELS)}, and the data sets {_names(DATA_SETS)}; with "
+        f"This version has the models {_names(MODELS)}, and the data sets {_names(DATA_SETS)}; with "
         "your own trainer, you can use any other name. Fields for pods and volumes only apply on Kubernetes: "
         "`fedjob run` prints which fields it ignores, and refuses unsupported ones.",
         *reference.sections("spec", "FederatedJobSpec"),

@@ -18,7 +18,7 @@ stringData: {token: let-me-in}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {name: site-state}          # the record, and the identity after a restart
+metadata: {name: site-state}          # the audit log, and the identity after a restart
 spec:
   accessModes: [ReadWriteOnce]
   resources: {requests: {storage: 100Mi}}

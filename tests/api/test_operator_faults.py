@@ -57,7 +57,7 @@ def test_an_operator_that_is_asked_to_stop_hands_over_at_once(cluster, operators
 
 @pytest.fixture
 def lax_crd(cluster):
-    """The CRD takes any spec and any status, as one of another release might."""
+    """The CRD takes any spec and any status, as one of another version might."""
     crd = cluster.api.get("customresourcedefinitions", None, CRD)
     (version,) = crd["spec"]["versions"]
     anything = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}

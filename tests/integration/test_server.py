@@ -16,11 +16,11 @@ import requests
 from PIL import Image
 from sklearn.datasets import load_digits
 
-from fedjob.server import session_record
+from fedjob.server import session_summary
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import checkpoint_name
-from fedjob_protocol.registration import SessionRecord
+from fedjob_protocol.registration import SessionSummary
 from tests.integration.steering import invoke, running_first
 from tests.integration.test_external_clients import TRAINS
 from tests.integration.test_external_clients import a_job as a_held_job
@@ -108,7 +108,7 @@ class Server:
     def session(self, number: int) -> Folder:
         return Folder(self.folder / f"session-{number}")
 
-    def wait_for_session(self, number: int) -> SessionRecord:
+    def wait_for_session(self, number: int) -> SessionSummary:
         """Wait for a session to end and return its history entry."""
 
         def is_over() -> bool:
@@ -116,11 +116,11 @@ class Server:
             return f"session {number} has finished" in self.output() and self.status().endswith("IDLE")
 
         wait_until(is_over, f"the end of session {number}; it printed:\n{self.output()}", 90)
-        records: list[SessionRecord] = []
+        summaries: list[SessionSummary] = []
         for before in range(1, number + 1):
             job = FederatedJob.from_document(self.session(before).document())
-            records.append(session_record(before, job, records[-1].after if records else None))
-        return records[-1]
+            summaries.append(session_summary(before, job, summaries[-1].after if summaries else None))
+        return summaries[-1]
 
 
 @contextmanager

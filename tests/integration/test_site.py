@@ -218,7 +218,7 @@ def test_a_site_with_a_policy_takes_part_and_keeps_a_record(folder, tmp_path):
             assert run.finish() == code, run.output
     assert "limits.epochsPerRound: 2 epochs are more than 1" in run.output
     assert "accuracy" not in str(Folder(tmp_path / "run-1").rounds())
-    lines = [json.loads(line) for line in (tmp_path / "state" / "record.jsonl").read_text().splitlines()]
+    lines = [json.loads(line) for line in (tmp_path / "state" / "audit.jsonl").read_text().splitlines()]
     asked = [(line["task"], line.get("round"), line.get("refused") is None) for line in lines]
     assert ("train", 2, True) in asked
     assert ("join", None, False) in asked

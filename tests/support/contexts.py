@@ -27,6 +27,7 @@ from fedjob_operator.core.context import LOCAL
 from fedjob_operator.core.observed import (
     CallFailure,
     Cause,
+    ModelServersSeen,
     Observed,
     OriginSeen,
     PodCheck,
@@ -34,7 +35,6 @@ from fedjob_operator.core.observed import (
     PodRole,
     PodView,
     ReplicaSeen,
-    ServersSeen,
     incarnation_of,
 )
 from fedjob_protocol.aggregator_api import (
@@ -240,7 +240,7 @@ class RandomContext:
             aggregators = (pod.incarnation for pod in pods if pod.role is PodRole.AGGREGATOR)
             seen = replace(seen, replicas=dict.fromkeys(aggregators, answers))
         evaluations = {index: self._evaluation(view) for index in range(5) if self._maybe(0.6)}
-        seen = replace(seen, client_evaluations=evaluations, origin=self._origin(), servers=self._servers())
+        seen = replace(seen, client_evaluations=evaluations, origin=self._origin(), model_servers=self._servers())
         seen = replace(seen, evaluation=self._evaluation(view)) if self._maybe(0.6) else seen
         return self._with_members(seen) if self._maybe(0.8) else seen
 
@@ -271,8 +271,8 @@ class RandomContext:
         )
         return self._mostly(found, None)
 
-    def _servers(self) -> ServersSeen | None:
-        return self._pick((None, ServersSeen(replicas=self._pick((0, 1, 2)), at=self._time())))
+    def _servers(self) -> ModelServersSeen | None:
+        return self._pick((None, ModelServersSeen(replicas=self._pick((0, 1, 2)), at=self._time())))
 
     def _pods(self, role: PodRole, index: int) -> list[PodView]:
         pods = []

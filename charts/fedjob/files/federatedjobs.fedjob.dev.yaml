@@ -1430,11 +1430,11 @@ spec:
                 pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?/[-A-Za-z0-9._/]+$
                 maxLength: 63
               serve:
-                description: 'Servers of the model once the job is complete. May be changed. Default: none.'
+                description: 'Model servers, which start once the job is complete. May be changed. Default: none.'
                 type: object
                 properties:
                   replicas:
-                    description: Number of servers of `/predict`. Default 0.
+                    description: Number of model servers, which answer `/predict`. Default 0.
                     type: integer
                     minimum: 0
                     maximum: 100
@@ -2183,11 +2183,11 @@ spec:
                 - round
                 - digest
               serving:
-                description: The servers of `/predict`; unset if none were requested.
+                description: The model servers; unset if none were requested.
                 type: object
                 properties:
                   replicas:
-                    description: Requested number of servers.
+                    description: Requested number of model servers.
                     type: integer
                     minimum: 0
                     maximum: 100

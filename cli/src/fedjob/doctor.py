@@ -87,7 +87,7 @@ def _resource(kubectl: Kubectl) -> Finding:
     try:
         kubectl.run("create", "--dry-run=server", "--validate=strict", "--filename=-", text=json.dumps(SMALL_JOB))
     except CommandError as error:
-        remedy = "If a field is unknown, the CRD is from another release: upgrade the chart with its CRD."
+        remedy = "If a field is unknown, the CRD is from another version: upgrade the chart with its CRD."
         return Finding(check="resource", found=error.message, remedy=remedy)
     return Finding(check="resource", found=f"a job would be accepted in namespace {kubectl.current_namespace}")
 

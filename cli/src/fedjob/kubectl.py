@@ -144,7 +144,7 @@ class Kubectl:
         """Read a job.
 
         Raises:
-            CommandError: If it cannot be read, or this release does not understand it.
+            CommandError: If it cannot be read, or this version does not understand it.
         """
         return parse_job(self.run("get", RESOURCE, name, "--output=json"))
 
@@ -203,13 +203,13 @@ def parse_job(text: str | bytes) -> FederatedJob:
     """Parse a job in the JSON of the API server.
 
     Raises:
-        CommandError: If this release does not understand it.
+        CommandError: If this version does not understand it.
     """
     try:
         return FederatedJob.from_document(parsed(text))
     except ValidationError as error:
         first = error.errors()[0]
-        raise CommandError(f"this release cannot read the job: {path_of(first['loc'])}: {first['msg']}") from error
+        raise CommandError(f"this version cannot read the job: {path_of(first['loc'])}: {first['msg']}") from error
 
 
 def _with_permission(message: str) -> str:

@@ -42,10 +42,10 @@ from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import NO_QUORUM
 from fedjob_protocol.registration import (
     MAX_HISTORY,
-    SessionOrder,
-    SessionRecord,
+    SessionInstruction,
     SessionReport,
     SessionState,
+    SessionSummary,
     TrainingRequest,
 )
 
@@ -110,7 +110,7 @@ def run_server(options: ServerOptions, forks: ForkServer) -> None:
             sessions=("--sessions", f"--session-clients={least}", f"--session-places={options.places}"),
             members_folder=folder.path.resolve(),
         )
-        server = Server(template, folder, settings, options)
+        server = SessionServer(template, folder, settings, options)
         try:
             interruptible(server.run)
         except KeyboardInterrupt:
@@ -196,7 +196,7 @@ def _given(fields: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def session_record(number: int, job: FederatedJob, before: float | None) -> SessionRecord:
+def session_summary(number: int, job: FederatedJob, before: float | None) -> SessionSummary:
     """Return the entry of a session in the server's history.
 
     Args:
@@ -208,7 +208,7 @@ def session_record(number: int, job: FederatedJob, before: float | None) -> Sess
     metric = objective.metric if objective else None
     state = f"{status.phase}: {status.message}" if status.phase is Phase.FAILED else str(status.phase)
     external = job.spec.client_groups[0].external
-    return SessionRecord(
+    return SessionSummary(
         number=number,
         state=state[:1024] if status.phase in TERMINAL else Phase.RUNNING.value,
         clients=external.min_clients if external else 0,
@@ -228,7 +228,7 @@ def session_record(number: int, job: FederatedJob, before: float | None) -> Sess
 # The server
 
 
-class Server:
+class SessionServer:
     """Runs one session at a time.
 
     Args:
@@ -250,11 +250,11 @@ class Server:
         root, _, port = self._url.rpartition(":")
         self._others = [f"{root}:{int(port) + index}" for index in range(1, options.replicas)]
         """URLs of the other aggregators, which only run during a session."""
-        self._history: list[SessionRecord] = []
+        self._history: list[SessionSummary] = []
         for number in count(1):
             if not self._session(number).job_file.exists():
                 break
-            self._history.append(session_record(number, self._session(number).load(), self._last_metric()))
+            self._history.append(session_summary(number, self._session(number).load(), self._last_metric()))
         if self._history:
             _check_model(template, self._session(len(self._history)))
         self._state = SessionState.IDLE
@@ -272,7 +272,7 @@ class Server:
         return RunFolder(self._folder.path / f"session-{number}")
 
     def _last_metric(self) -> float | None:
-        return next((record.after for record in reversed(self._history) if record.after is not None), None)
+        return next((summary.after for summary in reversed(self._history) if summary.after is not None), None)
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -349,14 +349,14 @@ class Server:
         await self._load_model()
         self._state = SessionState.IDLE
         while True:
-            order = await self._report(wait=WAIT_SECONDS)
-            if order is None:
+            instruction = await self._report(wait=WAIT_SECONDS)
+            if instruction is None:
                 await asyncio.sleep(RETRY_SECONDS)
                 continue
-            if order.request is None:
+            if instruction.request is None:
                 continue
             try:
-                self._create(order.request, clients=order.clients)
+                self._create(instruction.request, clients=instruction.clients)
             except ValidationError as error:
                 self._refused = error.errors()[0]["msg"]
             except CommandError as error:
@@ -377,17 +377,17 @@ class Server:
         folder = self._session(number)
         with folder.prepare(), file_errors(folder.job_file):
             job = created(job, folder, Path(self._settings.trainer_path))
-        record = session_record(number, job, self._last_metric())
-        self._history.append(record)
+        summary = session_summary(number, job, self._last_metric())
+        self._history.append(summary)
         say(
-            f"session {number}: {clients} clients, {job.spec.rounds} rounds, learning rate {record.learning_rate:g}, "
-            f"{record.epochs} epochs, batches of {record.batch_size}"
+            f"session {number}: {clients} clients, {job.spec.rounds} rounds, learning rate {summary.learning_rate:g}, "
+            f"{summary.epochs} epochs, batches of {summary.batch_size}"
         )
 
     def _last_model(self) -> tuple[FederatedJob, Path] | None:
         """Return the newest session with a model, and the checkpoint that it ended with."""
-        for record in reversed(self._history):
-            folder = self._session(record.number)
+        for summary in reversed(self._history):
+            folder = self._session(summary.number)
             job = folder.load()
             if job.status.model is not None and job.status.model.path is not None:
                 return job, (folder.path / leader_folder(job) / job.status.model.path).resolve()
@@ -424,20 +424,20 @@ class Server:
                 folder.page_file.write_text(f"{self._url}{routes.TRAINING_PATH}/", encoding="ascii")
 
                 def on_change(job: FederatedJob, earlier: FederatedJobStatus) -> None:
-                    self._note(session_record(number, job, before), job.status)
+                    self._note(session_summary(number, job, before), job.status)
                     display.update(job, earlier)
 
                 settings = replace(self._settings, folder=folder.path.resolve())
                 async with background(self._report_changes(), "reports"):
                     job = await execute(settings, on_change, stopped=self._stopped)
-            self._note(session_record(number, job, before), job.status)
+            self._note(session_summary(number, job, before), job.status)
         except CommandError as error:
             self._message = str(error)
         say(f"session {number} has finished: {self._message}")
 
-    def _note(self, record: SessionRecord, status: FederatedJobStatus) -> None:
-        self._history[-1] = record
-        self._message = f"session {record.number}: {status.phase}: {status.message or ''}"
+    def _note(self, summary: SessionSummary, status: FederatedJobStatus) -> None:
+        self._history[-1] = summary
+        self._message = f"session {summary.number}: {status.phase}: {status.message or ''}"
         self._is_waiting = status.reason in NO_QUORUM
         self._changed.set()
 
@@ -446,15 +446,15 @@ class Server:
         while True:
             self._changed.clear()
             for index in range(self._options.replicas):
-                if (order := await self._report(index=index)) and order.stops:
+                if (instruction := await self._report(index=index)) and instruction.stops:
                     self._stopped.set()
             with suppress(TimeoutError):
                 async with asyncio.timeout(REPORT_SECONDS):
                     await self._changed.wait()
             await asyncio.sleep(RETRY_SECONDS)  # limits the rate
 
-    async def _report(self, *, wait: float = 0, index: int = 0) -> SessionOrder | None:
-        """Report to an aggregator, by default the first one; return its order, or ``None`` without a valid answer."""
+    async def _report(self, *, wait: float = 0, index: int = 0) -> SessionInstruction | None:
+        """Report to an aggregator, by default the first; return its instruction, or ``None`` if there is none."""
         report = SessionReport(
             state=self._state,
             session=len(self._history),
@@ -473,7 +473,7 @@ class Server:
         try:
             answer = await request(url, "the aggregator", method="PUT", headers=headers, body=body)
             self._refused = None
-            return SessionOrder.model_validate_json(answer)
+            return SessionInstruction.model_validate_json(answer)
         except (CommandError, ValueError):
             return None
 

@@ -8,11 +8,11 @@ from typing import Protocol
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import AnyCall, CreatePod, DeletePod, FindOrigin
-from fedjob_operator.core.observed import OriginSeen, PodCheck, PodView, ServersSeen
+from fedjob_operator.core.observed import ModelServersSeen, OriginSeen, PodCheck, PodView
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.wire import Message
 
-Answer = Message | OriginSeen | PodCheck | ServersSeen | None
+Answer = Message | OriginSeen | PodCheck | ModelServersSeen | None
 """Result of an action; ``None`` for pods."""
 
 
@@ -80,7 +80,7 @@ class Pods(Protocol):
         ...
 
     async def serve(self, job: FederatedJob, serving: Serving) -> None:
-        """Scale the servers of the job's model."""
+        """Scale the job's model servers."""
         ...
 
     async def check(self, job: FederatedJob) -> PodCheck:

@@ -24,13 +24,13 @@ from fedjob_operator.core.context import LOCAL, Platform, Step
 from fedjob_operator.core.decide import as_accepted, decide
 from fedjob_operator.core.observed import (
     CallFailure,
+    ModelServersSeen,
     Observed,
     OriginSeen,
     PodCheck,
     PodRole,
     PodView,
     ReplicaSeen,
-    ServersSeen,
     incarnation_of,
 )
 from fedjob_operator.core.startup import claimed
@@ -105,8 +105,8 @@ class Observations:
         match action, answer:
             case _, PodCheck():
                 self.update(pod_check=answer)
-            case _, ServersSeen():
-                self.update(servers=answer)
+            case _, ModelServersSeen():
+                self.update(model_servers=answer)
             case _, OriginSeen():
                 self.update(origin=answer)
             case actions.Evaluate(pod=PodView(role=PodRole.EVALUATOR)), EvaluationView():
@@ -456,7 +456,7 @@ class Reconciler:
             case actions.ServeModel():
                 assert job.status.serving is not None
                 await self.pods.serve(job, job.status.serving)
-                return ServersSeen(replicas=action.replicas, at=self.clock())
+                return ModelServersSeen(replicas=action.replicas, at=self.clock())
             case actions.DeleteJob():
                 await self.store.delete(job)
                 return None

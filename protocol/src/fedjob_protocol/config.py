@@ -166,7 +166,7 @@ class ClientConfig(Message):
     """Checkpoint to start with: served by ``/predict``, and uploaded by ``/v1/init`` if the job sets ``initFrom``."""
     model_digest: Sha256Digest | None = None
     model_url: Url | None = None
-    """Address from which a server fetches its model; with `model_digest`."""
+    """Address from which a model server fetches its model; with `model_digest`."""
     max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
     """Size limit of the model to start with."""
     epochs: int | None = Field(default=None, ge=1)

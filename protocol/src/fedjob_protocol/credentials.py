@@ -15,7 +15,7 @@ from typing import Final
 TOKEN_VARIABLE: Final = "FEDJOB_TOKEN"  # noqa: S105 - the variable's name
 """Environment variable with the token that a program's ``/v1`` demands."""
 SHOWN_VARIABLE: Final = "FEDJOB_AGGREGATOR_TOKEN"
-"""Environment variable of clients, evaluators and servers with their credential for aggregators."""
+"""Environment variable of clients, evaluators and model servers with their credential for aggregators."""
 AGGREGATOR_KEY_VARIABLE: Final = "FEDJOB_AGGREGATOR_KEY"
 """Environment variable of aggregators with the key to verify credentials."""
 

@@ -5,8 +5,8 @@ elsewhere libraries do not survive a fork.
 
 ``python -m fedjob_protocol.forkserver MODULE …`` imports the modules. Its standard input is a socket. After the message
 ``import MODULE …`` it imports more, and after ``start`` it forks. The latter carries the new program's standard input,
-output and error, a file with its `Order`, and possibly a listening socket. The answers are ``started PID`` and later
-``ended PID CODE``, or ``failed ERRNO``.
+output and error, a file with its `Invocation`, and possibly a listening socket. The answers are ``started PID`` and
+later ``ended PID CODE``, or ``failed ERRNO``.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ PROGRAM_MODULES: Final = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Order:
+class Invocation:
     """A program to start."""
 
     name: str
@@ -109,7 +109,7 @@ class ForkServer:
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._ordered: deque[Forked] = deque()
+        self._pending: deque[Forked] = deque()
         self._programs: dict[int, Forked] = {}
 
     def prepare(self) -> None:
@@ -132,11 +132,11 @@ class ForkServer:
             with suppress(OSError):  # it is gone; the next one imports them
                 self._control.send(" ".join(["import", *added]).encode())
 
-    async def start(self, order: Order, errors: IO[bytes], listening: socket.socket | None = None) -> Forked:
+    async def start(self, invocation: Invocation, errors: IO[bytes], listening: socket.socket | None = None) -> Forked:
         """Start a program whose standard input stays open as long as this process lives.
 
         Args:
-            order: The program.
+            invocation: The program.
             errors: File for its standard error.
             listening: Socket that it inherits, see `process.LISTENING_VARIABLE`.
         """
@@ -148,8 +148,8 @@ class ForkServer:
             lambda: asyncio.StreamReaderProtocol(program.stdout), os.fdopen(output, "rb")
         )
         try:
-            with os.fdopen(os.memfd_create("order"), "wb") as file:  # in memory: it holds credentials
-                file.write(json.dumps(asdict(order)).encode())
+            with os.fdopen(os.memfd_create("invocation"), "wb") as file:  # in memory: it holds credentials
+                file.write(json.dumps(asdict(invocation)).encode())
                 file.flush()
                 file.seek(0)
                 passed = [] if listening is None else [listening.fileno()]
@@ -160,7 +160,7 @@ class ForkServer:
         finally:
             os.close(its_input)
             os.close(its_output)
-        self._ordered.append(program)
+        self._pending.append(program)
         await asyncio.shield(program.started)
         return program
 
@@ -174,11 +174,11 @@ class ForkServer:
         self._control = self._loop = None
         self._process.kill()
         self._process.wait()
-        for program in self._ordered:
+        for program in self._pending:
             program.started.set_exception(OSError("the process that starts programs has ended"))
-        for program in (*self._ordered, *self._programs.values()):
+        for program in (*self._pending, *self._programs.values()):
             program.settle(-signal.SIGKILL)  # the real exit code is lost
-        self._ordered.clear()
+        self._pending.clear()
         self._programs.clear()
 
     def _connected(self) -> socket.socket:
@@ -199,12 +199,12 @@ class ForkServer:
         if not words:
             self.close()
         elif words[0] == b"started":
-            program = self._ordered.popleft()
+            program = self._pending.popleft()
             program.pid = int(words[1])
             self._programs[program.pid] = program
             program.started.set_result(None)
         elif words[0] == b"failed":
-            program = self._ordered.popleft()
+            program = self._pending.popleft()
             program.started.set_exception(OSError(int(words[1]), os.strerror(int(words[1]))))
             program.settle(-signal.SIGKILL)
         else:
@@ -254,7 +254,7 @@ def _wakeup_pipe() -> tuple[int, int]:
 
 
 def _fork(descriptors: Sequence[int], control: socket.socket, *pipe: int) -> bytes:
-    """Start the ordered program, which keeps none of our own descriptors; return the answer."""
+    """Start the requested program, which keeps none of our own descriptors; return the answer."""
     try:
         pid = os.fork()
     except OSError as error:
@@ -273,7 +273,7 @@ def _reap(control: socket.socket) -> None:
 
 
 def _run(descriptors: Sequence[int]) -> NoReturn:
-    """Become the ordered program."""
+    """Become the requested program."""
     code = 1
     try:
         gc.enable()
@@ -283,20 +283,20 @@ def _run(descriptors: Sequence[int]) -> NoReturn:
         for number, descriptor in enumerate(descriptors[:3]):
             os.dup2(descriptor, number)
         with os.fdopen(descriptors[3], "rb") as file:
-            order: dict[str, Any] = json.load(file)
+            invocation: dict[str, Any] = json.load(file)
         for descriptor in descriptors[:3]:
             os.close(descriptor)
         with suppress(OSError):
-            Path("/proc/self/comm").write_text(order["name"], encoding="utf-8")
+            Path("/proc/self/comm").write_text(invocation["name"], encoding="utf-8")
         os.environ.clear()
-        os.environ.update(order["environment"])
+        os.environ.update(invocation["environment"])
         if listening := descriptors[4:]:
             os.environ[LISTENING_VARIABLE] = str(listening[0])
-        os.chdir(order["folder"])
+        os.chdir(invocation["folder"])
         if numpy := sys.modules.get("numpy"):
             numpy.random.seed()  # otherwise all programs draw the same numbers
-        sys.argv = [order["module"], *order["arguments"]]
-        runpy.run_module(order["module"], run_name="__main__", alter_sys=True)
+        sys.argv = [invocation["module"], *invocation["arguments"]]
+        runpy.run_module(invocation["module"], run_name="__main__", alter_sys=True)
         code = 0
     except SystemExit as end:
         code = end.code if isinstance(end.code, int) else int(end.code is not None)

@@ -133,7 +133,7 @@ def server_config(app: ASGIApp, protocol: type[BoundedProtocol] = BoundedProtoco
 Hook = Callable[[], Awaitable[None]]
 
 
-class Server(uvicorn.Server):
+class HttpServer(uvicorn.Server):
     """uvicorn's server; awaits ``started`` once it serves, and ``stopping`` before it waits for open requests."""
 
     def __init__(self, config: uvicorn.Config, *, started: Hook, stopping: Hook) -> None:

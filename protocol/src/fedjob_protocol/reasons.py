@@ -405,8 +405,8 @@ class Reason(StrEnum):
     )
     PROTOCOL_MISMATCH = (
         "ProtocolMismatch",
-        "A program is from another release, with a different protocol version.",
-        "Use programs and images of one release.",
+        "A program is from another version of fedjob, with a different protocol.",
+        "Use programs and images of one version.",
         _FIX | _PERMANENT | Trait.NAMES_CAUSE | Trait.REPORTED,
     )
 

@@ -182,7 +182,7 @@ class TrainingRequest(BaseModel):
     """Start with a new model instead of that of the last session."""
 
 
-class SessionRecord(Answer):
+class SessionSummary(Answer):
     """A finished or running session."""
 
     number: int
@@ -207,22 +207,22 @@ class SessionRecord(Answer):
 
 
 class SessionReport(Message):
-    """Body of ``PUT /v1/sessions?wait=``: report the driver's state and wait for an order."""
+    """Body of ``PUT /v1/sessions?wait=``: report the state of `fedjob server` and wait for an instruction."""
 
     state: SessionState
     session: int = Field(ge=0)
     """Number of the running or last session; 0 before the first."""
     message: ShortText = ""
     refused: ShortText | None = None
-    """Reason why the ordered session cannot start; absent if nothing was refused since the last report."""
+    """Reason why the requested session cannot start; absent if nothing was refused since the last report."""
     is_waiting: bool = False
     """True if the session needs more clients. Then new ones take the slots of lost ones."""
     predictor: Url | None = None
     """URL of a program that predicts with the last session's model."""
-    history: Annotated[tuple[SessionRecord, ...], Field(max_length=MAX_HISTORY)] = ()
+    history: Annotated[tuple[SessionSummary, ...], Field(max_length=MAX_HISTORY)] = ()
 
 
-class SessionOrder(Answer):
+class SessionInstruction(Answer):
     """Answer of ``PUT /v1/sessions``: the requested session, if any."""
 
     session: int | None = None

@@ -86,7 +86,7 @@ def check_protocol(header: str | None) -> None:
     """
     if header not in (None, str(PROTOCOL_VERSION)):
         detail = f"the peer speaks protocol {quote(header)}, this program speaks {PROTOCOL_VERSION}"
-        raise Refusal(ErrorCode.UNSUPPORTED_PROTOCOL, f"{detail}; use images of the same release")
+        raise Refusal(ErrorCode.UNSUPPORTED_PROTOCOL, f"{detail}; use images of the same version")
 
 
 def model_path(which: str | int) -> str:

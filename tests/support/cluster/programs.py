@@ -12,7 +12,7 @@ from typing import Any
 
 import aiohttp
 
-from fedjob_protocol.forkserver import Forked, ForkServer, Order
+from fedjob_protocol.forkserver import Forked, ForkServer, Invocation
 
 Document = dict[str, Any]
 
@@ -135,9 +135,11 @@ def forked(server: ForkServer) -> Launch:
     async def start_fork(container: Document, variables: dict[str, str], sandbox: Sandbox) -> Process:
         sandbox.termination_log.write_bytes(b"")
         name = container["name"]
-        order = Order(name=name, module=MODULES[name], arguments=(), environment=variables, folder=str(sandbox.folder))
+        invocation = Invocation(
+            name=name, module=MODULES[name], arguments=(), environment=variables, folder=str(sandbox.folder)
+        )
         with sandbox.log.open("ab") as log:
-            return await server.start(order, log)
+            return await server.start(invocation, log)
 
     return start_fork
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from fedjob_protocol.forkserver import PROGRAM_MODULES, Forked, ForkServer, Order
+from fedjob_protocol.forkserver import PROGRAM_MODULES, Forked, ForkServer, Invocation
 from tests.support.background import Background
 from tests.support.repository import ROOT
 from tests.support.runs import environment
@@ -79,9 +79,11 @@ class Forks:
         self, module: str, arguments: Sequence[str], *, environment: Mapping[str, str], folder: Path, output: Path
     ) -> Copy:
         """Start a program that writes to a file."""
-        order = Order(name=module, module=module, arguments=arguments, environment=environment, folder=str(folder))
+        invocation = Invocation(
+            name=module, module=module, arguments=arguments, environment=environment, folder=str(folder)
+        )
         with output.open("ab") as file:
-            return Copy(self._background.run(self.server.start(order, file)), self._background)
+            return Copy(self._background.run(self.server.start(invocation, file)), self._background)
 
     def close(self) -> None:
         """End all programs."""

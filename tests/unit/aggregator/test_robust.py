@@ -294,16 +294,16 @@ class Hoarder(MeanStrategy):
     """A strategy whose state is too large or has an invalid name."""
 
     def __init__(self, parameters):
-        self._slots = dict.fromkeys(parameters["slots"], 0.0)
+        self._state = dict.fromkeys(parameters["names"], 0.0)
 
     @property
-    def slots(self):
-        return self._slots
+    def initial_state(self):
+        return self._state
 
-    def advance(self, slot, before, mean):
+    def advance(self, name, before, mean):
         return mean
 
-    def change(self, mean, slots):
+    def change(self, mean, state):
         return mean
 
 
@@ -332,8 +332,8 @@ def _offered(monkeypatch):
         ("Broken", {"how": "crashes"}, "cannot be created: ZeroDivisionError: of its own"),
         ("Nothing", {}, "Nothing is neither a MeanStrategy nor a RobustStrategy"),
         ("Unfinished", {}, "cannot be created: TypeError: Can't instantiate abstract class Unfinished"),
-        ("Hoarder", {"slots": [f"slot{number}" for number in range(9)]}, "9 slots, the limit is 8"),
-        ("Hoarder", {"slots": ["../up"]}, "slot '../up' is not a valid name"),
+        ("Hoarder", {"names": [f"array{number}" for number in range(9)]}, "9 arrays in its state, the limit is 8"),
+        ("Hoarder", {"names": ["../up"]}, "'../up' in its state is not a valid name"),
         ("Missing", {}, "strategy 'Missing' is not known here; available: Broken, FedAdagrad"),
     ],
 )

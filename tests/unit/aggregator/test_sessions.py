@@ -1,4 +1,4 @@
-"""Session requests: one at a time, picked up by the driver or rejected with a reason."""
+"""Session requests: one at a time, picked up by `fedjob server` or rejected with a reason."""
 
 import asyncio
 
@@ -27,12 +27,12 @@ async def refused(desk):
     return caught.value
 
 
-async def test_a_request_is_acknowledged_once_the_driver_accepts_it(desk):
+async def test_a_request_is_acknowledged_once_the_server_accepts_it(desk):
     await desk.exchange(IDLE, 0)
     waiting = asyncio.create_task(desk.exchange(IDLE, 20))
     asking = asyncio.create_task(desk.ask(TrainingRequest(rounds=2)))
-    order = await waiting
-    assert (order.session, order.request.rounds, order.clients) == (5, 2, 1)
+    instruction = await waiting
+    assert (instruction.session, instruction.request.rounds, instruction.clients) == (5, 2, 1)
     assert not asking.done()
     assert desk.state is SessionState.CLIENTS_TRAINING
     assert (await refused(desk)).code is ErrorCode.TRAINING_IN_PROGRESS
@@ -40,7 +40,7 @@ async def test_a_request_is_acknowledged_once_the_driver_accepts_it(desk):
     assert (await asking).session == 5
 
 
-async def test_no_request_is_accepted_without_a_driver(desk, monkeypatch):
+async def test_no_request_is_accepted_without_a_server(desk, monkeypatch):
     monkeypatch.setattr("fedjob_aggregator.sessions.FIRST_SECONDS", 0.01)
     monkeypatch.setattr("fedjob_aggregator.sessions.TAKE_SECONDS", 0.01)
     assert "this server cannot train" in (await refused(desk)).detail

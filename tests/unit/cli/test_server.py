@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from fedjob.server import session_job, session_record
+from fedjob.server import session_job, session_summary
 from fedjob_operator.api.rules import spec_problems
 from fedjob_operator.api.status import Metric
 from fedjob_operator.api.types import Phase
@@ -58,7 +58,7 @@ def test_a_session_requires_no_more_clients_than_it_has_slots(policy, places, ch
 
 def test_the_history_lists_the_changes_of_a_session():
     job = session(job=SERVED.evaluated().objective(), model=Path("/served/model"))
-    begun = session_record(2, job, 0.5)
+    begun = session_summary(2, job, 0.5)
     assert (begun.rounds, begun.state, begun.metric, begun.ended) == (0, "Running", "accuracy", None)
     update = {
         "phase": Phase.COMPLETE,
@@ -66,5 +66,5 @@ def test_the_history_lists_the_changes_of_a_session():
         "metrics": (Metric(name="accuracy", value=0.75),),
         "completion_time": at(9),
     }
-    done = session_record(2, job.model_copy(update={"status": job.status.model_copy(update=update)}), 0.5)
+    done = session_summary(2, job.model_copy(update={"status": job.status.model_copy(update=update)}), 0.5)
     assert (done.rounds, done.before, done.after, done.state, done.ended) == (3, 0.5, 0.75, "Complete", at(9))

@@ -213,7 +213,7 @@ def test_a_server_loads_data_lazily(tmp_path):
 
 
 def test_a_server_without_a_model_reports_its_requirements():
-    with pytest.raises(SettingsError, match="a server needs modelUrl and modelDigest, or modelFile"):
+    with pytest.raises(SettingsError, match="a model server needs modelUrl and modelDigest, or modelFile"):
         load_job(a_config(role="Server"), Settings())
 
 

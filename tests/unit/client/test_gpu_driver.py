@@ -43,7 +43,7 @@ def test_a_driver_with_a_gpu_is_described():
 @pytest.mark.parametrize(
     ("library", "message"),
     [
-        (Library(version=11040), r"driver supports CUDA 11\.4, these kernels need 12\.0: update it to release 525 or"),
+        (Library(version=11040), r"driver supports CUDA 11\.4, these kernels need 12\.0: update it to version 525 or"),
         (Library(version=11040, start=35), r"driver supports CUDA 11\.4"),
         (Library(start=100), r"no GPU; NVIDIA_VISIBLE_DEVICES .* may hide it \(CUDA error 100\)"),
         (Library(devices=0), "there is a driver, but no GPU"),

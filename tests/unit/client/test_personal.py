@@ -17,9 +17,9 @@ def test_only_the_last_jobs_keep_their_layers(tmp_path):
         folder = tmp_path / f"job-{number}"
         Folder(folder / "client-0")[1] = {"w": np.zeros(2, np.float32)}
         os.utime(folder, (number, number))
-    (tmp_path / "record.jsonl").touch()
+    (tmp_path / "audit.jsonl").touch()
     forget_old_jobs(tmp_path)
-    assert sorted(path.name for path in tmp_path.iterdir()) == ["job-2", "job-3", "job-4", "record.jsonl"]
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["job-2", "job-3", "job-4", "audit.jsonl"]
 
 
 class Adder:

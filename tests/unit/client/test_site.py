@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from fedjob_client.command import check
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
-from fedjob_client.site import MAX_MADE_BYTES, NO_SITE, Entry, Record, check_epochs, permitted, read_site
+from fedjob_client.site import MAX_MADE_BYTES, NO_SITE, AuditLog, Entry, check_epochs, permitted, read_site
 from fedjob_protocol.config import ClientConfig
 from tests.support.builders import at
 
@@ -149,22 +149,22 @@ def test_a_site_can_check_a_job_before_it_joins(policy, tmp_path):
     assert "is not a valid manifest" in CliRunner().invoke(check, [str(job)]).output
 
 
-def test_the_record_has_a_line_for_each_task(tmp_path):
-    record = Record(tmp_path / "record.jsonl")
-    record.add(Entry(at=at(0), server="http://a", job="job", task="train", round=3, sent_bytes=17))
-    record.add(Entry(at=at(1), server="http://a", job="job", task="join", refused="data: no"))
-    lines = [json.loads(line) for line in (tmp_path / "record.jsonl").read_text().splitlines()]
+def test_the_audit_log_has_a_line_for_each_task(tmp_path):
+    log = AuditLog(tmp_path / "audit.jsonl")
+    log.add(Entry(at=at(0), server="http://a", job="job", task="train", round=3, sent_bytes=17))
+    log.add(Entry(at=at(1), server="http://a", job="job", task="join", refused="data: no"))
+    lines = [json.loads(line) for line in (tmp_path / "audit.jsonl").read_text().splitlines()]
     assert [(line["task"], line.get("round"), line.get("refused")) for line in lines] == [
         ("train", 3, None),
         ("join", None, "data: no"),
     ]
-    with (tmp_path / "record.jsonl").open("a") as file:
+    with (tmp_path / "audit.jsonl").open("a") as file:
         file.write('{"at": "20')  # the disk was full
-    record.add(Entry(at=at(2), server="a", job="job", task="train"))
-    assert json.loads((tmp_path / "record.jsonl").read_text().splitlines()[-1])["task"] == "train"
+    log.add(Entry(at=at(2), server="a", job="job", task="train"))
+    assert json.loads((tmp_path / "audit.jsonl").read_text().splitlines()[-1])["task"] == "train"
     refusal = Entry(at=at(0), server="a", job="job", task="join", refused="data")
-    assert [record.add(refusal), record.add(refusal.model_copy(update={"at": at(3)}))] == [True, False]
-    Record(tmp_path / "absent" / "record.jsonl").add(Entry(at=at(0), server="a", job="job", task="join"))
+    assert [log.add(refusal), log.add(refusal.model_copy(update={"at": at(3)}))] == [True, False]
+    AuditLog(tmp_path / "absent" / "audit.jsonl").add(Entry(at=at(0), server="a", job="job", task="join"))
 
 
 def test_without_a_policy_built_in_models_and_data_are_allowed():

@@ -317,7 +317,7 @@ async def test_a_long_answer_of_a_client_is_not_read():
             await programs.perform(FetchInfo(pod=client(peer.url)))
 
 
-# Programs of another release
+# Programs of another version
 
 
 async def test_a_program_that_answers_in_another_version_is_refused_too():

@@ -160,7 +160,7 @@ def test_retry_backoff_grows_up_to_a_limit(failed_attempts, seconds):
         pytest.param(
             [Reason.DATA_ERROR, Reason.TRAINER_ERROR, Reason.DATA_ERROR], 3, 1, Reason.DATA_ERROR, id="the commonest"
         ),
-        pytest.param(["SomethingNew"], 1, 1, None, id="a reason of a newer release"),
+        pytest.param(["SomethingNew"], 1, 1, None, id="a reason of a newer version"),
     ],
 )
 def test_only_non_transient_failures_are_definitive(failures, participants, needed, reason):

@@ -17,7 +17,7 @@ def chosen(*, seed: int = 7, round_number: int = 1, resample: int = 0, lost: fro
 
 
 def test_ten_of_twenty_are_the_same_in_every_release():
-    """Pinned: a job that is resumed with a newer release must draw the same participants."""
+    """Pinned: a job that is resumed with a newer version must draw the same participants."""
     assert chosen(round_number=1) == (2, 4, 5, 8, 9, 10, 14, 15, 16, 18)
     assert chosen(round_number=2) == (4, 5, 6, 7, 9, 10, 13, 15, 16, 17)
     assert chosen(round_number=1, resample=1) == (0, 1, 3, 4, 5, 7, 10, 13, 16, 18)

@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_operator.api.status import BestModel, CommittedModel, Serving
 from fedjob_operator.core.actions import ServeModel
-from fedjob_operator.core.observed import ServersSeen
+from fedjob_operator.core.observed import ModelServersSeen
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import CLUSTER, EPOCH, a_job, at, chain_digest, decided, of_type, seen, settled
 from tests.unit.controller.test_finished import over
@@ -19,7 +19,7 @@ def job(replicas=2, **status):
 
 
 def having(replicas, *, now=EPOCH):
-    return AGGREGATOR.with_observed(servers=ServersSeen(replicas=replicas, at=now))
+    return AGGREGATOR.with_observed(model_servers=ModelServersSeen(replicas=replicas, at=now))
 
 
 def test_the_desired_state_is_recorded_before_anything_is_created():

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from fedjob_protocol.forkserver import ForkServer, Order
+from fedjob_protocol.forkserver import ForkServer, Invocation
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="programs are forked on Linux only")
 
@@ -38,11 +38,11 @@ async def server(tmp_path, monkeypatch):
 
 
 async def start(server, folder, *arguments, own="x"):
-    order = Order(
+    invocation = Invocation(
         name="client-7", module="program_under_test", arguments=arguments, environment={"OWN": own}, folder=str(folder)
     )
     with (folder / "log").open("ab") as log:
-        return await server.start(order, log)
+        return await server.start(invocation, log)
 
 
 async def end_of(program):

@@ -19,4 +19,4 @@ def test_other_versions_are_rejected_and_quoted(header):
     with pytest.raises(Refusal) as refused:
         check_protocol(header)
     assert refused.value.code is ErrorCode.UNSUPPORTED_PROTOCOL
-    assert "use images of the same release" in refused.value.detail
+    assert "use images of the same version" in refused.value.detail

@@ -57,17 +57,17 @@ class Nesterov(MeanStrategy):
         self._momentum = momentum
 
     @property
-    def slots(self) -> Mapping[str, float]:
+    def initial_state(self) -> Mapping[str, float]:
         """Return the state with its initial value: one array of the model's size."""
         return {"velocity": 0.0}
 
-    def advance(self, slot: str, before: Floats, mean: Floats) -> Floats:  # noqa: ARG002 - there is one slot only
+    def advance(self, name: str, before: Floats, mean: Floats) -> Floats:  # noqa: ARG002 - there is one array only
         """Return the next velocity."""
         return self._momentum * before + mean
 
-    def change(self, mean: Floats, slots: Mapping[str, Floats]) -> Floats:
+    def change(self, mean: Floats, state: Mapping[str, Floats]) -> Floats:
         """Return the change of the model."""
-        return mean + self._momentum * slots["velocity"]
+        return mean + self._momentum * state["velocity"]
 
 
 def geometric_median(parameters: Mapping[str, Any]) -> GeometricMedian:

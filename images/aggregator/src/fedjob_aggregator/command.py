@@ -18,7 +18,7 @@ from fedjob_aggregator.registrations import Group, open_group
 from fedjob_aggregator.storage.checkpoints import FolderError
 from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_application import describe
-from fedjob_protocol.http_server import Server, open_ports, server_config
+from fedjob_protocol.http_server import HttpServer, open_ports, server_config
 from fedjob_protocol.process import (
     EXIT_FATAL,
     EXIT_USAGE,
@@ -127,6 +127,6 @@ def serve(settings: Settings, listening: socket.socket, metrics: MetricsRecorder
         from fedjob_aggregator.http.forwarding import Forwarding  # noqa: PLC0415 - aiohttp takes a while to import
 
         app = Forwarding(app, settings.key, service.leader_url)
-    server = Server(server_config(app, AggregatorProtocol), started=started, stopping=stopping)
+    server = HttpServer(server_config(app, AggregatorProtocol), started=started, stopping=stopping)
     server.run([plain])
     exit_now(0)  # cuts off a commit that is being written: the one before it counts, as after any crash

@@ -419,7 +419,7 @@ class Service:
             self._receiver.stop_all(Refusal(ErrorCode.NOT_LEADER, "another aggregator leads now"))
             self._cancel_timers()
             await self._await_steps([self._writer.perform(replica.store.settle_log)])  # after what was being written
-            self._writer.release()
+            self._writer.end_round()
             replica.has_led = False
             self._resume(replica.store.record)
         replica.follower.follow(leadership, lambda: self._resume(self.store.record))
@@ -464,7 +464,7 @@ class Service:
         if before.current is not self.state.current or before.last is not self.state.last:
             self._changed.set()
             if self.state.current is not None and self.state.current.state is RoundState.ABANDONED:
-                self._writer.release()
+                self._writer.end_round()
         return futures
 
     def _log_failures(self, before: Attempt | None, event: Event) -> None:
@@ -557,7 +557,7 @@ class Service:
             self._apply(CommitFailed(**key, message=message, is_definitive=definitive))
             return
         await self._acknowledged()
-        self._writer.release()
+        self._writer.end_round()
         if attempt.round == 0:
             assert self.store.tensors is not None
             self._receiver.expect(self.store.tensors)

@@ -377,7 +377,7 @@ class UploadReceiver:
     def __init__(self, area: StagingArea, kernels: KernelChoice, *, max_uploads: int, idle_seconds: float) -> None:
         self._area = area
         self._kernels = kernels
-        self._slots = asyncio.Semaphore(max_uploads)
+        self._upload_limit = asyncio.Semaphore(max_uploads)
         self._idle_seconds = idle_seconds
         self._workers = ThreadPoolExecutor(max_workers=os.cpu_count() or 1, thread_name_prefix="verify")
         self._incoming: dict[int, Incoming] = {}
@@ -415,7 +415,7 @@ class UploadReceiver:
             older.interrupt(Refusal(ErrorCode.TRUNCATED, "a newer upload of this client replaced it"))
         self._incoming[client] = incoming
         try:
-            async with self._slots:
+            async with self._upload_limit:
                 started = time.monotonic()
                 check = self._check(attempt.spec, examples)
                 header, staged = await self._verified(headers.digest, Verifier(check, length), length, body, incoming)

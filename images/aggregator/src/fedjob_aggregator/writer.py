@@ -86,10 +86,10 @@ class Writer:
         future.add_done_callback(self._finished)
         return future
 
-    def release(self) -> None:
+    def end_round(self) -> None:
         """Free the resources that are not needed after a round."""
         self._drop_initial()
-        _ = self._sum(self._release)
+        _ = self._sum(self._drop_spool)
 
     def stop(self) -> None:
         """Start nothing further; the current step continues."""
@@ -137,7 +137,7 @@ class Writer:
         assert self._updates is not None
         self._updates.add(upload, client=fold.client, weight=fold.weight)
 
-    def _release(self) -> None:
+    def _drop_spool(self) -> None:
         if isinstance(self._updates, Spooling):  # the memory of sums is used again
             self._drop()
 

@@ -24,7 +24,7 @@ from fedjob_protocol.config import Role
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.http_application import Application
 from fedjob_protocol.http_server import (
-    Server,
+    HttpServer,
     check_host,
     check_same_origin,
     server_config,
@@ -59,8 +59,8 @@ def create_app(
             yield
 
     routers = [simple_router] if settings.server_urls else [job_router, simple_router]
-    is_server = loaded is not None and loaded.config.role is Role.SERVER
-    public = {routes.HEALTH_PATH, routes.READY_PATH, *([routes.PREDICT_PATH] if is_server else [])}
+    is_model_server = loaded is not None and loaded.config.role is Role.SERVER
+    public = {routes.HEALTH_PATH, routes.READY_PATH, *([routes.PREDICT_PATH] if is_model_server else [])}
     check = partial(_check, settings, public)
     app = Application(PROGRAM, routers, check, is_documented=True, lifespan=lifespan)
     api = app
@@ -95,6 +95,6 @@ def serve(settings: Settings, loaded: Loaded | None, listening: socket.socket, r
         _log.info("serving at %s", base_url(listening))
         announce(PROGRAM, base_url(listening), app.state.service.boot_id)
 
-    server = Server(server_config(app), started=started, stopping=lambda: app.state.service.close())  # noqa: PLW0108 - set at the start
+    server = HttpServer(server_config(app), started=started, stopping=lambda: app.state.service.close())  # noqa: PLW0108 - set at the start
     server.run(sockets=[listening])
     return server.started

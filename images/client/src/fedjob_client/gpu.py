@@ -84,7 +84,7 @@ SIMULATOR_VARIABLE: Final = "NUMBA_ENABLE_CUDASIM"
 MIN_VERSION: Final = 12_000
 """Required CUDA version, 1000 · major + 10 · minor."""
 MIN_DRIVER: Final = "525"
-"""The first release of NVIDIA's driver that supports it."""
+"""The first version of NVIDIA's driver that supports it."""
 
 
 def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
@@ -108,7 +108,7 @@ def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
     if version_of(ctypes.byref(version)) == 0 and version.value < MIN_VERSION:  # works before cuInit
         raise GpuUnavailableError(
             f"NVIDIA's driver supports CUDA {_dotted(version.value)}, these kernels need {_dotted(MIN_VERSION)}: "
-            f"update it to release {MIN_DRIVER} or later"
+            f"update it to version {MIN_DRIVER} or later"
         )
     code = start(0) or count_of(ctypes.byref(count))
     if code:

@@ -67,7 +67,7 @@ class Membership:
         self._api = api
         state = service.settings.state_dir
         if state is None:
-            _log.warning("there is no record, and after a restart the server sees a new client: set --state-dir")
+            _log.warning("there is no audit log, and after a restart the server sees a new client: set --state-dir")
         self._secret = secrets.token_hex(16) if state is None else kept_secret(Path(state))
         self._index = service.settings.index
         self._answering: set[asyncio.Task[None]] = set()

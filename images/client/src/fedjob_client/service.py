@@ -15,7 +15,7 @@ from fedjob_client.evaluations import Evaluations
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.personal import Folder, Personal, Store, forget_old_jobs
 from fedjob_client.settings import Settings
-from fedjob_client.site import Entry, Record, TaskKind, permitted
+from fedjob_client.site import AuditLog, Entry, TaskKind, permitted
 from fedjob_client.task_runner import TaskRunner
 from fedjob_client.trainer import ClientContext, Trainer, load_trainer, make_trainer
 from fedjob_client.training import announced_examples
@@ -30,7 +30,7 @@ _log = logging.getLogger(__name__)
 
 FINAL_SECONDS: Final = 50.0
 """Time limit for fetching the final model; the operator waits a little longer."""
-RECORD_FILE: Final = "record.jsonl"
+AUDIT_FILE: Final = "audit.jsonl"
 """File in the state folder that records the servers' requests to a member, and the data sent."""
 MAX_REFUSAL: Final = 500
 """Longest reason for a refusal, in characters; it may quote the job."""
@@ -82,7 +82,7 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
 
 async def _model_to_serve(config: ClientConfig, token: str | None) -> LoadedModel:
     if config.model_url is None or config.model_digest is None:
-        raise SettingsError("a server needs modelUrl and modelDigest, or modelFile")
+        raise SettingsError("a model server needs modelUrl and modelDigest, or modelFile")
     source = ModelOrigin(model_url=config.model_url, digest=config.model_digest, max_model_bytes=config.max_model_bytes)
     async with open_session(token) as session:
         transfer = Transfer(session, job_uid=config.job_uid)
@@ -108,7 +108,7 @@ class Service:
         self._taking = asyncio.Lock()
         self.worker = Worker(hides_details=self.is_outside and self.settings.site.report.errors == "type")
         folder = Path(settings.state_dir) if self.is_outside and settings.state_dir else None
-        self._record = Record(folder / RECORD_FILE if folder else None)
+        self._audit_log = AuditLog(folder / AUDIT_FILE if folder else None)
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
             self.transfer.max_model_bytes = self.settings.site.limits.max_model_bytes
@@ -137,12 +137,12 @@ class Service:
     def _note(
         self, job: str, task: TaskKind, round_number: int | None, refused: str | None = None, sent_bytes: int = 0
     ) -> bool:
-        """Write a line about a job or a task to the site's record; return whether it is new."""
+        """Write a line about a job or a task to the site's audit log; return whether it is new."""
         if not self.is_outside:
             return True
         now = utc_now()
         server = self.transfer.server_url
-        return self._record.add(
+        return self._audit_log.add(
             Entry(at=now, server=server, job=job, task=task, round=round_number, refused=refused, sent_bytes=sent_bytes)
         )
 

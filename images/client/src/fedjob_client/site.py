@@ -1,4 +1,4 @@
-"""The policy of a site, which limits what jobs of a server may do with its data, and the record of their requests.
+"""The policy of a site, which limits what jobs of a server may do with its data, and the audit log of their requests.
 
 The server chooses models, data sets and trainers by name; the files and classes behind these names come from the site.
 Like `fedjob_client.settings`, this module must not import NumPy.
@@ -242,7 +242,7 @@ def _limited(data: DataConfig) -> DataConfig:
     return data
 
 
-# The record
+# The audit log
 
 
 TaskKind: TypeAlias = Literal["join", "init", "train", "evaluate"]
@@ -251,7 +251,7 @@ Note: TypeAlias = Callable[[TaskKind, int | None, str | None, int], object]
 
 
 class Entry(BaseModel):
-    """A line of the record: a request of the server, and the data that it received."""
+    """A line of the audit log: a request of the server, and the data that it received."""
 
     at: datetime
     server: str
@@ -264,7 +264,7 @@ class Entry(BaseModel):
     """Bytes of the update or of the metrics that the server received."""
 
 
-class Record:
+class AuditLog:
     """Writes a line of JSON for each job and task; ``None`` writes nothing."""
 
     def __init__(self, file: Path | None) -> None:

@@ -36,7 +36,7 @@ from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailab
 from fedjob_protocol.aggregator_api import checkpoint_name
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE
 from fedjob_protocol.credentials import credential, pod_environment, pod_holder
-from fedjob_protocol.forkserver import Forked, ForkServer, Order
+from fedjob_protocol.forkserver import Forked, ForkServer, Invocation
 from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE
 from fedjob_protocol.process import LISTENING_VARIABLE, Announcement
 from fedjob_protocol.registration import (
@@ -141,7 +141,7 @@ class JobFile:
             try:
                 job = JobFile(folder / JOB_FILE).load()
             except (OSError, ValueError):
-                continue  # not a run, or one from another release
+                continue  # not a run, or one from another version
             if job.metadata.name == name:
                 runs.append((folder, job))
         return max(runs, key=lambda run: (str(run[1].metadata.creation_timestamp), str(run[0])), default=None)
@@ -240,8 +240,8 @@ class LocalPods:
         """Do nothing: the folder of a run is never deleted."""
 
     async def serve(self, job: FederatedJob, serving: Serving) -> None:
-        """Refuse: local jobs have no servers."""
-        raise CallError(f"job {job.metadata.name} requests {serving.replicas} servers, which local jobs do not support")
+        """Refuse: local jobs have no model servers."""
+        raise CallError(f"job {job.metadata.name} requests {serving.replicas} model servers, but is a local job")
 
     async def close(self) -> None:
         """End all processes."""
@@ -274,7 +274,7 @@ class LocalPods:
                     cwd=settings.trainer_path,
                     start_new_session=True,
                 )
-            order = Order(
+            invocation = Invocation(
                 name=_title(action.role, action.index),
                 module=module,
                 arguments=arguments,
@@ -284,7 +284,7 @@ class LocalPods:
             if action.role is not PodRole.AGGREGATOR and not self._has_libraries:
                 settings.forks.load(trainer_libraries(job, Path(settings.trainer_path)))  # the aggregator needs none
                 self._has_libraries = True
-            return await settings.forks.start(order, errors, listening)
+            return await settings.forks.start(invocation, errors, listening)
 
     def _command(self, job: FederatedJob, action: CreatePod) -> tuple[str, list[str], dict[str, str]]:
         """Return module, arguments and additional environment of a program."""

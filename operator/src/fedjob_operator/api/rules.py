@@ -268,7 +268,7 @@ def _evaluation(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield Problem("spec.stop.patienceRounds", "needs spec.objective, which selects the metric")
 
 
-# Features that this release, or `fedjob run`, does not support
+# Features that this version, or `fedjob run`, does not support
 
 
 def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:

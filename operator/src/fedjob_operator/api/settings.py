@@ -40,7 +40,7 @@ class JobSettings(Message):
     """Settings of all jobs. A job's own templates are merged over them."""
 
     client: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/client:{__version__}")
-    """Clients, evaluators and servers."""
+    """Clients, evaluators and model servers."""
     aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")
     """Aggregators."""
     template: FreeForm = Field(default={})

@@ -281,10 +281,10 @@ class Evaluation(Message):
 
 
 class Serve(Message):
-    """Servers of the model of a complete job. May be changed."""
+    """Model servers of a complete job. May be changed."""
 
     replicas: Annotated[int, Whole(0, 100)] = 0
-    """Number of servers of `/predict`. Default 0."""
+    """Number of model servers, which answer `/predict`. Default 0."""
 
 
 class FederatedJobSpec(Message):
@@ -345,4 +345,4 @@ class FederatedJobSpec(Message):
     """Controller of the job, as in a batch Job: the operator ignores jobs of other controllers, such as
     kueue.x-k8s.io/multikueue. Immutable. Default: fedjob.dev/operator."""
     serve: Serve = Serve()
-    """Servers of the model once the job is complete. May be changed. Default: none."""
+    """Model servers, which start once the job is complete. May be changed. Default: none."""

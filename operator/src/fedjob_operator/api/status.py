@@ -264,10 +264,10 @@ class Divergence(Answer):
 
 
 class Serving(Answer):
-    """The servers of `/predict` of a complete job."""
+    """The model servers of a complete job."""
 
     replicas: Annotated[int, Whole(0, 100)]
-    """Requested number of servers."""
+    """Requested number of model servers."""
     service: Text
     """Name of the Service and the Deployment."""
     model: CommittedModel
@@ -370,7 +370,7 @@ class FederatedJobStatus(Answer):
     origin: Origin | None = None
     """With `model.initFrom.federatedJob`: the checkpoint of the other job."""
     serving: Serving | None = None
-    """The servers of `/predict`; unset if none were requested."""
+    """The model servers; unset if none were requested."""
     aggregator: AggregatorStatus | None = None
     """State of the aggregators."""
     images: Images | None = None

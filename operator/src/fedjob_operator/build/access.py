@@ -123,7 +123,7 @@ def origin_policy(job: FederatedJob, origin: Origin) -> Document:
 
 
 def server_policy(job: FederatedJob) -> Document:
-    """Return the policy that lets all pods of the namespace reach the servers of the job's model."""
+    """Return the policy that lets all pods of the namespace reach the job's model servers."""
     return ingress_policy(job, "serve", pod_selector(job.metadata.uid, SERVER_ROLE), [http_rule({"podSelector": {}})])
 
 

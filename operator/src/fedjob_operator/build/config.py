@@ -63,7 +63,7 @@ def client_config(
 
 
 def server_config(job: FederatedJob, *, digest: str, model_url: str | None = None, **local: str | None) -> ClientConfig:
-    """Return the configuration of a server of a job's model, which only answers ``/predict``.
+    """Return the configuration of a job's model server, which only answers ``/predict``.
 
     In a job without an evaluator, it uses the held-out examples of the first client.
 

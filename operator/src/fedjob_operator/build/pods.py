@@ -194,7 +194,7 @@ def aggregator_service(job: FederatedJob) -> Document:
 
 
 def server_service(job: FederatedJob, serving: Serving) -> Document:
-    """Return the Service in front of the servers of the job's model."""
+    """Return the Service in front of the job's model servers."""
     return _service(job, serving.service, SERVER_ROLE, CLIENT_PORT, {})
 
 
@@ -238,9 +238,9 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
 
 
 def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings) -> Document:
-    """Return the Deployment of the servers of the job's model: program, image, trainer and template of the evaluator.
+    """Return the Deployment of the job's model servers: program, image, trainer and template of the evaluator.
 
-    The servers download the model from the job's aggregator, which runs as long as they are requested.
+    They download the model from the job's aggregator, which runs as long as they are requested.
 
     Raises:
         ValueError: As `build_pod`.

@@ -69,7 +69,7 @@ class DeleteJob(_Keyed):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServeModel(_Keyed):
-    """Create, scale or remove the servers of a complete job's model."""
+    """Create, scale or remove a complete job's model servers."""
 
     KEY = "serve/{0.replicas}"
     replicas: int

@@ -24,7 +24,7 @@ from fedjob_protocol.reasons import NO_MODEL, RAISED, Reason
 from fedjob_protocol.routes import model_path
 
 CHECK_SERVERS: Final = timedelta(seconds=60)
-"""Interval between checks that the servers still exist."""
+"""Interval between checks that the model servers still exist."""
 SERVE_UNTIL: Final = f"{GROUP}/serve-until"
 """Annotation with the time until which a finished job runs its aggregator, at most `MAX_AHEAD` from now."""
 MAX_AHEAD: Final = timedelta(hours=1)
@@ -58,8 +58,8 @@ def look_after(context: Context) -> Step:
 
 
 def _serve(context: Context, status: FederatedJobStatus) -> Step:
-    """Return the status with the servers that the spec requests, the action that creates them, and the next check."""
-    written, seen = context.status.serving, context.seen.servers
+    """Return the status with the requested model servers, the action that creates them, and the next check."""
+    written, seen = context.status.serving, context.seen.model_servers
     replicas = context.spec.serve.replicas if status.holds(ConditionType.COMPLETE) else 0
     is_gone = status.serving is None or (status.serving.replicas == 0 and seen is not None and seen.replicas == 0)
     best = status.best or status.model

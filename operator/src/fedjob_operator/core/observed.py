@@ -153,7 +153,7 @@ class OriginSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ServersSeen:
+class ModelServersSeen:
     """Result of `ServeModel`: the replicas that were requested last, and when."""
 
     replicas: int
@@ -211,7 +211,7 @@ class Observed:
     origin: OriginSeen | None = None
     model_wanted_at: datetime | None = None
     """Last time at which another job requested this job's model."""
-    servers: ServersSeen | None = None
+    model_servers: ModelServersSeen | None = None
     members: Mapping[int, Member] | None = None
     """By index; ``None`` until the aggregator has listed them."""
     dismissed: frozenset[str] = frozenset()

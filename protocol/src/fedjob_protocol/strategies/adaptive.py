@@ -21,9 +21,9 @@ from fedjob_protocol.strategies.strategy import Floats, MeanStrategy
 from fedjob_protocol.wire import Number
 
 MEAN: Final = "momentum"
-"""State slot of the running mean, m_t."""
+"""Key of the running mean, m_t."""
 SQUARES: Final = "squares"
-"""State slot of the running mean of squares, v_t."""
+"""Key of the running mean of squares, v_t."""
 
 MeanDecay = Annotated[Decay, Field(description="Decay of the mean of the updates (FedAdam, FedYogi, FedAdagrad).")]
 
@@ -52,7 +52,7 @@ class FedAdagrad(FedAdagradParameters, MeanStrategy):
 
     @property
     @override
-    def slots(self) -> Mapping[str, float]:
+    def initial_state(self) -> Mapping[str, float]:
         return {MEAN: 0.0, SQUARES: self.tau**2}
 
     def next_squares(self, before: Floats, squares: Floats) -> Floats:
@@ -60,14 +60,14 @@ class FedAdagrad(FedAdagradParameters, MeanStrategy):
         return before + squares
 
     @override
-    def advance(self, slot: str, before: Floats, mean: Floats) -> Floats:
-        if slot == MEAN:
+    def advance(self, name: str, before: Floats, mean: Floats) -> Floats:
+        if name == MEAN:
             return self.beta1 * before + (1.0 - self.beta1) * mean
         return self.next_squares(before, mean * mean)
 
     @override
-    def change(self, mean: Floats, slots: Mapping[str, Floats]) -> Floats:
-        return self.server_learning_rate * slots[MEAN] / (np.sqrt(slots[SQUARES]) + self.tau)
+    def change(self, mean: Floats, state: Mapping[str, Floats]) -> Floats:
+        return self.server_learning_rate * state[MEAN] / (np.sqrt(state[SQUARES]) + self.tau)
 
 
 @built_in("FedAdam", AdaptiveParameters)

@@ -11,7 +11,7 @@ from fedjob_protocol.strategies.strategy import Floats, MeanStrategy
 from fedjob_protocol.wire import Number
 
 MOMENTUM: Final = "momentum"
-"""State slot of the running mean."""
+"""Key of the running mean."""
 
 
 @built_in("FedAvg", MeanParameters)
@@ -23,7 +23,7 @@ class FedAvg(MeanParameters, MeanStrategy):
     """
 
     @override
-    def change(self, mean: Floats, slots: Mapping[str, Floats]) -> Floats:
+    def change(self, mean: Floats, state: Mapping[str, Floats]) -> Floats:
         return mean
 
 
@@ -61,13 +61,13 @@ class FedAvgM(FedAvgMParameters, FedAvg):
 
     @property
     @override
-    def slots(self) -> Mapping[str, float]:
+    def initial_state(self) -> Mapping[str, float]:
         return {MOMENTUM: 0.0}
 
     @override
-    def advance(self, slot: str, before: Floats, mean: Floats) -> Floats:
+    def advance(self, name: str, before: Floats, mean: Floats) -> Floats:
         return self.momentum * before + mean
 
     @override
-    def change(self, mean: Floats, slots: Mapping[str, Floats]) -> Floats:
-        return self.server_learning_rate * slots[MOMENTUM]
+    def change(self, mean: Floats, state: Mapping[str, Floats]) -> Floats:
+        return self.server_learning_rate * state[MOMENTUM]

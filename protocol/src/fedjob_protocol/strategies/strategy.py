@@ -29,7 +29,7 @@ Values: TypeAlias = npt.NDArray[np.float32]
 class MeanStrategy(ABC):
     """Compute the change of the model from the weighted mean of the updates, element by element.
 
-    Its state consists of slots: arrays of the model's size. They are kept next to the checkpoint, whose digest covers
+    Its state consists of named arrays of the model's size. They are kept next to the checkpoint, whose digest covers
     theirs. All methods get some consecutive elements at a time, and must not change their arguments.
     """
 
@@ -37,21 +37,21 @@ class MeanStrategy(ABC):
     """Largest L2 norm of an update; longer ones are scaled down to it. ``None``: no limit."""
 
     @property
-    def slots(self) -> Mapping[str, float]:
-        """Names of the slots (letters, digits, ``-``, ``_`` and ``.``), each with its initial value. Default: none."""
+    def initial_state(self) -> Mapping[str, float]:
+        """Initial value of each array of the state, by name (letters, digits, ``-``, ``_``, ``.``). Default: none."""
         return {}
 
-    def advance(self, slot: str, before: Floats, mean: Floats) -> Floats:  # noqa: ARG002 - for those with slots
-        """Return the next values of a slot from its current ones and the mean of the updates."""
-        raise KeyError(slot)
+    def advance(self, name: str, before: Floats, mean: Floats) -> Floats:  # noqa: ARG002 - for those with a state
+        """Return the next values of an array of the state from its current ones and the mean of the updates."""
+        raise KeyError(name)
 
     @abstractmethod
-    def change(self, mean: Floats, slots: Mapping[str, Floats]) -> Floats:
+    def change(self, mean: Floats, state: Mapping[str, Floats]) -> Floats:
         """Return the values to add to the model.
 
         Args:
             mean: The weighted mean of the updates.
-            slots: The next values of each slot, rounded to the model's type.
+            state: The next values of each array, rounded to the model's type.
         """
 
 

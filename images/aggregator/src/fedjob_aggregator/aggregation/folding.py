@@ -177,12 +177,12 @@ class Folding:
         assert strategy is not None
         mean = partial(self._accumulator.quotients, total_weight=self._weight, scale_bits=self._scale_bits)
         data = self._next_data(strategy, mean, base, round_number)
-        if not strategy.slots:
+        if not strategy.initial_state:
             return data, None
-        # Each slot is one tensor, in float64 if any of the model's tensors is.
+        # Each array of the state is one tensor, in float64 if any of the model's tensors is.
         dtype = DType.F64 if any(tensor.dtype is DType.F64 for tensor in self.schema.tensors) else DType.F32
         shape = (self.schema.elements,)
-        tensors = TensorSchema.of(TensorSpec(name=slot, dtype=dtype, shape=shape) for slot in strategy.slots)
+        tensors = TensorSchema.of(TensorSpec(name=name, dtype=dtype, shape=shape) for name in strategy.initial_state)
         return data, NewState(tensors, self._next_state(strategy, mean, base, tensors))
 
     def _next_state(
@@ -197,24 +197,24 @@ class Folding:
                     f"round {base.round} was committed with a state that does not match the current strategy"
                 )
             for placement, begin in product(tensors.placements, range(0, self.schema.elements, BLOCK_ELEMENTS)):
-                slot, count = placement.spec, min(BLOCK_ELEMENTS, self.schema.elements - begin)
-                initial = np.full(count, strategy.slots[slot.name])
-                old = initial if before is None else before.read(slot.name, begin, count)
+                spec, count = placement.spec, min(BLOCK_ELEMENTS, self.schema.elements - begin)
+                initial = np.full(count, strategy.initial_state[spec.name])
+                old = initial if before is None else before.read(spec.name, begin, count)
                 with named(strategy):
-                    new = strategy.advance(slot.name, old, mean(begin, count))
-                yield narrowed(slot, checked(new, count, strategy)).view(np.uint8).data
+                    new = strategy.advance(spec.name, old, mean(begin, count))
+                yield narrowed(spec, checked(new, count, strategy)).view(np.uint8).data
 
     def _next_data(
         self, strategy: MeanStrategy, mean: Elements, base: CheckpointInfo, round_number: int
     ) -> Iterator[memoryview]:
         """Yield the next model; the strategy's next state is written before the first block is read."""
-        with self._store.open(state_name(round_number)) if strategy.slots else nullcontext() as file:
-            state = None if file is None else StateFile(file)
+        with self._store.open(state_name(round_number)) if strategy.initial_state else nullcontext() as file:
+            stored = None if file is None else StateFile(file)
 
             def change(begin: int, count: int) -> Floats:
-                slots = {} if state is None else {slot: state.read(slot, begin, count) for slot in strategy.slots}
+                state = {name: stored.read(name, begin, count) for name in strategy.initial_state} if stored else {}
                 with named(strategy):
-                    result = strategy.change(mean(begin, count), slots)
+                    result = strategy.change(mean(begin, count), state)
                 return checked(result, count, strategy)
 
             yield from next_data(self._store, base, change, BLOCK_ELEMENTS)
@@ -452,13 +452,13 @@ class StateFile:
         self._file = file
         self.header = file_header(file, os.fstat(file.fileno()).st_size)
 
-    def read(self, slot: str, begin: int, count: int) -> Floats:
-        """Return some consecutive elements of a slot.
+    def read(self, name: str, begin: int, count: int) -> Floats:
+        """Return some consecutive elements of an array.
 
         Raises:
             OSError: The file cannot be read.
         """
-        placement = next(placement for placement in self.header.placements if placement.spec.name == slot)
+        placement = next(placement for placement in self.header.placements if placement.spec.name == name)
         size = placement.spec.dtype.bytes
         first = self.header.data_begin + placement.begin + size * begin
         (block,) = read_blocks(self._file, first, first + size * count, size * count)

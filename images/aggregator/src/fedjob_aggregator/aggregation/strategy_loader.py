@@ -15,9 +15,9 @@ from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.http_application import describe
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy, Strategy
 
-MAX_SLOTS: Final = 8
-"""Maximum number of slots of a strategy."""
-_SLOT: Final = re.compile(r"[A-Za-z0-9][-A-Za-z0-9_.]{0,62}")
+MAX_ARRAYS: Final = 8
+"""Maximum number of arrays in a strategy's state."""
+_ARRAY_NAME: Final = re.compile(r"[A-Za-z0-9][-A-Za-z0-9_.]{0,62}")
 
 
 @cache
@@ -95,8 +95,8 @@ def _check_kind(strategy: object) -> None:
         return
     if not isinstance(strategy, MeanStrategy):
         raise TypeError(f"{type(strategy).__name__} is neither a MeanStrategy nor a RobustStrategy")
-    if len(strategy.slots) > MAX_SLOTS:
-        raise ValueError(f"{len(strategy.slots)} slots, the limit is {MAX_SLOTS}")
-    wrong = [slot for slot in strategy.slots if not _SLOT.fullmatch(slot)]
+    if len(strategy.initial_state) > MAX_ARRAYS:
+        raise ValueError(f"{len(strategy.initial_state)} arrays in its state, the limit is {MAX_ARRAYS}")
+    wrong = [name for name in strategy.initial_state if not _ARRAY_NAME.fullmatch(name)]
     if wrong:
-        raise ValueError(f"slot {quote(wrong[0])} is not a valid name; use letters, digits, '-', '_' and '.'")
+        raise ValueError(f"{quote(wrong[0])} in its state is not a valid name; use letters, digits, '-', '_' and '.'")

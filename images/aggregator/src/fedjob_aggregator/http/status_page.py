@@ -35,10 +35,10 @@ from fedjob_protocol.http_application import (
 from fedjob_protocol.http_server import check_reader, check_same_origin
 from fedjob_protocol.registration import (
     ListedClient,
-    SessionOrder,
-    SessionRecord,
+    SessionInstruction,
     SessionReport,
     SessionState,
+    SessionSummary,
     TrainingRequest,
 )
 
@@ -182,13 +182,13 @@ def round_row(record: RoundRecord) -> Cells:
     )
 
 
-def _session_row(record: SessionRecord) -> Cells:
+def _session_row(summary: SessionSummary) -> Cells:
     metric = ""
-    if record.metric is not None and record.after is not None:
-        before = "" if record.before is None else f"{record.before:.4g} → "
-        metric = f"{record.metric} {before}{record.after:.4g}"
-    settings = f"learning rate {record.learning_rate:g}, {record.epochs} epochs, batches of {record.batch_size}"
-    return record.number, record.state, record.clients, record.rounds, metric, settings
+    if summary.metric is not None and summary.after is not None:
+        before = "" if summary.before is None else f"{summary.before:.4g} → "
+        metric = f"{summary.metric} {before}{summary.after:.4g}"
+    settings = f"learning rate {summary.learning_rate:g}, {summary.epochs} epochs, batches of {summary.batch_size}"
+    return summary.number, summary.state, summary.clients, summary.rounds, metric, settings
 
 
 def training_page(state: SessionState, refusal: Refusal | None = None) -> HTMLResponse:
@@ -273,9 +273,9 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
 def training_routes(desk: TrainingDesk) -> APIRouter:
     """Return the routes of a server of training sessions."""
     router = APIRouter(tags=["training"])
-    wait = parameter("wait", "query", "Seconds to wait for an order.")
+    wait = parameter("wait", "query", "Seconds to wait for an instruction.")
 
-    @router.put(routes.SESSIONS_PATH, **described(SessionOrder, takes=SessionReport, parameters=[wait]))
+    @router.put(routes.SESSIONS_PATH, **described(SessionInstruction, takes=SessionReport, parameters=[wait]))
     async def sessions(request: Request) -> Response:
         """Report the state of the sessions, and return the next one that was requested."""
         return answer(await desk.exchange(await read_message(request, SessionReport), wait_seconds(request)))
@@ -305,12 +305,12 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
         is_browser = "text/html" in request.headers.get("Accept", "")
         try:
             check_same_origin(request.headers)
-            order = await desk.ask(_training_request(body, request.headers.get("Content-Type", "")))
+            instruction = await desk.ask(_training_request(body, request.headers.get("Content-Type", "")))
         except Refusal as refusal:
             return training_page(desk.state, refusal) if is_browser else problem(refusal)
         if is_browser:
             return RedirectResponse("/", 303)
-        return JSONResponse({"session": order.session, "status": desk.state, "clients": order.clients}, 202)
+        return JSONResponse({"session": instruction.session, "status": desk.state, "clients": instruction.clients}, 202)
 
     @router.post(routes.STOP_PATH, **described(TrainingStopped, status=202))
     async def stop(request: Request) -> Response:

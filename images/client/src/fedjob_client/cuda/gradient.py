@@ -40,7 +40,7 @@ SMALL_OUTPUTS: Final = 64
 
 
 class _Memory:
-    """Memory for ``rows`` examples: a slot on the device, or a page-locked stage for copying one piece to it."""
+    """Memory for ``rows`` examples: a buffer on the device, or a page-locked stage for copying one piece to it."""
 
     def __init__(self, make_array: Callable[..., Any], shape: Shape, rows: int, label_type: Any) -> None:
         size = (shape.features, rows) if shape.is_narrow else (rows, shape.features)
@@ -58,7 +58,7 @@ class Buffers:
         link: ``linear``, ``logistic`` or ``softmax``.
         split: The examples.
         shape: Sizes of the kernels.
-        is_streamed: Copy the examples for each gradient, piece by piece through two slots, instead of keeping them.
+        is_streamed: Copy the examples for each gradient, piece by piece through two buffers, instead of keeping them.
     """
 
     def __init__(self, link: str, split: Split, shape: Shape, *, is_streamed: bool) -> None:
@@ -73,13 +73,13 @@ class Buffers:
         self._order_staged = cuda.pinned_array(1, dtype=np.int32)
         label_type = np.int32 if link == "softmax" else np.float32
         self._piece = piece_rows(shape, len(split))
-        slots = (self._piece, self._piece) if is_streamed else (len(split),)
-        self._slots = [_Memory(cuda.device_array, shape, rows, label_type) for rows in slots]
+        sizes = (self._piece, self._piece) if is_streamed else (len(split),)
+        self._buffers = [_Memory(cuda.device_array, shape, rows, label_type) for rows in sizes]
         stages = [_Memory(cuda.pinned_array, shape, self._piece, label_type) for _ in range(2)]
         self._stages = itertools.cycle(stages)
         if not is_streamed:
             for begin in range(0, len(split), self._piece):
-                self._fill(self._slots[0], begin, slice(begin, min(begin + self._piece, len(split))))
+                self._fill(self._buffers[0], begin, slice(begin, min(begin + self._piece, len(split))))
             self._copy.synchronize()
             self._stages = itertools.cycle(())  # frees the page-locked memory
 
@@ -95,7 +95,7 @@ class Buffers:
         else:
             if rows is not None:
                 self._send_order(rows)
-            self._launch(self._slots[0], slice(0, count), tile_rows, gathers=rows is not None)
+            self._launch(self._buffers[0], slice(0, count), tile_rows, gathers=rows is not None)
         self._add_tiles(-(-count // tile_rows))
         self._totals.copy_to_host(self._totals_staged, stream=self._compute)
         self._compute.synchronize()
@@ -104,20 +104,20 @@ class Buffers:
     def _stream(self, rows: Array | None, count: int, tile_rows: int) -> None:
         """Copy and use the examples part by part."""
         step = max(self._piece // tile_rows, 1) * tile_rows  # few examples are one piece
-        for begin, slot in zip(range(0, count, step), itertools.cycle(self._slots), strict=False):
+        for begin, buffer in zip(range(0, count, step), itertools.cycle(self._buffers), strict=False):
             part = slice(begin, min(begin + step, count))
-            self._fill(slot, 0, part if rows is None else rows[part])
-            slot.filled.wait(self._compute)
-            self._launch(slot, part, tile_rows, gathers=False)
-            slot.used.record(self._compute)
+            self._fill(buffer, 0, part if rows is None else rows[part])
+            buffer.filled.wait(self._compute)
+            self._launch(buffer, part, tile_rows, gathers=False)
+            buffer.used.record(self._compute)
 
-    def _launch(self, slot: _Memory, part: slice, tile_rows: int, *, gathers: bool) -> None:
-        """Sum the tiles of some examples, which are in the slot one after the other, or gathered by the order."""
+    def _launch(self, buffer: _Memory, part: slice, tile_rows: int, *, gathers: bool) -> None:
+        """Sum the tiles of some examples, which are in the buffer one after the other, or gathered by the order."""
         count = part.stop - part.start
         kernel = gradient_kernel(self._link, self._shape, gathers=gathers)
         kernel[-(-count // tile_rows), self._shape.threads, self._compute](
-            slot.examples,
-            slot.labels,
+            buffer.examples,
+            buffer.labels,
             self._order,
             self._params,
             self._partials,
@@ -142,8 +142,8 @@ class Buffers:
         self._order_staged[: len(rows)] = rows  # not in use: `totals` waits for the stream before it returns
         self._order[: len(rows)].copy_to_device(self._order_staged[: len(rows)], stream=self._compute)
 
-    def _fill(self, slot: _Memory, begin: int, rows: Any) -> None:
-        """Copy a piece of examples into a slot from row ``begin`` on, after the kernels that use it."""
+    def _fill(self, buffer: _Memory, begin: int, rows: Any) -> None:
+        """Copy a piece of examples into a buffer from row ``begin`` on, after the kernels that use it."""
         stage = next(self._stages)
         stage.used.synchronize()
         x, y = self._split.x[rows], self._split.y[rows]
@@ -154,15 +154,15 @@ class Buffers:
                 stage.labels[:size] = y
         except FloatingPointError:
             raise DataError("the data have values beyond float32, which a GPU computes in: use device CPU") from None
-        slot.used.wait(self._copy)
+        buffer.used.wait(self._copy)
         if self._shape.is_narrow:
             for j in range(self._shape.features):
-                slot.examples[j, begin:end].copy_to_device(stage.examples[j, :size], stream=self._copy)
+                buffer.examples[j, begin:end].copy_to_device(stage.examples[j, :size], stream=self._copy)
         else:
-            slot.examples[begin:end].copy_to_device(stage.examples[:size], stream=self._copy)
-        slot.labels[begin:end].copy_to_device(stage.labels[:size], stream=self._copy)
+            buffer.examples[begin:end].copy_to_device(stage.examples[:size], stream=self._copy)
+        buffer.labels[begin:end].copy_to_device(stage.labels[:size], stream=self._copy)
         stage.used.record(self._copy)
-        slot.filled.record(self._copy)
+        buffer.filled.record(self._copy)
 
 
 def piece_rows(shape: Shape, examples: int) -> int:

@@ -32,12 +32,12 @@ def load_dataset(config: DataConfig, *, seed: int = 0, index: int = 0, role: Rol
         config: The data set and this client's part of it.
         seed: The job's seed, for synthetic data.
         index: The client's index, for synthetic data without a partition.
-        role: A trainer reads its training examples now, an evaluator the held-out ones, a server none.
+        role: A trainer reads its training examples now, an evaluator the held-out ones, a model server none.
 
     Raises:
         DataError: The data set is unknown, or its files cannot be used.
     """
-    if role is Role.SERVER:  # most servers have no data
+    if role is Role.SERVER:  # most model servers have no data
         load = cache(partial(load_dataset, config, seed=seed, role=Role.EVALUATOR))
         return Dataset(train=lambda: load().train, test=lambda: load().test, count_classes=lambda: load().num_classes)
     source = _source(config, seed, index)

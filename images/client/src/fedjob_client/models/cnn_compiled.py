@@ -19,7 +19,7 @@ from fedjob_client.models import kernels
 from fedjob_client.models.cnn import Cnn, CnnParameters
 from fedjob_client.trainer import Array, Params
 
-SLOTS: Final = 8
+PARTS: Final = 8
 """Parts of a batch, and the largest number of threads that convolutions use."""
 CHUNK: Final = 2
 """Images that are convolved at a time; their patches fit into the second-level cache."""
@@ -121,7 +121,7 @@ class CompiledCnn(Cnn):
         side, _, first, second = params["w2"].shape
         sizes = Sizes(height, width, channels, side, first, second)
         batch = _Batch(sizes, count)
-        self._run(partial(self._forward, params, x, batch), _slots(count))
+        self._run(partial(self._forward, params, x, batch), _chunks(count))
         return batch.features, batch
 
     def _forward(self, params: Params, x: Array, batch: _Batch, chunks: list[slice]) -> None:
@@ -166,9 +166,9 @@ class CompiledCnn(Cnn):
         # The sums of the parts are added in order.
         flipped = np.ascontiguousarray(params["w2"][::-1, ::-1].transpose(0, 1, 3, 2))
         names = ("w1", "b1", "w2", "b2")
-        slots = _slots(len(x))
-        found = [{name: np.zeros_like(out[name]) for name in names} for _ in slots]
-        self._run(partial(self._backward, x, layers, flipped), slots, found)
+        parts = _chunks(len(x))
+        found = [{name: np.zeros_like(out[name]) for name in names} for _ in parts]
+        self._run(partial(self._backward, x, layers, flipped), parts, found)
         for name in names:
             out[name][...] = found[0][name]
             for own in found[1:]:
@@ -221,9 +221,9 @@ def _parts(count: int, parts: int) -> list[slice]:
     return [slice(begin, end) for begin, end in pairwise(ends) if begin < end]
 
 
-def _slots(count: int) -> list[list[slice]]:
+def _chunks(count: int) -> list[list[slice]]:
     """Return the chunks of each part of a batch."""
     return [
         [slice(begin, min(begin + CHUNK, part.stop)) for begin in range(part.start, part.stop, CHUNK)]
-        for part in _parts(count, SLOTS)
+        for part in _parts(count, PARTS)
     ]

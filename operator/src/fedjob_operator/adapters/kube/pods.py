@@ -401,7 +401,7 @@ class KubePods:
             if changed != spec:
                 await self.api.replace(DEPLOYMENTS, self.key.namespace, {**found, "spec": changed})
         except ApiError as error:
-            raise _call_error(f"cannot create the servers of job {job.metadata.name}", error) from error
+            raise _call_error(f"cannot create the model servers of job {job.metadata.name}", error) from error
 
     async def delete(self, action: DeletePod) -> None:
         """Delete exactly this pod, unless it is gone already."""
