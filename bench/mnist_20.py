@@ -26,7 +26,7 @@ from report import Check, Row, Section, write_json
 from fedjob_client.data.mnist import mnist
 from fedjob_client.data.partition import owners
 from fedjob_client.models.cnn import Cnn, CnnParameters
-from fedjob_operator.core.context import init_seed, training_seed
+from fedjob_operator.core.selection import init_seed, training_seed
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, RoundRecord
 from fedjob_protocol.config import DataConfig, PartitionConfig
 

@@ -10,7 +10,7 @@ from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import Action, OpenRound, StartTask
 from fedjob_operator.core.conditions import TERMINAL, TRANSITIONS
-from fedjob_operator.core.context import select
+from fedjob_operator.core.selection import select
 from fedjob_protocol.aggregator_api import RoundRecord
 
 SUSPENDED_SECONDS = 10.0

@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_operator.api.status import Clients
 from fedjob_operator.core.actions import CreatePod, DeletePod
-from fedjob_operator.core.context import select
+from fedjob_operator.core.selection import select
 from tests.support.builders import a_job, at, decided, of_type, only, seen, settled
 
 JOB = a_job().clients(4).having(minClients=2, joinWaitSeconds=10).policy(clientsPerRound=2, minReports=1)

@@ -3,8 +3,8 @@
 from fedjob_operator.api.status import Gpus
 from fedjob_operator.api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator.core.actions import CreatePod, DeletePod, OpenRound, WatchRound
-from fedjob_operator.core.context import select
 from fedjob_operator.core.observed import PodPhase, PodRole
+from fedjob_operator.core.selection import select
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import CLUSTER, a_job, at, decided, failure, of_type, only, pod, seen, settled

@@ -4,8 +4,9 @@ import pytest
 
 from fedjob_operator.api.types import ConditionType, IntentState, Phase
 from fedjob_operator.core.actions import OpenRound
-from fedjob_operator.core.context import Platform, permanent_reason, select
+from fedjob_operator.core.context import Platform, permanent_reason
 from fedjob_operator.core.rounds import retry_delay
+from fedjob_operator.core.selection import select
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import a_job, at, decided, failure, of_type, only, seen, settled

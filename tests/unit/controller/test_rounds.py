@@ -6,8 +6,8 @@ from fedjob_operator.api.resolve import weight_limit
 from fedjob_operator.api.spec import Strategy
 from fedjob_operator.api.types import ConditionType, IntentState, Phase, dump
 from fedjob_operator.core.actions import OpenRound, ReadState, ReportFailure, StartTask, WatchRound
-from fedjob_operator.core.context import init_seed, select, training_seed
 from fedjob_operator.core.observed import PodRole
+from fedjob_operator.core.selection import init_seed, select, training_seed
 from fedjob_protocol.aggregator_api import Judgement, StorageProblem, Weighting
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.reasons import Reason

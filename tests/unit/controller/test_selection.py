@@ -6,7 +6,7 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedjob_operator.core.context import init_seed, select, training_seed
+from fedjob_operator.core.selection import init_seed, select, training_seed
 
 SEEDS = st.integers(min_value=0, max_value=2**53)
 

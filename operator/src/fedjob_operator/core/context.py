@@ -1,7 +1,6 @@
 """The input that the parts of a decision share, and the result that each of them returns.
 
-The input includes the clients of a job, and its pods by role and index. Given the same available clients, participants
-and seeds do not depend on the process or the attempt, so the same manifest gives the same model whatever crashed.
+The input includes the clients of a job, and its pods by role and index.
 
 A pod on an unreachable node may keep running. A second client with the same index is harmless: attempts and terms keep
 the two apart, and both upload the same bytes. Two writers on one volume are not. So the successor of a client starts at
@@ -12,10 +11,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from hashlib import sha256
 from typing import Final, Self
 
-from fedjob_operator.api.resolve import clients_per_round, group_size, has_on_demand_pods, over_select
+from fedjob_operator.api.resolve import group_size, has_on_demand_pods
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.status import FederatedJobStatus, Images, LayoutEntry
@@ -125,59 +123,6 @@ def permanent_reason(failures: Sequence[FailedClient], *, participants: int, nee
     if not reasons or participants - reasons.total() >= needed:
         return None
     return reasons.most_common(1)[0][0]
-
-
-# Participants and seeds
-
-SEED_BITS = 63
-"""Seeds fit into a signed 64-bit integer."""
-
-
-def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[int], count: int) -> tuple[int, ...]:
-    """Return the participants of a round in ascending order: the first by SHA-256 of (seed, round, resample, index).
-
-    Removing a candidate does not change the order of the others, so the next in rank replaces a lost client.
-
-    Args:
-        seed: ``spec.seed``.
-        round_number: The round.
-        resample: Number of earlier selections for this round.
-        candidates: Client indices that are not lost.
-        count: Number of participants; all candidates are selected if there are fewer.
-    """
-    ranked = sorted(candidates, key=lambda index: _digest("select", seed, round_number, resample, index))
-    return tuple(sorted(ranked[:count]))
-
-
-def draw(context: "Context", *, round_number: int, resample: int) -> tuple[int, ...]:
-    """Return the participants of a round; for round 0 one ready client, which creates the initial model."""
-    spec, pods = context.spec, context.pods
-    excluded = pods.lost | pods.disconnected | pods.joining
-    candidates = [index for index in pods.wanted if index not in excluded]
-    if round_number == 0:
-        # Only clients with a pod can load an initial model from a volume or another job.
-        ready = sorted(pods.ready, key=lambda index: (pods.clients[index].relay is not None, index))
-        return tuple((ready or candidates)[:1])
-    count = clients_per_round(spec) + over_select(spec)
-    return select(seed=spec.seed, round_number=round_number, resample=resample, candidates=candidates, count=count)
-
-
-def training_seed(*, seed: int, round_number: int, index: int) -> int:
-    """Return the seed of a client's training in a round; the same in every attempt."""
-    return _seed("train", seed, round_number, index)
-
-
-def init_seed(*, seed: int) -> int:
-    """Return the seed of the initial model; the same for every client that creates it."""
-    return _seed("init", seed)
-
-
-def _digest(*parts: str | int) -> bytes:
-    return sha256("/".join(str(part) for part in parts).encode()).digest()
-
-
-def _seed(*parts: str | int) -> int:
-    return int.from_bytes(_digest(*parts)[:8], "big") >> (64 - SEED_BITS)
 
 
 # Pods

@@ -51,13 +51,13 @@ from fedjob_operator.core.context import (
     is_unreachable,
     leading_index,
     needs_evaluator,
-    select,
     take_inventory,
     uninformed,
     unreachable_at,
     wanted_clients,
 )
 from fedjob_operator.core.observed import END_OF_TIME, Observed, PodPhase, PodRole, PodView, after, earliest
+from fedjob_operator.core.selection import select
 from fedjob_protocol.aggregator_api import AggregatorState, FailedClient, RoundView
 from fedjob_protocol.client_api import Dismissal
 from fedjob_protocol.errors import backoff_seconds, shortened

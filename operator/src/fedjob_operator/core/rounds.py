@@ -31,17 +31,15 @@ from fedjob_operator.core.context import (
     client_indices,
     client_name,
     client_title,
-    draw,
-    init_seed,
     is_due,
     member_name,
     permanent_reason,
-    training_seed,
 )
 from fedjob_operator.core.evaluation import adopted, describe_divergence, evaluate, missing_objective, recovered
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
 from fedjob_operator.core.pods import with_overdue
+from fedjob_operator.core.selection import draw, init_seed, training_seed
 from fedjob_operator.core.startup import await_model_url, initial_model, model_origin
 from fedjob_protocol.aggregator_api import (
     AggregatorState,

@@ -1,0 +1,61 @@
+"""Select the participants of a round, and derive their seeds.
+
+Given the same available clients, participants and seeds do not depend on the process or the attempt, so the same
+manifest gives the same model whatever crashed.
+"""
+
+from collections.abc import Iterable
+from hashlib import sha256
+
+from fedjob_operator.api.resolve import clients_per_round, over_select
+from fedjob_operator.core.context import Context
+
+SEED_BITS = 63
+"""Seeds fit into a signed 64-bit integer."""
+
+
+def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[int], count: int) -> tuple[int, ...]:
+    """Return the participants of a round in ascending order: the first by SHA-256 of (seed, round, resample, index).
+
+    Removing a candidate does not change the order of the others, so the next in rank replaces a lost client.
+
+    Args:
+        seed: ``spec.seed``.
+        round_number: The round.
+        resample: Number of earlier selections for this round.
+        candidates: Client indices that are not lost.
+        count: Number of participants; all candidates are selected if there are fewer.
+    """
+    ranked = sorted(candidates, key=lambda index: _digest("select", seed, round_number, resample, index))
+    return tuple(sorted(ranked[:count]))
+
+
+def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ...]:
+    """Return the participants of a round; for round 0 one ready client, which creates the initial model."""
+    spec, pods = context.spec, context.pods
+    excluded = pods.lost | pods.disconnected | pods.joining
+    candidates = [index for index in pods.wanted if index not in excluded]
+    if round_number == 0:
+        # Only clients with a pod can load an initial model from a volume or another job.
+        ready = sorted(pods.ready, key=lambda index: (pods.clients[index].relay is not None, index))
+        return tuple((ready or candidates)[:1])
+    count = clients_per_round(spec) + over_select(spec)
+    return select(seed=spec.seed, round_number=round_number, resample=resample, candidates=candidates, count=count)
+
+
+def training_seed(*, seed: int, round_number: int, index: int) -> int:
+    """Return the seed of a client's training in a round; the same in every attempt."""
+    return _seed("train", seed, round_number, index)
+
+
+def init_seed(*, seed: int) -> int:
+    """Return the seed of the initial model; the same for every client that creates it."""
+    return _seed("init", seed)
+
+
+def _digest(*parts: str | int) -> bytes:
+    return sha256("/".join(str(part) for part in parts).encode()).digest()
+
+
+def _seed(*parts: str | int) -> int:
+    return int.from_bytes(_digest(*parts)[:8], "big") >> (64 - SEED_BITS)
