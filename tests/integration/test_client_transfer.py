@@ -142,3 +142,15 @@ async def test_a_false_model_length_uses_no_memory(transfer, length, message, re
             await transfer.load(ModelOrigin(model_url=f"{server.url}/model", max_model_bytes=length), seconds=SECONDS)
     assert raised.value.retryable is retryable
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss < 1.5 * before
+
+
+async def test_a_model_length_with_thousands_of_digits_is_refused(transfer):
+    async def behave(request: web.Request) -> web.Response:
+        request.transport.write(b"HTTP/1.1 200 OK\r\nContent-Length: %b\r\n\r\nhalf" % b"4".zfill(5000))
+        request.transport.close()
+        return web.Response()
+
+    async with an_aggregator() as server:
+        server.on_fetch.append(behave)
+        with pytest.raises(TransferError, match="without a valid Content-Length"):
+            await transfer.load(ModelOrigin(model_url=f"{server.url}/model"), seconds=SECONDS)

@@ -33,6 +33,10 @@ class Server(http.server.BaseHTTPRequestHandler):
         self._answer(201, {"client_url": "-", "registered": 1, "client": 0, "token": "its-own"})
 
     def do_PUT(self) -> None:
+        if self.path == "/update":  # keeps the update, and claims that it failed
+            self.server.kept.put(self.rfile.read(int(self.headers["Content-Length"])))  # type: ignore[attr-defined]
+            self._answer(400, {})
+            return
         response, requests, answers = self._read(), self.server.requests, self.server.answers  # type: ignore[attr-defined]
         if self.path.startswith("/v1/answers/"):
             answers.put((response["status"], response["body"]))
@@ -71,6 +75,7 @@ def serving() -> Iterator[http.server.ThreadingHTTPServer]:
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Server)
     server.asked, server.ended = threading.Event(), threading.Event()  # type: ignore[attr-defined]
     server.requests, server.answers, server.flood = queue.Queue(), queue.Queue(), []  # type: ignore[attr-defined]
+    server.kept = queue.Queue()  # type: ignore[attr-defined]
     thread = threading.Thread(target=server.serve_forever)
     thread.start()
     try:
@@ -197,7 +202,19 @@ def test_floods_of_requests_do_not_fill_its_memory(asked):
     server.flood = []
 
 
-def test_a_site_with_a_policy_takes_part_and_keeps_a_record(folder, tmp_path):
+def test_the_audit_log_has_an_update_that_the_server_claims_to_refuse(folder, tmp_path):
+    options = ("--data", f"patients={folder / 'patients.csv'}", "--state-dir", str(tmp_path / "state"))
+    with serving() as server, hand_started(tmp_path, url := f"http://127.0.0.1:{server.server_port}", 1, *options):
+        assert call(server, "PUT", "/v1/job", a_job())[0] == 200
+        urls = {"uploadUrl": f"{url}/update", "failureUrl": f"{url}/failure"}
+        destination = {"term": 1, "attempt": 1, "bootId": "boot", "deadlineSeconds": 60, **urls}
+        assert call(server, "POST", "/v1/init", {"jobUid": "uid", "seed": 1, "destination": destination})[0] < 300
+        update = server.kept.get(timeout=60)
+    lines = [json.loads(line) for line in (tmp_path / "state" / "audit.jsonl").read_text().splitlines()]
+    assert ("init", len(update)) in [(line["task"], line["sent_bytes"]) for line in lines]
+
+
+def test_a_site_with_a_policy_takes_part_and_keeps_an_audit_log(folder, tmp_path):
     policy = {
         "data": {"patients": {"path": str(folder / "patients.csv"), "label": "outcome"}},
         "trainers": ["builtin:softmax"],

@@ -124,15 +124,15 @@ class TaskRunner:
                     self._base = await self._transfer.load(task.posted.origin, seconds=seconds)
                 case TaskState.UPLOADING:
                     assert self._update is not None  # trained
+                    self._note(kind, task.round, None, self._update.size)  # first: a server may keep what it refuses
                     await self._transfer.upload(target, self._update, seconds=seconds)
-                    self._note(kind, task.round, None, self._update.size)
                 case _:
                     assert task.reason is not None  # failed
+                    is_refused = task.reason is Reason.REFUSED_BY_SITE
+                    self._note(kind, task.round, task.message if is_refused else None, 0)
                     await self._transfer.report_failure(
                         target, task.reason, task.message or "", traceback=task.traceback, seconds=seconds
                     )
-                    is_refused = task.reason is Reason.REFUSED_BY_SITE
-                    self._note(kind, task.round, task.message if is_refused else None, 0)
             return task_machine.Done()
         except TransferError as error:
             return task_machine.TransferFailed(

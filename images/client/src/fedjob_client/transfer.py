@@ -385,9 +385,10 @@ def _payload(body: EncodedUpdate, limit: asyncio.Timeout) -> UpdatePayload | byt
 
 
 async def _read_model(response: aiohttp.ClientResponse, model: ModelOrigin, most: int) -> tuple[memoryview, str]:
-    length = response.content_length
-    if length is None:
-        raise TransferError(f"{model.model_url} answers without a Content-Length", retryable=False)
+    declared = response.headers.get("Content-Length", "")
+    if not re.fullmatch("[0-9]{1,20}", declared):
+        raise TransferError(f"{model.model_url} answers without a valid Content-Length", retryable=False)
+    length = int(declared)
     has = f"{model.model_url} has {length} bytes"
     if length > most:
         raise TransferError(f"{has}, the limit is {most}", retryable=False, code=ErrorCode.TOO_LARGE)
