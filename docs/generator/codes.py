@@ -13,7 +13,7 @@ def reasons() -> str:
         "`status.reason` and the conditions of a job have the reason for its phase. The round log has the reason "
         "why a participant failed. There are no other reasons. `fedjob describe NAME` shows what to do for a job. A"
         " job that waits continues by itself once the cause is gone. To change its images or templates, stop it "
-        "first.",
+        "first. For a job on your machine, `NAME` is the folder of its run.",
         table(("reason", "meaning", "what to do"), rows),
     )
 

@@ -21,7 +21,7 @@ def strategies() -> str:
     return page(
         "Strategies",
         "`spec.strategy` selects how the updates of a round are combined into the next model, and "
-        "`spec.strategy.parameters` has its parameters. Unknown parameters are refused. "
+        "`spec.strategy.parameters` has its parameters. Built-in strategies refuse unknown ones. "
         "[Concepts](../concepts.md#strategies) explains the strategies and when to use them.",
         table(("strategy", "description", "parameters and their defaults"), rows),
         f"By default, `select` is the number of updates minus `byzantine`. Krum and MultiKrum need at least "

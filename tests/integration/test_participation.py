@@ -70,7 +70,7 @@ def test_exhausted_attempts_end_a_job_configured_to_fail(tmp_path: Path):
         assert run.finish() == 1, run.output
     status = run.folder.status()
     assert (status.phase, status.reason, status.rounds.committed) == ("Failed", "QuorumLost", 0)
-    assert "round 1, attempt 2: 0 of 2 needed reports" in (status.message or "")
+    assert "round 1, attempt 2: 0 reported, 2 needed" in (status.message or "")
 
 
 def test_exhausted_attempts_do_not_end_a_job_configured_to_wait(tmp_path: Path):

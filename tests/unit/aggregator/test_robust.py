@@ -373,6 +373,22 @@ async def test_a_strategy_that_breaks_its_contract_harms_no_model_and_is_reporte
         assert (await api.get("/v1/state"))["committed"]["round"] == 0
 
 
+async def test_a_strategy_that_assigns_to_its_state_fails_instead_of_losing_the_value(tmp_path, monkeypatch):
+    class Forgetful(Hoarder):
+        def change(self, mean, state):
+            state["average"] = mean
+            return mean
+
+    monkeypatch.setattr(EntryPoint, "load", lambda _: Forgetful)
+    async with running(tmp_path) as api:
+        await api.initialise(MODEL)
+        await api.open(1, strategy={"name": "Hoarder", "parameters": {"names": []}}, clients=1)
+        await api.upload(1, 0, encode(deltas()[0]))
+        view = await api.wait(1)
+        assert view["state"] == "Abandoned"
+        assert "strategy Forgetful raised TypeError" in view["failed"][0]["message"]
+
+
 async def test_judgements_of_unknown_updates_end_the_attempt(tmp_path, monkeypatch):
     class Odd(Broken):
         def review(self, distances):

@@ -77,7 +77,7 @@ def test_limits_and_reports(policy):
     [
         ("trainer: [builtin:mlp]", "trainer is not known; known: data, .*trainers"),
         ("limits: {maxModelBytes: 1 GB}", "limits.maxModelBytes: .* a size such as 64Mi"),
-        ("trainers: [builtin:logistik]", "builtin:logistik is not known; built in are .*logistic"),
+        ("trainers: [builtin:logistik]", "builtin:logistik is not known; available: .*logistic"),
         ("data: {patients: {name: csv, lable: hba1c}}", "data.patients: lable is not known"),
         ("data: {patients: {path: gone.csv}}", "there is no file or folder .*gone.csv"),
         ("data: [", "cannot be read"),

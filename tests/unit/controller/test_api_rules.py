@@ -145,7 +145,7 @@ def test_a_custom_strategy_requires_an_aggregator_image_in_the_manifest():
 
 # Settings that `fedjob run` rejects or ignores
 
-NO_DATA_SET = f'"x" is not built in; built in are {", ".join(sorted(DATA_SETS))}'
+NO_DATA_SET = f'"x" is not built in; available: {", ".join(sorted(DATA_SETS))}'
 
 
 def refused(**fields):
@@ -170,7 +170,7 @@ def group(**fields):
         (
             {"strategy": {"name": "fedavg"}},
             (
-                'spec.strategy.name: "fedavg" is not built in; did you mean "FedAvg"?; built in are '
+                'spec.strategy.name: "fedavg" is not built in; did you mean "FedAvg"?; available: '
                 f"{', '.join(STRATEGIES)}"
             ),
         ),

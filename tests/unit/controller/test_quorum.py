@@ -37,7 +37,7 @@ def test_an_abandoned_attempt_is_resampled():
 def test_after_the_last_attempt_the_job_waits_with_a_reason_and_then_resamples():
     waiting, decision = settled(in_round(failed_attempts=2), abandoned(attempt=3), now=at(100))
     assert (waiting.status.phase, waiting.status.reason) == (Phase.WAITING_FOR_CLIENTS, Reason.QUORUM_LOST)
-    assert "round 1, attempt 3: 1 of 2 needed reports" in waiting.status.message
+    assert "round 1, attempt 3: 1 reported, 2 needed" in waiting.status.message
     assert "client 3: DeadlineExceeded: no verified update within 60 s" in waiting.status.message
     assert (decision.wake_at, of_type(decision, OpenRound)) == (at(105), [])
     early, _ = settled(waiting, abandoned(attempt=3), now=at(104))
@@ -91,7 +91,7 @@ def test_a_round_whose_participants_are_away_is_provisioning_with_min_clients_th
 def test_the_job_fails_instead_of_waiting_if_configured():
     job, _ = settled(in_round(failed_attempts=2, onQuorumLoss="Fail"), abandoned(attempt=3))
     assert (job.status.phase, job.status.reason) == (Phase.FAILED, Reason.QUORUM_LOST)
-    assert "1 of 2 needed reports" in job.status.message
+    assert "1 reported, 2 needed" in job.status.message
 
 
 def test_a_trainer_that_raises_is_called_again_later_in_the_same_round():

@@ -120,7 +120,7 @@ def read_site(file: Path) -> Site:
         raise SettingsError(f"{file} cannot be read: {' '.join(str(error).split())}") from error
     unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in MODELS]
     if unknown:
-        raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; built in are {', '.join(MODELS)}")
+        raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(MODELS)}")
     data = {name: _resolved(name, entry, file) for name, entry in site.data.items()}
     return site.model_copy(update={"data": data})
 
@@ -251,7 +251,7 @@ Note: TypeAlias = Callable[[TaskKind, int | None, str | None, int], object]
 
 
 class Entry(BaseModel):
-    """A line of the audit log: a request of the server, and the data that it received."""
+    """A line of the audit log: a request of the server, and the data that were sent for it."""
 
     at: datetime
     server: str
@@ -261,7 +261,7 @@ class Entry(BaseModel):
     refused: str | None = None
     """The rule, if the task was not allowed."""
     sent_bytes: int = 0
-    """Bytes of the update or of the metrics that the server received."""
+    """Bytes of the update or of the metrics that the server may have received."""
 
 
 class AuditLog:

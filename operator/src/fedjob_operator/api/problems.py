@@ -89,7 +89,7 @@ def suggestion(name: str, known: Iterable[str]) -> str:
 def not_built_in(path: str, name: str, known: Collection[str]) -> Problem:
     """Return the problem of a name that is not built in."""
     near = suggestion(name, known)
-    return Problem(path, f'"{name}" is not built in{near}; built in are {", ".join(sorted(known))}')
+    return Problem(path, f'"{name}" is not built in{near}; available: {", ".join(sorted(known))}')
 
 
 def nearest(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str | None:

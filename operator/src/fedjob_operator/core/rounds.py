@@ -404,7 +404,7 @@ def _after_failure(context: Context, current: CurrentRound, why: str, *, view: R
     status, policy = context.status, context.spec.round_policy
     count, needed = status.failed_attempts + 1, _needed_reports(context, current.number)
     got, failures = (len(view.reported), view.failed) if view else (0, [])
-    message = f"round {current.number}, attempt {current.attempt}: {got} of {needed} needed reports"
+    message = f"round {current.number}, attempt {current.attempt}: {got} reported, {needed} needed"
     message = f"{message}; {why}" if why else f"{message} at the deadline"
     raised = next((Reason(failure.reason) for failure in failures if failure.reason in RAISED), None)
     if raised and current.repeats + 1 < policy.max_attempts:

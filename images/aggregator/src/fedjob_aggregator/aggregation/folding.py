@@ -17,6 +17,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import groupby, product
+from types import MappingProxyType
 from typing import IO, Any, Final, TypeAlias
 
 import numpy as np
@@ -214,7 +215,7 @@ class Folding:
             def change(begin: int, count: int) -> Floats:
                 state = {name: stored.read(name, begin, count) for name in strategy.initial_state} if stored else {}
                 with named(strategy):
-                    result = strategy.change(mean(begin, count), state)
+                    result = strategy.change(mean(begin, count), MappingProxyType(state))
                 return checked(result, count, strategy)
 
             yield from next_data(self._store, base, change, BLOCK_ELEMENTS)
