@@ -19,7 +19,7 @@ def test_only_the_last_jobs_keep_their_layers(tmp_path):
         os.utime(folder, (number, number))
     (tmp_path / "audit.jsonl").touch()
     forget_old_jobs(tmp_path)
-    assert sorted(path.name for path in tmp_path.iterdir()) == ["job-2", "job-3", "job-4", "audit.jsonl"]
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["audit.jsonl", "job-2", "job-3", "job-4"]
 
 
 class Adder:
