@@ -385,7 +385,7 @@ def _payload(body: EncodedUpdate, limit: asyncio.Timeout) -> UpdatePayload | byt
 
 
 async def _read_model(response: aiohttp.ClientResponse, model: ModelOrigin, most: int) -> tuple[memoryview, str]:
-    declared = response.headers.get("Content-Length", "")
+    declared = response.headers.get("Content-Length", "").strip()
     if not re.fullmatch("[0-9]{1,20}", declared):
         raise TransferError(f"{model.model_url} answers without a valid Content-Length", retryable=False)
     length = int(declared)
