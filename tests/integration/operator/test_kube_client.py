@@ -263,6 +263,25 @@ async def test_concurrent_requests_are_limited(tmp_path):
         assert most == 3
 
 
+async def test_waiting_for_other_requests_does_not_count_towards_the_time_limit(tmp_path):
+    async def slow(_):
+        await asyncio.sleep(clients.DEADLINE_SECONDS / 20)
+        return web.json_response(FINE[1])
+
+    async with connected(tmp_path, at_once=1) as (api, client):
+        api.answer("GET", POD, slow)
+        answers = await asyncio.gather(*(client.get(PODS, "lab", "p") for _ in range(25)), return_exceptions=True)
+        assert answers == [FINE[1]] * 25
+        assert len(api.requests) == 25
+
+
+async def test_a_request_lets_others_pass_while_it_pauses(tmp_path):
+    async with connected(tmp_path, at_once=1) as (api, client):
+        api.answer("GET", POD, (429, {}, {"Retry-After": "1"}), FINE)
+        await asyncio.gather(client.get(PODS, "lab", "p"), client.get(PODS, "lab", "other"))
+        assert [path.rpartition("/")[2] for _, path, *_ in api.requests] == ["p", "other", "p"]
+
+
 async def test_names_cannot_change_the_request_path(tmp_path):
     async with connected(tmp_path) as (api, client):
         assert await client.get(PODS, "lab", "p?x=1#y") is None

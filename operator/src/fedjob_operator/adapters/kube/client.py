@@ -101,7 +101,10 @@ async def log_in(kubeconfig: str | None, context: str | None) -> Login:
 
 
 DEADLINE_SECONDS: Final = 15.0
-"""Time limit of a request, including all retries."""
+"""Time limit of a request, including all retries, but not its wait for other requests.
+
+With that wait, a long queue would send every request just before its limit, cancel it, and never get shorter.
+"""
 CONNECT_SECONDS: Final = 3.0
 TRY_SECONDS: Final = 10.0
 FIRST_PAUSE_SECONDS: Final = 0.1
@@ -125,7 +128,7 @@ class KubeClient:
     def __init__(self, login: Login, *, at_once: int = 20) -> None:
         self._login = login
         self._client = ApiClient(login.configuration)
-        self._slots = asyncio.Semaphore(at_once)
+        self._in_flight = asyncio.Semaphore(at_once)
 
     async def close(self) -> None:
         """Close the connections."""
@@ -204,14 +207,16 @@ class KubeClient:
         wanted = {key: value for key, value in query.items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
         loop, failures = asyncio.get_running_loop(), 0
-        deadline, problem = loop.time() + DEADLINE_SECONDS, "no answer"
+        left, problem = DEADLINE_SECONDS, "no answer"
         while True:
             try:
-                async with asyncio.timeout_at(deadline):
-                    status, headers, answer = await self._send(verb, url, body)
-                    if status == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
-                        await self._login.renew()
+                async with self._in_flight:
+                    deadline = loop.time() + left
+                    async with asyncio.timeout(min(left, TRY_SECONDS)):
                         status, headers, answer = await self._send(verb, url, body)
+                        if status == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
+                            await self._login.renew()
+                            status, headers, answer = await self._send(verb, url, body)
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
                 metrics.REQUESTS.labels(verb, "none").inc()
                 # A timeout has no message, so report the previous failure.
@@ -225,7 +230,8 @@ class KubeClient:
             failures += 1
             pause = backoff_seconds(failures, FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS) * random.uniform(0.5, 1.0)  # noqa: S311 - jitter
             pause = max(pause, _retry_after(headers))
-            if loop.time() + pause >= deadline:
+            left = deadline - loop.time() - pause
+            if left <= 0:
                 raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
             await asyncio.sleep(pause)
 
@@ -235,14 +241,13 @@ class KubeClient:
         headers |= await self._login.authorization()
         # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
-        async with self._slots, asyncio.timeout(TRY_SECONDS):
-            response = await self._client.call_api(
-                METHODS[verb], url, header_params=headers, body=body, _request_timeout=timeout
-            )
-            try:
-                raw = await response.read()  # type: ignore[no-untyped-call] # as above
-            finally:
-                response.response.close()  # after a complete body the connection is in the pool already
+        response = await self._client.call_api(
+            METHODS[verb], url, header_params=headers, body=body, _request_timeout=timeout
+        )
+        try:
+            raw = await response.read()  # type: ignore[no-untyped-call] # as above
+        finally:
+            response.response.close()  # after a complete body the connection is in the pool already
         metrics.REQUESTS.labels(verb, str(response.status)).inc()
         return response.status, response.headers, _document(raw)
 
