@@ -310,6 +310,19 @@ def test_a_session_continues_after_the_server_was_killed_and_the_next_continues_
     assert [record.digest for record in records[: len(before)]] == [record.digest for record in before]
 
 
+def test_a_resumed_session_predicts_with_the_model_of_the_session_before(tmp_path: Path):
+    port, picture = free_port(), picture_of_a_seven(tmp_path)
+    with serving(tmp_path / "served", port=port) as server, registered(tmp_path, server.url, 1):
+        server.train_a_round()
+        before = predict(server.url, picture)
+        assert server.train(rounds=10_000)[0] == 202
+        wait_until(lambda: server.session(2).committed() >= 2, "round 2")
+        server.kill()
+        with serving(tmp_path / "served", port=port) as again:
+            wait_until(lambda: predict(again.url, picture).keys() == before.keys(), "a prediction")
+            assert predict(again.url, picture) == before
+
+
 def test_get_requests_and_pages_of_other_sites_start_no_training(server_of_one: Server):
     server = server_of_one
     status, page = server.get("/training")

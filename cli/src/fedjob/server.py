@@ -285,7 +285,7 @@ class SessionServer:
         with self._programs:
             if self._history and self._history[-1].ended is None:
                 say(f"resuming session {len(self._history)}")
-                await asyncio.gather(self._train(), self._load_model())  # until it has finished, the last one predicts
+                await asyncio.gather(self._train(), self._load_model(self._history[:-1]))
             while True:
                 await self._wait_for_request()
                 await self._train()
@@ -346,7 +346,7 @@ class SessionServer:
         Before that, load the last model, so that an idle server can predict.
         """
         await self._report()
-        await self._load_model()
+        await self._load_model(self._history)
         self._state = SessionState.IDLE
         while True:
             instruction = await self._report(wait=WAIT_SECONDS)
@@ -368,7 +368,7 @@ class SessionServer:
             say(f"cannot start session {len(self._history) + 1}: {self._refused}", stream=sys.stderr)
 
     def _create(self, wanted: TrainingRequest, *, clients: int) -> None:
-        number, last = len(self._history) + 1, self._last_model()
+        number, last = len(self._history) + 1, self._last_model(self._history)
         model = None if last is None else last[1]
         places = max(clients, self._options.places, self._options.min_clients)
         job = session_job(self._template, wanted, places=places, model=None if wanted.new_model else model)
@@ -384,18 +384,18 @@ class SessionServer:
             f"{summary.epochs} epochs, batches of {summary.batch_size}"
         )
 
-    def _last_model(self) -> tuple[FederatedJob, Path] | None:
-        """Return the newest session with a model, and the checkpoint that it ended with."""
-        for summary in reversed(self._history):
+    def _last_model(self, sessions: list[SessionSummary]) -> tuple[FederatedJob, Path] | None:
+        """Return the newest of these sessions with a model, and the checkpoint that it ended with."""
+        for summary in reversed(sessions):
             folder = self._session(summary.number)
             job = folder.load()
             if job.status.model is not None and job.status.model.path is not None:
                 return job, (folder.path / leader_folder(job) / job.status.model.path).resolve()
         return None
 
-    async def _load_model(self) -> None:
-        """Start a program that predicts with the last model, and stop the previous one."""
-        if (last := self._last_model()) is None:
+    async def _load_model(self, finished: list[SessionSummary]) -> None:
+        """Start a program that predicts with the last model of the finished sessions, and stop the previous one."""
+        if (last := self._last_model(finished)) is None:
             return
         job, file = last
         digest, home = job.status.model.digest if job.status.model else "", self._settings.trainer_path
