@@ -335,7 +335,7 @@ class JobDriver:
             programs=shared.programs(self._pods),
             clock=clock,
             on_change=self._changed,
-            on_pass=_count_pass,
+            on_pass=metrics.PASS_DURATIONS.observe,
             platform=shared.platform,
             others_lack_room=lambda: bool(shared.without_room),
         )
@@ -375,11 +375,6 @@ class JobDriver:
             self._log_fields["round"] = job.status.current_round.number
         metrics.ROUNDS.inc(max(job.status.rounds.committed - before.rounds.committed, 0))
         self._shared.on_change(job, before)
-
-
-def _count_pass(seconds: float) -> None:
-    metrics.PASSES.inc()
-    metrics.PASS_DURATIONS.observe(seconds)
 
 
 FIRST_BACKOFF_SECONDS: Final = 1.0

@@ -163,8 +163,7 @@ class Observations:
 
     def _learn_replaced(self, clients: list[ClientReplacements]) -> None:
         requested = {entry.client: entry.generation for entry in clients}
-        if requested.items() - self._seen.replaced.items():
-            self.update(replaced={**self._seen.replaced, **requested})
+        self.update(replaced={**self._seen.replaced, **requested})
 
     def _learn_members(self, listed: tuple[Member, ...]) -> None:
         members = {member.client: member for member in listed}

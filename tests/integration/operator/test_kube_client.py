@@ -122,16 +122,16 @@ async def test_a_list_is_fetched_in_pages(tmp_path):
         assert "continue=next" in api.requests[1][1]
 
 
-async def test_an_expired_list_restarts(tmp_path):
+async def test_an_expired_list_fails_instead_of_returning_a_part(tmp_path):
     async with connected(tmp_path) as (api, client):
         api.answer(
             "GET",
             "/api/v1/pods",
             (200, {"metadata": {"continue": "next"}, "items": [{"n": 1}]}, {}),
             status(410, "Expired"),
-            (200, {"metadata": {}, "items": [{"n": 1}, {"n": 2}]}, {}),
         )
-        assert [item["n"] for item in await client.list(PODS, None)] == [1, 2]
+        with pytest.raises(ApiRefusedError):
+            await client.list(PODS, None)
 
 
 async def test_no_more_is_fetched_than_requested(tmp_path):

@@ -24,7 +24,6 @@ MAX_JOB_METRICS: Final = 10
 PASS_BUCKETS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 COUNTERS: Final = CollectorRegistry()
-PASSES: Final = Counter("fedjob_passes", "Reconciliations.", registry=COUNTERS)
 PASS_DURATIONS: Final = Histogram(
     "fedjob_pass_seconds",
     "Duration of a reconciliation in seconds, including the status write.",

@@ -62,7 +62,7 @@ async def test_a_job_creates_and_reports_its_pods(world):
     assert (Phase.PENDING, Phase.STARTING) in world.transitions
     written = world.figure("fedjob_status_writes_total", result="written")
     assert written == world.api.counts["patch", "federatedjobs"]
-    assert world.figure("fedjob_passes_total") >= world.figure("fedjob_pass_seconds_count") > 0
+    assert world.figure("fedjob_pass_seconds_count") >= written > 0
 
 
 @in_virtual_time

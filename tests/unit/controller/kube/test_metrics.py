@@ -86,7 +86,7 @@ def test_the_page_is_served_until_shutdown(metrics):
     stop = metrics.serve("127.0.0.1", port)
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     connection.request("GET", "/metrics")
-    assert b"fedjob_passes_total" in connection.getresponse().read()
+    assert b"fedjob_pass_seconds_count" in connection.getresponse().read()
     connection.close()
     stop()
     with pytest.raises(ConnectionRefusedError):

@@ -101,9 +101,9 @@ async def log_in(kubeconfig: str | None, context: str | None) -> Login:
 
 
 DEADLINE_SECONDS: Final = 15.0
-"""Time limit of a request, including all retries, but not its wait for other requests.
+"""Time limit of a request, including all retries, but not the time that it is queued.
 
-With that wait, a long queue would send every request just before its limit, cancel it, and never get shorter.
+Otherwise a long queue would send every request just before its limit, cancel it, and never get shorter.
 """
 CONNECT_SECONDS: Final = 3.0
 TRY_SECONDS: Final = 10.0
@@ -151,13 +151,7 @@ class KubeClient:
         proceed = ""
         while True:
             query = {"limit": str(limit or PAGE), "labelSelector": labels, "fieldSelector": fields, "continue": proceed}
-            try:
-                answer = await self._request("list", kind.path(namespace), query)
-            except ApiRefusedError as error:
-                if error.status == 410 and proceed:  # the list has expired: start over
-                    found, proceed = [], ""
-                    continue
-                raise
+            answer = await self._request("list", kind.path(namespace), query)
             found += entries(answer.get("items"))
             proceed = text(meta(answer).get("continue"))
             if not proceed or limit is not None:
