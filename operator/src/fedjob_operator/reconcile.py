@@ -9,7 +9,7 @@ import contextlib
 import logging
 import random
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
@@ -214,6 +214,7 @@ ORIGIN_SECONDS = 2.0
 """Interval between searches for another job's checkpoint."""
 SEEN_SECONDS = 1.0
 """Time for a created or deleted pod to show up, during which the action is not repeated."""
+CREATIONS_AT_ONCE = 8
 
 
 @dataclass(eq=False)
@@ -230,12 +231,15 @@ class Performer:
         self._tasks: dict[str, asyncio.Task[None]] = {}
         """By key; each ends when the action may be repeated."""
         self._failures: dict[str, int] = {}
+        self._wanted: dict[str, Action] = {}
+        self._creating = asyncio.Semaphore(CREATIONS_AT_ONCE)
 
-    def start(self, job: FederatedJob, action: Action) -> None:
-        """Start an action, unless it is running or held back."""
-        key = action.key
-        if key not in self._tasks:
-            self._tasks[key] = asyncio.get_running_loop().create_task(self._run(job, action), name=key)
+    def start(self, job: FederatedJob, wanted: Iterable[Action]) -> None:
+        """Start the actions of a decision, except those that are running or held back."""
+        self._wanted = {action.key: action for action in wanted}
+        for key, action in self._wanted.items():
+            if key not in self._tasks:
+                self._tasks[key] = asyncio.get_running_loop().create_task(self._run(job, action), name=key)
 
     async def close(self) -> None:
         """Cancel all actions and wait until they have ended.
@@ -253,7 +257,7 @@ class Performer:
     async def _run(self, job: FederatedJob, action: Action) -> None:
         key = action.key
         try:
-            answer = await self.perform(job, action)
+            answer = await (self._create if isinstance(action, actions.CreatePod) else self.perform)(job, action)
             self.observations.learn(action, answer)
         except CallError as error:
             seconds = self._fail(action, error.code, str(error))
@@ -271,6 +275,11 @@ class Performer:
         # An accepted task changes nothing until the round ends.
         if seconds or not isinstance(action, actions.StartTask):
             self.wake()
+
+    async def _create(self, job: FederatedJob, action: Action) -> Answer:
+        """Create a pod when it is its turn, unless the newest decision no longer wants it."""
+        async with self._creating:
+            return await self.perform(job, action) if action.key in self._wanted else None
 
     def _fail(self, action: Action, code: str | None, message: str) -> float:
         """Record a failure; return how long not to repeat the action."""
@@ -425,8 +434,7 @@ class Reconciler:
             started, now = loop.time(), self.clock()
             seen = self._observations.look(self.pods.pods(), others_lack_room=self.others_lack_room())
             decision = decide(job, seen, now, platform=self.platform)
-            for action in decision.actions:
-                self._performer.start(job, action)
+            self._performer.start(job, decision.actions)
             held_back = self._held_back(job.status, decision.status)
             if decision.status != job.status and held_back <= 0.0:
                 try:

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from fedjob_operator.adapters.kube import client as clients
 from fedjob_operator.adapters.kube.client import KubeClient, LoginError, log_in
-from fedjob_operator.adapters.kube.documents import JOBS, LEASES, PODS, ApiRefusedError, ApiUnavailableError
+from fedjob_operator.adapters.kube.documents import JOBS, LEASES, PODS, SERVICES, ApiRefusedError, ApiUnavailableError
 from fedjob_operator.adapters.metrics import REQUESTS
 from tests.integration.operator.http_api import HttpApi, kubeconfig, serving
 
@@ -280,6 +280,25 @@ async def test_a_request_lets_others_pass_while_it_pauses(tmp_path):
         api.answer("GET", POD, (429, {}, {"Retry-After": "1"}), FINE)
         await asyncio.gather(client.get(PODS, "lab", "p"), client.get(PODS, "lab", "other"))
         assert [path.rpartition("/")[2] for _, path, *_ in api.requests] == ["p", "other", "p"]
+
+
+async def test_hanging_requests_do_not_block_other_namespaces_kinds_or_verbs(tmp_path):
+    async def hang(_):
+        await asyncio.Event().wait()
+
+    async with connected(tmp_path) as (api, client):
+        api.answer("POST", "/api/v1/namespaces/lab/pods", hang)
+        for path in ("/api/v1/namespaces/other/pods", "/api/v1/namespaces/lab/services"):
+            api.answer("POST", path, FINE)
+        hanging = [asyncio.create_task(client.create(PODS, "lab", {})) for _ in range(100)]
+        await asyncio.sleep(0)
+        await client.create(PODS, "other", {})
+        await client.create(SERVICES, "lab", {})
+        await client.get(PODS, "lab", "p")
+        assert not any(task.done() for task in hanging)
+        for task in hanging:
+            task.cancel()
+        await asyncio.wait(hanging)
 
 
 async def test_names_cannot_change_the_request_path(tmp_path):

@@ -7,6 +7,7 @@ from fedjob_operator.core.actions import CreatePod, DeletePod, OpenRound, ReadSt
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import CallError
 from fedjob_operator.reconcile import (
+    CREATIONS_AT_ONCE,
     FIRST_DELAY_SECONDS,
     MAX_DELAY_SECONDS,
     SEEN_SECONDS,
@@ -40,7 +41,7 @@ class Stage:
         self.woken.set()
 
     async def start(self, action=READ):
-        self.performer.start(JOB, action)
+        self.performer.start(JOB, [action])
         await settle()
 
 
@@ -180,3 +181,21 @@ async def test_failed_pod_creation_is_retried_with_backoff():
     failure = stage.observations.look(PODS).failures[action.key]
     assert (failure.code, failure.message) == ("QuotaExceeded", "exceeded quota")
     await stage.performer.close()
+
+
+@in_virtual_time
+async def test_queued_pods_are_only_created_while_they_are_wanted():
+    """A job that is suspended while its pods are created slowly does not get all of them first."""
+    created = []
+
+    async def slowly(_, action):
+        created.append(action)
+        await asyncio.sleep(3)
+
+    performer = Performer(slowly, Observations(), lambda: None, now)
+    wanted = [CreatePod(role=PodRole.CLIENT, index=index, ordinal=0) for index in range(300)]
+    performer.start(JOB, wanted)
+    await asyncio.sleep(4)
+    performer.start(JOB, wanted[-1:])
+    await asyncio.sleep(600)
+    assert created == [*wanted[: 2 * CREATIONS_AT_ONCE], wanted[-1]]

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote, urlencode
+from weakref import WeakValueDictionary
 
 import aiohttp
 from kubernetes.aio.client.api_client import ApiClient
@@ -110,10 +111,13 @@ TRY_SECONDS: Final = 10.0
 FIRST_PAUSE_SECONDS: Final = 0.1
 MAX_PAUSE_SECONDS: Final = 2.0
 PAGE: Final = 500
+FLOW_LIMIT: Final = 8
+"""Requests at once with the same verb, kind and namespace: a hanging admission webhook must not block all others."""
 METHODS: Final = {"get": "GET", "list": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
 """HTTP methods by verb, as in RBAC."""
 
-Body = Document | list[Document]
+Query = Mapping[str, str] | None
+Body = Document | list[Document] | None
 Response = tuple[int, Mapping[str, str], Document]
 """Status, headers and body; status 0 is no answer."""
 
@@ -129,6 +133,7 @@ class KubeClient:
         self._login = login
         self._client = ApiClient(login.configuration)
         self._in_flight = asyncio.Semaphore(at_once)
+        self._flows = WeakValueDictionary[tuple[str, Kind, str | None], asyncio.Semaphore]()
 
     async def close(self) -> None:
         """Close the connections."""
@@ -137,7 +142,7 @@ class KubeClient:
     async def get(self, kind: Kind, namespace: str, name: str) -> Document | None:
         """Return an object, or ``None`` if it does not exist."""
         try:
-            return await self._request("get", kind.path(namespace, name), {})
+            return await self._request("get", kind, namespace, name)
         except ApiRefusedError as error:
             if error.is_absent:
                 return None
@@ -151,7 +156,7 @@ class KubeClient:
         proceed = ""
         while True:
             query = {"limit": str(limit or PAGE), "labelSelector": labels, "fieldSelector": fields, "continue": proceed}
-            answer = await self._request("list", kind.path(namespace), query)
+            answer = await self._request("list", kind, namespace, query=query)
             found += entries(answer.get("items"))
             proceed = text(meta(answer).get("continue"))
             if not proceed or limit is not None:
@@ -160,11 +165,11 @@ class KubeClient:
     async def create(self, kind: Kind, namespace: str, document: Document, *, dry_run: bool = False) -> Document:
         """Create an object and return it; a dry run only validates it, and refuses unknown fields."""
         query = {"dryRun": "All", "fieldValidation": "Strict"} if dry_run else {}
-        return await self._request("create", kind.path(namespace), query, document)
+        return await self._request("create", kind, namespace, query=query, body=document)
 
     async def replace(self, kind: Kind, namespace: str, document: Document) -> Document:
         """Replace the version of an object that the document names; return the new version."""
-        return await self._request("update", kind.path(namespace, name_of(document)), {}, document)
+        return await self._request("update", kind, namespace, name_of(document), body=document)
 
     async def replace_status(
         self, kind: Kind, namespace: str, name: str, status: Document, *, version: str
@@ -172,7 +177,7 @@ class KubeClient:
         """Replace the status of this version of an object; return the new version."""
         values = {"/metadata/resourceVersion": version, "/status": status}
         patch = [{"op": "add", "path": path, "value": value} for path, value in values.items()]
-        return await self._request("patch", f"{kind.path(namespace, name)}/status", {}, patch)
+        return await self._request("patch", kind, namespace, f"{name}/status", body=patch)
 
     async def delete(
         self, kind: Kind, namespace: str, name: str, *, uid: str, grace_seconds: int | None = None
@@ -190,21 +195,24 @@ class KubeClient:
         if grace_seconds is not None:
             options["gracePeriodSeconds"] = grace_seconds
         try:
-            return await self._request("delete", kind.path(namespace, name), {}, options)
+            return await self._request("delete", kind, namespace, name, body=options)
         except ApiRefusedError as error:
             if error.is_absent or error.is_conflict:
                 return None
             raise
 
-    async def _request(self, verb: str, path: str, query: Mapping[str, str], body: Body | None = None) -> Document:
+    async def _request(
+        self, verb: str, kind: Kind, namespace: str | None, name: str = "", *, query: Query = None, body: Body = None
+    ) -> Document:
         """Send a request until there is a usable answer."""
-        wanted = {key: value for key, value in query.items() if value}
+        flow = self._flows.setdefault((verb, kind, namespace), asyncio.Semaphore(FLOW_LIMIT))
+        path, wanted = kind.path(namespace, name), {key: value for key, value in (query or {}).items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
         loop, failures = asyncio.get_running_loop(), 0
         left, problem = DEADLINE_SECONDS, "no answer"
         while True:
             try:
-                async with self._in_flight:
+                async with flow, self._in_flight:
                     deadline = loop.time() + left
                     async with asyncio.timeout(min(left, TRY_SECONDS)):
                         status, headers, answer = await self._send(verb, url, body)
@@ -229,7 +237,7 @@ class KubeClient:
                 raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
             await asyncio.sleep(pause)
 
-    async def _send(self, verb: str, url: str, body: Body | None) -> Response:
+    async def _send(self, verb: str, url: str, body: Body) -> Response:
         content = "application/json-patch+json" if verb == "patch" else "application/json"
         headers = {"Accept": "application/json", "Content-Type": content, "User-Agent": "fedjob-operator"}
         headers |= await self._login.authorization()

@@ -97,8 +97,7 @@ class EventWriter:
 
     async def _write(self, document: Document) -> None:
         try:
-            # One at a time: the time limit of a request includes the wait for others.
-            async with self._turn:
+            async with self._turn:  # keeps their order
                 await self.api.create(EVENTS, document["metadata"]["namespace"], document)
         except ApiError as error:
             log.debug("failed to write an Event: %s", error)
