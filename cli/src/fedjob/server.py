@@ -35,7 +35,7 @@ from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_protocol import routes
-from fedjob_protocol.concurrency import background
+from fedjob_protocol.concurrency import background, wait_while
 from fedjob_protocol.credentials import credential, pod_holder
 from fedjob_protocol.forkserver import ForkServer
 from fedjob_protocol.process import utc_now
@@ -448,9 +448,7 @@ class SessionServer:
             for index in range(self._options.replicas):
                 if (instruction := await self._report(index=index)) and instruction.stops:
                     self._stopped.set()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(REPORT_SECONDS):
-                    await self._changed.wait()
+            await wait_while(lambda: not self._changed.is_set(), self._changed, REPORT_SECONDS)
             await asyncio.sleep(RETRY_SECONDS)  # limits the rate
 
     async def _report(self, *, wait: float = 0, index: int = 0) -> SessionInstruction | None:

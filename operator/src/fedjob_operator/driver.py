@@ -50,7 +50,7 @@ from fedjob_operator.core.context import Platform
 from fedjob_operator.core.observed import PodView
 from fedjob_operator.ports import CallError, Programs
 from fedjob_operator.reconcile import OnChange, Reconciler
-from fedjob_protocol.concurrency import background
+from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import FedJobError, backoff_seconds
 from fedjob_protocol.process import task_fields
 
@@ -348,12 +348,16 @@ class JobDriver:
     async def run(self) -> None:
         """Drive the job until it is deleted."""
         task_fields.set(self._log_fields)
-        with contextlib.closing(self.cache):
-            async with background(self._keep_fresh(), f"refresh {self._key}"):
-                # Wait until the job's pods are listed: an unknown pod would be created again, and refused.
-                await self.cache.listed.wait()
-                async with background(self._hold_ups.run(), f"hold-ups {self._key}"):
-                    await self.reconciler.run()
+        refresh = asyncio.create_task(self._keep_fresh(), name=f"refresh {self._key}")
+        hold_ups = asyncio.create_task(self._hold_ups.run(), name=f"hold-ups {self._key}")
+        try:
+            await self.cache.listed.wait()  # otherwise an existing pod would be created again, and refused
+            await self.reconciler.run()
+        finally:  # cancel both at once: a busy operator has only `END_SECONDS` to stop
+            refresh.cancel()
+            hold_ups.cancel()
+            self.cache.close()
+            await asyncio.wait({refresh, hold_ups})
 
     async def _keep_fresh(self) -> None:
         while True:
@@ -366,9 +370,8 @@ class JobDriver:
             self._stale.clear()
             self.reconciler.changed()  # the event of the job's deletion may have been lost, too
             await asyncio.sleep(RETRY_SECONDS)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(REFRESH_SECONDS * random.uniform(0.8, 1.0)):  # noqa: S311 - jitter
-                    await self._stale.wait()
+            seconds = REFRESH_SECONDS * random.uniform(0.8, 1.0)  # noqa: S311 - jitter
+            await wait_while(lambda: not self._stale.is_set(), self._stale, seconds)
 
     def _changed(self, job: FederatedJob, before: FederatedJobStatus) -> None:
         if job.status.current_round:

@@ -5,7 +5,6 @@ answers that it remembers: after a restart all programs are asked again, and eve
 """
 
 import asyncio
-import contextlib
 import logging
 import random
 from collections import deque
@@ -307,7 +306,7 @@ def _pause_after(action: Action, answer: Answer) -> float:
 
 
 RESYNC_SECONDS = 60.0
-"""Longest time between two passes, in case an event was lost."""
+"""Longest time between two passes, or two reads of an invalid resource, in case an event was lost."""
 FIRST_PAUSE_SECONDS = 0.1
 """Pause after the resource could not be read or written; doubled with each further failure."""
 MAX_PAUSE_SECONDS = 5.0
@@ -317,8 +316,6 @@ STAND_DOWN_GROWTH = 4.0
 MAX_STAND_DOWN_SECONDS = 600.0
 QUIET_SECONDS = 1800.0
 """Time without a takeover after which the pause starts over."""
-REREAD_SECONDS = 60.0
-"""Longest time until an invalid resource is read again, in case the event of its change was lost."""
 CANCEL_SECONDS = 60.0
 """Time for cancelled actions to end."""
 CLOCK_SECONDS = 0.001
@@ -543,7 +540,7 @@ class Reconciler:
         """Wait until an invalid resource is changed."""
         log.warning("the job is invalid: %s; waiting until it is changed", error)
         self._reported = None
-        await wait_while(lambda: self._reported is None, self._woken, REREAD_SECONDS)
+        await wait_while(lambda: self._reported is None, self._woken, RESYNC_SECONDS)
 
     async def _wait(self, decision: Step, now: datetime, held_back: float) -> None:
         """Wait for an event, but not beyond the time that the decision names."""
@@ -552,6 +549,4 @@ class Reconciler:
             seconds = min(max((decision.wake_at - now).total_seconds(), 0.0), seconds)
         if held_back > 0.0:
             seconds = min(seconds, held_back)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._woken.wait()
+        await wait_while(lambda: not self._woken.is_set(), self._woken, seconds)

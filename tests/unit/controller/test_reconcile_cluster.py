@@ -8,7 +8,7 @@ from fedjob_operator.api.types import Phase
 from fedjob_operator.core.conditions import finish
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import StoreUnavailableError, UnreadableJobError
-from fedjob_operator.reconcile import RECHECK_SECONDS, REREAD_SECONDS
+from fedjob_operator.reconcile import RECHECK_SECONDS, RESYNC_SECONDS
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import CLUSTER, EPOCH, a_job, seen
@@ -90,7 +90,7 @@ def misspelt(stage):
 @within(playing, prepare=misspelt)
 async def test_a_missed_fix_is_detected(stage):
     assert stage.store.written == []
-    await asyncio.sleep(REREAD_SECONDS + 1)
+    await asyncio.sleep(RESYNC_SECONDS + 1)
     assert stage.status.term == 1
 
 

@@ -110,7 +110,7 @@ class HttpPrograms:
             raise CallError(f"{request.method} {url}: {type(error).__name__}: {error}") from error
 
 
-def _request(action: AnyCall) -> _HttpCall:  # noqa: C901 - one case per action
+def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case per action
     match action:
         case actions.ReadState():
             return _HttpCall("GET", routes.STATE_PATH, AggregatorState)
@@ -126,28 +126,21 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901 - one case per action
             path = f"{routes.ROUND_PATH.format(round_number=action.round)}?wait={WATCH_SECONDS}{settled}"
             return _HttpCall("GET", path, RoundView, wait=WATCH_SECONDS)
         case actions.ReportFailure():
-            return _HttpCall(
-                "PUT",
-                routes.FAILURE_PATH.format(round_number=action.round, client=action.client),
-                RoundView,
-                action.report,
-            )
+            path = routes.FAILURE_PATH.format(round_number=action.round, client=action.client)
+            return _HttpCall("PUT", path, RoundView, action.report)
         case actions.RecordEvaluation():
-            return _HttpCall(
-                "PUT", routes.EVALUATION_PATH.format(round_number=action.round), RoundView, action.evaluation
-            )
+            path = routes.EVALUATION_PATH.format(round_number=action.round)
+            return _HttpCall("PUT", path, RoundView, action.evaluation)
         case actions.FetchInfo():
             return _HttpCall("GET", routes.INFO_PATH, ClientInfo)
         case actions.ConfigureClient():
             return _HttpCall("PUT", routes.JOB_PATH, ClientInfo, action.config, wait=LOAD_SECONDS)
         case actions.Dismiss():
             return _HttpCall("POST", routes.DISMISSAL_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
+        case actions.StartTask(task=InitTask()):
+            return _HttpCall("POST", routes.INIT_PATH, TaskView, action.task)
         case actions.StartTask():
-            path = (
-                routes.INIT_PATH
-                if isinstance(action.task, InitTask)
-                else routes.TRAIN_PATH.format(round_number=action.round)
-            )
+            path = routes.TRAIN_PATH.format(round_number=action.round)
             return _HttpCall("POST", path, TaskView, action.task)
         case actions.Evaluate():
             path = f"{routes.EVALUATE_PATH}?wait={EVALUATE_WAIT_SECONDS}"
