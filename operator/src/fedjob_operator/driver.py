@@ -50,7 +50,7 @@ from fedjob_operator.core.context import Platform
 from fedjob_operator.core.observed import PodView
 from fedjob_operator.ports import CallError, Programs
 from fedjob_operator.reconcile import OnChange, Reconciler
-from fedjob_protocol.concurrency import wait_while
+from fedjob_protocol.concurrency import cancel_all, wait_while
 from fedjob_protocol.errors import FedJobError, backoff_seconds
 from fedjob_protocol.process import task_fields
 
@@ -205,10 +205,7 @@ def _run_apart(work: Callable[[], Coroutine[Any, Any, None]]) -> None:
     try:
         loop.run_until_complete(work())
     finally:
-        if left := asyncio.all_tasks(loop):
-            for task in left:
-                task.cancel()
-            loop.run_until_complete(asyncio.wait(left, timeout=WATCH_END_SECONDS))
+        loop.run_until_complete(cancel_all(asyncio.all_tasks(loop), WATCH_END_SECONDS))
         loop.run_until_complete(loop.shutdown_asyncgens())
         loop.close()
 
@@ -353,11 +350,9 @@ class JobDriver:
         try:
             await self.cache.listed.wait()  # otherwise an existing pod would be created again, and refused
             await self.reconciler.run()
-        finally:  # cancel both at once: a busy operator has only `END_SECONDS` to stop
-            refresh.cancel()
-            hold_ups.cancel()
+        finally:
             self.cache.close()
-            await asyncio.wait({refresh, hold_ups})
+            await cancel_all({refresh, hold_ups})  # together: a starved operator has only `END_SECONDS` to stop
 
     async def _keep_fresh(self) -> None:
         while True:
@@ -469,19 +464,14 @@ class Supervisor:
     async def lead(self, leads: bool) -> list[str]:  # noqa: FBT001 - a callback
         """Start or stop driving all jobs.
 
-        Return the names of tasks that are still running `END_SECONDS` after their cancellation, which is a bug.
+        Return the names of tasks that are still running `END_SECONDS` after their cancellation.
         """
         self.is_leading = leads
         if leads:
             for job in self._jobs.values():
                 self._start(job)
             return []
-        if not self._tasks:
-            return []
-        for task in self._tasks:
-            task.cancel()
-        _, left = await asyncio.wait(self._tasks, timeout=END_SECONDS)
-        return sorted(task.get_name() for task in left)
+        return await cancel_all(self._tasks, END_SECONDS)
 
     def _start(self, job: _Job) -> None:
         if self.is_leading and (job.task is None or job.task.done()):

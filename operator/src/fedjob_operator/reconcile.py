@@ -52,7 +52,7 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
 )
 from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, TaskView
-from fedjob_protocol.concurrency import wait_while
+from fedjob_protocol.concurrency import cancel_all, wait_while
 from fedjob_protocol.errors import ErrorCode, backoff_seconds
 
 log = logging.getLogger(__name__)
@@ -246,12 +246,8 @@ class Performer:
         Raises:
             TimeoutError: Some did not end, which is a bug.
         """
-        for task in self._tasks.values():
-            task.cancel()
-        if self._tasks:
-            _, left = await asyncio.wait(self._tasks.values(), timeout=CANCEL_SECONDS)
-            if left:
-                raise TimeoutError(f"actions did not end: {', '.join(task.get_name() for task in left)}")
+        if left := await cancel_all(self._tasks.values(), CANCEL_SECONDS):
+            raise TimeoutError(f"actions did not end: {', '.join(left)}")
 
     async def _run(self, job: FederatedJob, action: Action) -> None:
         key = action.key

@@ -1,7 +1,7 @@
 """Wait for conditions, and run tasks in the background, with asyncio."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
@@ -15,6 +15,14 @@ async def wait_while(condition: Callable[[], bool], changed: asyncio.Event, seco
                 await changed.wait()
 
 
+async def cancel_all(tasks: Collection[asyncio.Task[Any]], seconds: float | None = None) -> list[str]:
+    """Cancel tasks together and wait for their end; return the names of those that still run when the time is over."""
+    for task in tasks:
+        task.cancel()
+    left = (await asyncio.wait(tasks, timeout=seconds))[1] if tasks else set()
+    return sorted(task.get_name() for task in left)
+
+
 @asynccontextmanager
 async def background(work: Coroutine[Any, Any, None], name: str) -> AsyncIterator[asyncio.Task[None]]:
     """Run a task alongside the body, and cancel it at the end."""
@@ -22,5 +30,4 @@ async def background(work: Coroutine[Any, Any, None], name: str) -> AsyncIterato
     try:
         yield task
     finally:
-        task.cancel()
-        await asyncio.wait({task})
+        await cancel_all({task})
