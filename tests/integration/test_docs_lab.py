@@ -203,9 +203,12 @@ def test_uvicorn_serves_a_client_too_and_reloads_it(tmp_path: Path):
         done = subprocess.run([*train, f"http://127.0.0.1:{port}/train"], capture_output=True, check=True)
         return json.loads(done.stdout)["backend"]
 
-    def reloads() -> bool:
-        code.touch()
-        return "Reloading" in log.read_text(encoding="utf-8")
+    def has_reloaded() -> bool:
+        """Change the code until uvicorn notices. Then wait for the new worker: the old one drops connections."""
+        text = log.read_text(encoding="utf-8")
+        if "Reloading" not in text:
+            code.touch()
+        return text.count("Application startup complete") > 1
 
     with (
         log.open("wb") as errors,
@@ -213,7 +216,7 @@ def test_uvicorn_serves_a_client_too_and_reloads_it(tmp_path: Path):
     ):
         try:
             assert backend() == "cpu"
-            wait_until(reloads, "that it reloads")
+            wait_until(has_reloaded, "a new worker has started")
             assert backend() == "cpu"
         finally:
             os.killpg(process.pid, signal.SIGKILL)
