@@ -3,6 +3,7 @@
 import http.client
 import json
 import socket
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,7 +15,7 @@ import numpy as np
 from children import Child, server
 
 from fedjob_protocol import routes
-from fedjob_protocol.aggregator_api import ModelReference, Participant, RoundRecord, RoundSpec, RoundView
+from fedjob_protocol.aggregator_api import ModelReference, Participant, RoundSpec
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.tensors import encode, xxh3_of
 
@@ -87,19 +88,19 @@ class Rounds:
             min_reports=clients,
             deadline_seconds=600,
         )
-        self._json("PUT", routes.ROUND_PATH.format(round_number=number), spec.model_dump_json(by_alias=True).encode())
+        body = spec.model_dump_json(by_alias=True, exclude_unset=True)  # another checkout may not know every field
+        self._json("PUT", routes.ROUND_PATH.format(round_number=number), body.encode())
 
-    def wait_committed(self, number: int) -> RoundRecord:
+    def wait_committed(self, number: int) -> None:
         """Wait until the round is committed."""
         deadline = time.monotonic() + CALL_SECONDS
         while time.monotonic() < deadline:
             view = self._json("GET", f"{routes.ROUND_PATH.format(round_number=number)}?wait={COMMIT_WAIT_SECONDS}")
-            if view.state in (RoundState.COMMITTED, RoundState.EVALUATED):
-                assert view.record is not None
-                self._base = ModelReference(round=number, digest=view.record.digest)
-                return view.record
-            if view.state is not RoundState.OPEN and view.state is not RoundState.COMMITTING:
-                raise RuntimeError(f"round {number} is {view.state}: {view.refused} {view.failed}")
+            if view["state"] in (RoundState.COMMITTED, RoundState.EVALUATED):
+                self._base = ModelReference(round=number, digest=view["record"]["digest"])
+                return
+            if view["state"] not in (RoundState.OPEN, RoundState.COMMITTING):
+                raise RuntimeError(f"round {number} was not committed: {view}")
         raise RuntimeError(f"round {number} was not committed within {CALL_SECONDS} s")
 
     def start_with(self, model: memoryview) -> None:
@@ -127,24 +128,27 @@ class Rounds:
         """Close the operator's connection."""
         self._connection.close()
 
-    def _json(self, method: str, path: str, body: bytes = b"") -> RoundView:
+    def _json(self, method: str, path: str, body: bytes = b"") -> Any:
         raw = self._connection.call(method, path, body, Content_Type="application/json")
-        return RoundView.model_validate(json.loads(raw))
+        return json.loads(raw)
 
 
 @contextmanager
-def aggregator(folder: Path, *, staging_bytes: int | None = None, replica: str | None = None) -> Iterator[Child]:
+def aggregator(
+    folder: Path, *, staging_bytes: int | None = None, replica: str | None = None, python: str = sys.executable
+) -> Iterator[Child]:
     """Run the real aggregator on an empty folder.
 
     Args:
         folder: Data folder. The log is written next to it.
         staging_bytes: Memory for staging uploads; ``None`` keeps the default of one model.
         replica: Replica name, if there are several aggregators.
+        python: Interpreter of the environment in which the aggregator is installed.
     """
     arguments = ["-P", "-m", "fedjob_aggregator", "--host", "127.0.0.1", "--port", "0", "--dir", str(folder)]
     if staging_bytes is not None:
         arguments += ["--staging-bytes", str(staging_bytes)]
     if replica is not None:
         arguments += ["--replica", replica]
-    with server(arguments, folder.with_suffix(".log")) as child:
+    with server(arguments, folder.with_suffix(".log"), python=python) as child:
         yield child

@@ -35,17 +35,20 @@ class Child:
 
 
 @contextmanager
-def server(arguments: list[str], log: Path, *, environment: Mapping[str, str] | None = None) -> Iterator[Child]:
+def server(
+    arguments: list[str], log: Path, *, environment: Mapping[str, str] | None = None, python: str = sys.executable
+) -> Iterator[Child]:
     """Run a Python server that announces its address as our programs do.
 
     Args:
         arguments: Interpreter arguments, such as ``["-m", "fedjob_aggregator", …]``.
         log: File for its standard error.
         environment: Added to this process's environment.
+        python: The interpreter.
     """
     with log.open("ab") as errors:
         process = subprocess.Popen(
-            [sys.executable, *arguments],
+            [python, *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=errors,

@@ -22,7 +22,7 @@ from typing import Any, Final
 import psutil
 from children import HERE
 from machine import require_linux
-from report import Row
+from report import print_pairs
 from rounds import GOALS, RUN_SECONDS, WARM_UP, trivial_manifest
 
 from fedjob_operator.api.types import MAX_ROUNDS
@@ -79,10 +79,7 @@ def main() -> None:
         manifest = trivial_manifest(clients, evaluate=evaluate)
         manifest["spec"]["rounds"] = MAX_ROUNDS
         pairs = [_pair(checkouts, manifest, reverse=run % 2 == 1) for run in range(options.runs)]
-        rows = [Row(name=label, unit="ms", values=tuple(pair[label] for pair in pairs)) for label in checkouts]
-        rows.append(Row(name="this / other", unit="x", values=tuple(pair["this"] / pair["other"] for pair in pairs)))
-        print(f"{clients} clients, evaluation {'on' if evaluate else 'off'}")
-        print(*(row.line() for row in rows), sep="\n", flush=True)
+        print_pairs(f"{clients} clients, evaluation {'on' if evaluate else 'off'}", pairs)
 
 
 def _pair(checkouts: dict[str, Path], manifest: dict[str, Any], *, reverse: bool) -> dict[str, float]:

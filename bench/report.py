@@ -88,6 +88,13 @@ class Section:
         }
 
 
+def print_pairs(title: str, pairs: list[dict[str, float]]) -> None:
+    """Print the milliseconds of the checkouts ``other`` and ``this``, and their ratio within each pair."""
+    rows = [Row(name=label, unit="ms", values=tuple(pair[label] for pair in pairs)) for label in ("other", "this")]
+    rows.append(Row(name="this / other", unit="x", values=tuple(pair["this"] / pair["other"] for pair in pairs)))
+    print(title, *(row.line() for row in rows), sep="\n", flush=True)
+
+
 def write_json(path: Path, machine: dict[str, str], sections: list[Section]) -> None:
     """Write everything that was measured."""
     document = {"machine": machine, "sections": [section.document() for section in sections]}
