@@ -91,6 +91,14 @@ def test_memory_is_processed_in_large_blocks_only():
     assert sink.take() is None
 
 
+def test_a_verifier_that_fell_behind_takes_all_full_blocks_in_memory_at_once():
+    sink = StagingArea(None, 15 * MIB).open(15 * MIB)
+    sink.advance(13 * MIB)
+    assert (len(sink.take()), sink.take()) == (12 * MIB, None)
+    sink.advance(2 * MIB)
+    assert (len(sink.take()), sink.take()) == (3 * MIB, None)
+
+
 def test_a_sink_on_disk_takes_two_blocks_and_then_waits(tmp_path):
     sink = StagingArea(tmp_path, 0).open(5 * DISK_BLOCK_BYTES)
     for _ in range(2):

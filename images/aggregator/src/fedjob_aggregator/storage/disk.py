@@ -124,13 +124,12 @@ class Sink:
         self._give_back = give_back
         self._received = 0
         self._taken = 0
-        """Number of blocks, like the next one."""
-        self._stored = 0
+        self._stored_blocks = 0
 
     def space(self) -> memoryview:
         """Return the memory for the next bytes; empty while both blocks before a file are full."""
         number, begin = divmod(self._received, self._block_bytes)
-        if self._file is not None and number - self._stored == 2:
+        if self._file is not None and number - self._stored_blocks == 2:
             return memoryview(b"")
         return self._block(number)[begin : begin + self.total_bytes - self._received]
 
@@ -139,12 +138,12 @@ class Sink:
         self._received += count
 
     def take(self) -> memoryview | None:
-        """Return the next block if it is full; `store` it before taking another one."""
-        left = self.total_bytes - self._block_bytes * self._taken
-        if left <= 0 or self._received < self.total_bytes - max(left - self._block_bytes, 0):
-            return None
-        self._taken += 1
-        return self._block(self._taken - 1)[:left]
+        """Return the next full block, or in memory all full blocks; `store` the result before taking more."""
+        begin, size = self._taken, self._block_bytes
+        end = self._received if self._received == self.total_bytes else self._received // size * size
+        block = self._memory[begin:end] if self._file is None else self._block(begin // size)[: end - begin]
+        self._taken += len(block)
+        return block or None
 
     def _block(self, number: int) -> memoryview:
         begin = self._block_bytes * (number if self._file is None else number % 2)
@@ -158,7 +157,7 @@ class Sink:
         """
         if self._file is not None:
             write_all(self._file.write, block)
-            self._stored += 1
+            self._stored_blocks += 1
 
     def blocks(self, begin: int, end: int) -> Iterator[memoryview]:
         """Yield the bytes from ``begin`` to ``end``; each block is valid until the next one.
