@@ -73,7 +73,7 @@ def test_markup_in_an_error_of_a_client_is_only_text(tmp_path):
 
 def test_a_run_is_described_watched_stopped_verified_and_deleted(tmp_path):
     with live_run(write_manifest(tmp_path, MANY), tmp_path / "run") as run:
-        run.wait_until(lambda: run.folder.committed() > 0, "round 1")
+        run.wait_until(lambda: run.folder.committed() >= 2, "round 2")
         description = json.loads(invoke("describe", "./run", "-o", "json", cwd=tmp_path).stdout)
         assert description["state"] == "Running"
         assert "is running; stop it first" in invoke("delete", "./run", "--yes", cwd=tmp_path).stderr
@@ -92,6 +92,9 @@ def test_a_run_is_described_watched_stopped_verified_and_deleted(tmp_path):
     log.write_bytes(b"".join([*lines[:1], *lines[2:]]))
     broken = invoke("verify", "./run", cwd=tmp_path)
     assert (broken.exit_code, "round 2 follows round 0" in broken.stderr) == (1, True)
+    log.write_bytes(lines[0])
+    cut = invoke("verify", "./run", cwd=tmp_path).stderr
+    assert cut.count(f"round {run.folder.committed()} is committed, but not in the round log") == 1, cut
     assert invoke("delete", "./run", "--yes", cwd=tmp_path).exit_code == 0
     assert not (tmp_path / "run").exists()
 

@@ -183,7 +183,7 @@ def verify(source: Source) -> None:
     try:
         records = source.rounds(job)
         damaged = _damaged(source, job, [record for record in records if record.round in kept])
-        problems = [*broken_links(records), *_wrong_ends(records, status), *damaged]
+        problems = [*broken_links(records), *dict.fromkeys(_wrong_ends(records, status)), *damaged]
     except CommandError as error:
         records, problems = [], [error.message]
     last = records[-1].digest if records else None
@@ -213,7 +213,7 @@ def broken_links(records: Sequence[RoundRecord]) -> Iterator[str]:
 
 
 def _wrong_ends(records: Sequence[RoundRecord], status: FederatedJobStatus) -> Iterator[str]:
-    """Yield the models in the status that the log does not have."""
+    """Yield the models in the status that the log does not have; twice if the last model is also the best."""
     for model in (status.model, status.best):
         if model and model.round >= len(records):
             yield f"round {model.round} is committed, but not in the round log"
