@@ -71,6 +71,7 @@ ALLOWANCES: Final[Mapping[str, Allowance]] = {
     "two operators with one Lease": Allowance(writes=BUSY),
     # Each claims the job, and again 15, 30 and 90 s later if it still runs, as on a busy machine.
     "two operators with a Lease each": Allowance(writes=BUSY + 5 * CLAIM),
+    "two operators split the pods": Allowance(writes=BUSY + 5 * CLAIM),
     "paused operator wakes up": Allowance(writes=BUSY + CLAIM),
 }
 """Allowances by fault class."""

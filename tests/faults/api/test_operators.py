@@ -1,5 +1,6 @@
 """Multiple operators: running concurrently, failing over, and waking up after a takeover."""
 
+import asyncio
 import time
 
 import pytest
@@ -42,6 +43,40 @@ def two_apart(run):
     run.happened.append("there are two operators with a Lease each")
 
 
+def creates_pod(call, role=""):
+    return call.is_write and (call.verb, call.resource) == ("create", "pods") and role in call.name
+
+
+def split_pods(run):
+    """The first operator's request for the aggregator arrives after the second one has decided to create all pods."""
+    run.start_operator()
+    first, second = run.proxies
+    asked, decided, created = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+    async def before_first(call):
+        if creates_pod(call) and not decided.is_set():
+            asked.set()
+            await decided.wait()
+            return creates_pod(call, "aggregator")
+        return True
+
+    async def after_first(call):
+        if creates_pod(call) and call.code == 201 and not created.is_set():
+            run.happened.append("each of two operators created some of the pods")
+            created.set()
+        return True
+
+    async def before_second(call):
+        if call.resource == "federatedjobs/status":
+            await asked.wait()
+        elif creates_pod(call):
+            decided.set()
+            await created.wait()
+        return True
+
+    first.before, first.after, second.before = before_first, after_first, before_second
+
+
 def pause_at(moment):
     """Pause the operator with a request in flight until another one has taken over."""
 
@@ -72,6 +107,7 @@ CASES = [
     ),
     *(Case(fault_class="two operators with one Lease", job=job, arm=two_that_share, waits=True) for job in (ALL, SOME)),
     *(Case(fault_class="two operators with a Lease each", job=job, arm=two_apart, waits=True) for job in (ALL, SOME)),
+    Case(fault_class="two operators split the pods", job=SOME, arm=split_pods, waits=True),
     *(
         Case(
             fault_class="paused operator wakes up",

@@ -56,6 +56,18 @@ def test_pods_of_another_active_operator_are_left_alone():
 
 
 @pytest.mark.parametrize(
+    ("phase", "deleted"),
+    [(PodPhase.STARTING, 3), (PodPhase.READY, 3), (PodPhase.STOPPING, 0), (PodPhase.EXITED, 0)],
+)
+def test_pods_of_another_operator_are_replaced_at_once_if_own_pods_run_too(phase, deleted):
+    """No operator can run a job whose pods have different keys, so waiting for the other one would never end."""
+    job, platform = a_job().with_status(key_id="new"), replace(CLUSTER, key_id="new")
+    what = seen().pod(replace(pod(PodRole.AGGREGATOR, phase=phase), key_id="new")).ready(0, 1, 2)
+    decision = decided(job, since(what, EPOCH, has_rival=True), platform=platform)
+    assert [action.pod.role for action in of_type(decision, DeletePod)] == [PodRole.CLIENT] * deleted
+
+
+@pytest.mark.parametrize(
     ("ordinal", "seconds"), [(0, 0), (1, 1), (2, 2), (3, 4), (4, 8), (5, 16), (6, 30), (7, 30), (10_000, 30)]
 )
 def test_a_repeatedly_failing_pod_is_replaced_with_backoff(ordinal, seconds):

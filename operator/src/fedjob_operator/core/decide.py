@@ -98,7 +98,9 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
         return Step(status=job.status.model_copy(update={"key_id": platform.key_id}))
     if uncallable := replace_uncallable(job, seen):
         patience = RIVAL_GONE_SECONDS if seen.has_rival else RIVAL_SECONDS
-        due = after(seen.began_at, patience) if seen.began_at else now
+        # If pods with this operator's key run too, the other one cannot run the job either: do not wait for it.
+        running_keys = {pod.key_id for pod in seen.pods if pod.phase in (PodPhase.STARTING, PodPhase.READY)}
+        due = after(seen.began_at, patience) if seen.began_at and platform.key_id not in running_keys else now
         return Step(status=job.status, actions=uncallable) if now >= due else Step(status=job.status, wake_at=due)
     if is_finished(job.status):
         step = Step(status=job.status, actions=release_pods(context, keep_aggregators=True))
