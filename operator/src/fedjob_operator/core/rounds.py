@@ -569,8 +569,8 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
 def start_task(context: Context, current: CurrentRound, *, client: PodView, view: RoundView) -> StartTask:
     """Return the action that asks a client to train, or create the initial model in round 0.
 
-    The deadline is the aggregator's, which closes the round. That in the status is too early if the operator was away
-    between intent and opening.
+    Send the aggregator's deadline, which closes the round. The deadline in the status is too early if the operator was
+    away between intent and opening.
     """
     job, index, number = context.job, client.index, current.number
     root = context.leader.url or ""
