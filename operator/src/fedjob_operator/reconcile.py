@@ -499,7 +499,7 @@ class Reconciler:
         if known:
             await self._stand_down(fresh.status.term)
             return await self._read()
-        if is_finished(fresh.status):
+        if is_finished(fresh.status) and fresh.status.key_id == self.platform.key_id:
             return fresh
         return await self._write(fresh, claimed(fresh.status, self.clock(), self.platform.key_id))
 

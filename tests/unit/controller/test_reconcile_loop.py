@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -22,7 +23,7 @@ from fedjob_operator.reconcile import (
     Takeovers,
 )
 from fedjob_protocol.reasons import Reason
-from tests.support.builders import EPOCH, a_job, at, info, seen, settled
+from tests.support.builders import CLUSTER, EPOCH, a_job, at, info, seen, settled
 from tests.support.ports import FakePods, FakePrograms, FakeStore
 from tests.support.virtual_time import now, settle
 from tests.unit.controller.virtual import in_virtual_time, within
@@ -311,6 +312,18 @@ async def test_competing_operators_settle_to_few_takeovers(stage):
     await asyncio.gather(other, return_exceptions=True)
     assert takeovers[0] <= 12
     assert takeovers[1] <= HOUR_SECONDS / MAX_STAND_DOWN_SECONDS + 1
+
+
+@within(playing, job=FINISHED, platform=replace(CLUSTER, key_id="first"))
+async def test_operators_with_different_keys_also_back_off_from_a_finished_job(stage):
+    """Otherwise each would answer the other's write at once by writing its own key into the status."""
+    stage.platform = replace(CLUSTER, key_id="second")
+    written = len(stage.store.written)
+    other = asyncio.create_task(stage.another().run())
+    await follow(stage, HOUR_SECONDS)
+    other.cancel()
+    await asyncio.gather(other, return_exceptions=True)
+    assert 2 <= len(stage.store.written) - written <= 12
 
 
 async def follow(stage, seconds):
