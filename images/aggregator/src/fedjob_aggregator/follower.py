@@ -19,6 +19,7 @@ from typing import Any, Final, TypeVar
 from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ValidationError
+from tenacity import RetryCallState, retry, retry_if_exception_type, wait_exponential
 from typing_extensions import override
 
 from fedjob_aggregator.registrations import Registrations
@@ -36,7 +37,7 @@ from fedjob_protocol.aggregator_api import (
     checkpoint_name,
     state_name,
 )
-from fedjob_protocol.errors import FedJobError, ProblemDetails, backoff_seconds
+from fedjob_protocol.errors import FedJobError, ProblemDetails
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import (
     COPY_PATH,
@@ -331,20 +332,23 @@ class Follower:
             self._peer.close()
 
     async def _keep_following(self, leadership: Leadership, peer: Peer, copied: Callable[[], None]) -> None:
-        failures = 0
+        """Copy what the leader holds, again and again; a standby has to go on after any error."""
+
+        @retry(
+            retry=retry_if_exception_type(Exception),
+            wait=wait_exponential(FIRST_PAUSE_SECONDS, max=LAST_PAUSE_SECONDS),
+            before_sleep=_log_failure,
+        )
+        async def catch_up() -> None:
+            holdings = await self._writer.perform(lambda: self._ask(leadership, peer))
+            await self._registrations.adopt(holdings.members)
+            copying = self._writer.perform(partial(self._store.copy, peer, holdings))
+            await asyncio.wait([copying])
+            copied()  # also after an error
+            copying.result()
+
         while True:
-            try:
-                holdings = await self._writer.perform(lambda: self._ask(leadership, peer))
-                await self._registrations.adopt(holdings.members)
-                copying = self._writer.perform(partial(self._store.copy, peer, holdings))
-                await asyncio.wait([copying])
-                copied()  # also after an error
-                copying.result()
-                failures = 0
-            except Exception as error:  # noqa: BLE001 - a standby has to go on after any error
-                failures += 1
-                _log.log(logging.WARNING if failures == 1 else logging.DEBUG, "cannot follow the leader: %r", error)
-                await asyncio.sleep(backoff_seconds(failures, FIRST_PAUSE_SECONDS, LAST_PAUSE_SECONDS))
+            await catch_up()
 
     def _ask(self, leadership: Leadership, peer: Peer) -> Holdings:
         """Report what this standby holds, and return what the leader holds."""
@@ -362,3 +366,8 @@ class Follower:
         if seen != expected:
             raise PeerError(f"term and boot id of the leader are {seen}, expected {expected}")
         return holdings
+
+
+def _log_failure(state: RetryCallState) -> None:
+    level = logging.WARNING if state.attempt_number == 1 else logging.DEBUG
+    _log.log(level, "cannot follow the leader: %r", state.outcome and state.outcome.exception())

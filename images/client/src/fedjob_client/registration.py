@@ -8,13 +8,14 @@ import logging
 import os
 import re
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from pydantic import BaseModel, ValidationError
 from starlette.types import ASGIApp, Message
+from tenacity import AsyncRetrying, retry_if_exception
 
 from fedjob_client.parameters import first_error
 from fedjob_client.service import Service
@@ -99,29 +100,37 @@ class Membership:
             client=self._index,
         )
         headers = {TOKEN_HEADER: settings.registration_token} if settings.registration_token else {}
-        failures = 0
+        retrying = self._retrying(lambda error: error.retryable, "registration with %s failed, retrying: %s")
+        send = retrying.wraps(self._send)
         while True:
             try:
-                self._accept(await self._send("POST", REGISTER_PATH, request, RegisteredAnswer, headers=headers))
+                return self._accept(await send("POST", REGISTER_PATH, request, RegisteredAnswer, headers=headers))
             except TransferError as error:
                 if error.code == ErrorCode.REPLACED:
                     _log.error("%s: %s; this client stops", self._transfer.server_url, error.message)
                     exit_now(EXIT_FATAL)
-                failures += 1
-                self._log_problem(error)
-                self._transfer.try_next_server()
-                await asyncio.sleep(pause_seconds(failures, self._secret) if error.retryable else REFUSED_SECONDS)
-            else:
-                return
+                self._failed(error, logging.ERROR, "%s refuses this client, trying again every 30 s: %s")
+                await asyncio.sleep(REFUSED_SECONDS)
 
-    def _log_problem(self, error: TransferError) -> None:
-        if error.message == self._problem:
-            return
+    def _retrying(self, is_transient: Callable[[TransferError], bool], warning: str) -> AsyncRetrying:
+        """Retry without limit after transient errors."""
+
+        def retries(error: BaseException) -> bool:
+            if not (isinstance(error, TransferError) and is_transient(error)):
+                return False
+            self._failed(error, logging.WARNING, warning)
+            return True
+
+        return AsyncRetrying(
+            retry=retry_if_exception(retries), wait=lambda state: pause_seconds(state.attempt_number, self._secret)
+        )
+
+    def _failed(self, error: TransferError, level: int, message: str) -> None:
+        """Log an error unless it is repeated, and go on to the next address of the server."""
+        if error.message != self._problem:
+            _log.log(level, message, self._transfer.server_url, error.message)
         self._problem = error.message
-        if error.retryable:
-            _log.warning("registration with %s failed, retrying: %s", self._transfer.server_url, error.message)
-        else:
-            _log.error("%s refuses this client, trying again every 30 s: %s", self._transfer.server_url, error.message)
+        self._transfer.try_next_server()
 
     def _accept(self, registered: RegisteredAnswer) -> None:
         self._problem = self._round = None
@@ -136,29 +145,22 @@ class Membership:
     async def _serve(self) -> None:
         """Fetch requests, and answer each in a task of its own, until the server requires a new registration."""
         received: tuple[str, ...] = ()
-        failures, loop = 0, asyncio.get_running_loop()
+        loop = asyncio.get_running_loop()
+        retrying = self._retrying(lambda error: error.retryable or error.code not in _AGAIN, "%s does not answer: %s")
         while True:
             began = loop.time()
             try:
-                answer = await self._poll(received)
-            except TransferError as error:
-                if not error.retryable and error.code in _AGAIN:
-                    _log.info("the aggregator at %s requires a new registration", self._transfer.server_url)
-                    return
-                failures += 1
-                if error.message != self._problem:
-                    _log.warning("%s does not answer: %s", self._transfer.server_url, error.message)
-                self._problem = error.message
-                self._transfer.try_next_server()
-                await asyncio.sleep(pause_seconds(failures, self._secret))
-                continue
+                answer: PollAnswer = await retrying(self._poll, received)
+            except TransferError:
+                _log.info("the aggregator at %s requires a new registration", self._transfer.server_url)
+                return
             taken = answer.requests[: MAX_REQUESTS - len(self._answering)]  # the server sends the others again
             if not taken:
                 await asyncio.sleep(max(began + SHORTEST_POLL_SECONDS - loop.time(), 0.0))
-            if failures:
+            if self._problem is not None:
                 _log.info("%s answers again", self._transfer.server_url)
             self._problem = None
-            failures, received = 0, tuple(request.id for request in taken)
+            received = tuple(request.id for request in taken)
             for request in taken:
                 task = asyncio.create_task(self._answer(request))
                 self._answering.add(task)

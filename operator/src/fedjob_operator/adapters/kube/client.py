@@ -17,6 +17,7 @@ from kubernetes.aio.client.configuration import Configuration
 from kubernetes.aio.client.rest import RESTClientObject
 from kubernetes.aio.config import ConfigException, load_incluster_config, load_kube_config
 from kubernetes.aio.config.kube_config import KubeConfigLoader
+from tenacity import AsyncRetrying, retry_if_exception_type, wait_exponential
 
 from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.documents import (
@@ -30,7 +31,7 @@ from fedjob_operator.adapters.kube.documents import (
 )
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.core.observed import MAX_MESSAGE
-from fedjob_protocol.errors import FedJobError, backoff_seconds
+from fedjob_protocol.errors import FedJobError
 
 IN_CLUSTER_VARIABLE: Final = "KUBERNETES_SERVICE_HOST"
 _TOKEN: Final = "BearerToken"  # noqa: S105 - the setting's name
@@ -208,34 +209,40 @@ class KubeClient:
         flow = self._flows.setdefault((verb, kind, namespace), asyncio.Semaphore(FLOW_LIMIT))
         path, wanted = kind.path(namespace, name), {key: value for key, value in (query or {}).items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
-        loop, failures = asyncio.get_running_loop(), 0
-        left, problem = DEADLINE_SECONDS, "no answer"
-        while True:
-            try:
+        loop, spent, asked, problem = asyncio.get_running_loop(), 0.0, 0.0, "no answer"
+        backoff = wait_exponential(FIRST_PAUSE_SECONDS, max=MAX_PAUSE_SECONDS)
+        retrying = AsyncRetrying(
+            retry=retry_if_exception_type(ApiUnavailableError),
+            wait=lambda state: max(backoff(state) * random.uniform(0.5, 1.0), asked),  # noqa: S311 - jitter
+            stop=lambda state: spent + state.idle_for + state.upcoming_sleep >= DEADLINE_SECONDS,
+            reraise=True,
+        )
+        async for attempt in retrying:
+            with attempt:
                 async with flow, self._in_flight:
-                    deadline = loop.time() + left
-                    async with asyncio.timeout(min(left, TRY_SECONDS)):
-                        status, headers, answer = await self._send(verb, url, body)
-                        if status == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
-                            await self._login.renew()
-                            status, headers, answer = await self._send(verb, url, body)
-            except (aiohttp.ClientError, TimeoutError, OSError) as error:
-                metrics.REQUESTS.labels(verb, "none").inc()
+                    began, left = loop.time(), DEADLINE_SECONDS - spent - attempt.retry_state.idle_for
+                    status, headers, answer = await self._try(verb, url, body, min(left, TRY_SECONDS))
+                spent, asked = spent + loop.time() - began, _retry_after(headers)
                 # A timeout has no message, so report the previous failure.
-                said = f"{type(error).__name__}: {error}" if str(error) else problem
-                status, headers, answer = 0, {}, {"message": said}
-            if 200 <= status < 300:
-                return answer
-            problem = text(answer.get("message"))[:MAX_MESSAGE] or f"{METHODS[verb]} {path}: status {status}"
-            if 0 < status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
-                raise ApiRefusedError(problem, status=status, reason=text(answer.get("reason")))
-            failures += 1
-            pause = backoff_seconds(failures, FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS) * random.uniform(0.5, 1.0)  # noqa: S311 - jitter
-            pause = max(pause, _retry_after(headers))
-            left = deadline - loop.time() - pause
-            if left <= 0:
-                raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
-            await asyncio.sleep(pause)
+                fallback = f"{METHODS[verb]} {path}: status {status}" if status else problem
+                problem = text(answer.get("message"))[:MAX_MESSAGE] or fallback
+                if status in {0, HTTPStatus.TOO_MANY_REQUESTS} or status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                    raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
+        if not 200 <= status < 300:
+            raise ApiRefusedError(problem, status=status, reason=text(answer.get("reason")))
+        return answer
+
+    async def _try(self, verb: str, url: str, body: Body, seconds: float) -> Response:
+        try:
+            async with asyncio.timeout(seconds):
+                response = await self._send(verb, url, body)
+                if response[0] == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
+                    await self._login.renew()
+                    return await self._send(verb, url, body)
+                return response
+        except (aiohttp.ClientError, TimeoutError, OSError) as error:
+            metrics.REQUESTS.labels(verb, "none").inc()
+            return 0, {}, {"message": f"{type(error).__name__}: {error}" if str(error) else ""}
 
     async def _send(self, verb: str, url: str, body: Body) -> Response:
         content = "application/json-patch+json" if verb == "patch" else "application/json"
