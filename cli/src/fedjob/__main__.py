@@ -39,7 +39,6 @@ OUTPUT = click.Option(
     ["-o", "--output"],
     type=click.Choice(["text", "json"]),
     default="text",
-    show_default=True,
     expose_value=False,
     callback=_select_output,
     help="Output format.",
@@ -65,7 +64,6 @@ CHECKPOINT = click.option(
     "--checkpoint",
     "which",
     default="final",
-    show_default=True,
     metavar="best|final|N",
     help="Model to use: the best, the newest, or that of round N.",
 )
@@ -223,7 +221,7 @@ def _programs() -> Iterator["ForkServer"]:
         forks.close()
 
 
-@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"], "show_default": True})
 @click.version_option(package_name="fedjob", prog_name="fedjob")
 def cli() -> None:
     """Run federated learning jobs on this machine or on Kubernetes."""
@@ -274,7 +272,7 @@ def validate_command(file: Path, overrides: tuple[str, ...]) -> None:
 @cli.command("try")
 @MANIFEST
 @OVERRIDES
-@click.option("--client", "index", default=0, show_default=True, type=click.IntRange(0), help="Index of the client.")
+@click.option("--client", "index", default=0, type=click.IntRange(0), help="Index of the client.")
 def try_command(file: Path, overrides: tuple[str, ...], index: int) -> None:
     """Run the trainer of one client for one epoch, in this terminal.
 
@@ -373,7 +371,6 @@ def model_show_command(target: str, kubectl: "Kubectl | None") -> None:
     "kind",
     type=click.Choice(["safetensors", "npz", "pt"]),
     default="safetensors",
-    show_default=True,
     help="File format. pt requires PyTorch.",
 )
 @click.option("--file", type=FILE, metavar="FILE", help="File to write.  [default: JOB-round-N.FORMAT]")
@@ -415,7 +412,6 @@ def model_pull_command(target: str, kubectl: "Kubectl | None", **options: Any) -
 @click.option(
     "--samples",
     default=8,
-    show_default=True,
     type=click.IntRange(1, 1000),
     help="Without --inputs and --image: number of held-out examples of the run to predict.",
 )
@@ -552,9 +548,7 @@ def completion_command(shell: str) -> None:
 @click.option("--role", type=click.Choice(["client", "aggregator", "evaluator", "server"]), help="Only this role.")
 @click.option("--index", type=click.IntRange(0), help="Only the client or aggregator with this index.")
 @click.option("-f", "--follow", is_flag=True, help="Stream new lines until the job is finished.")
-@click.option(
-    "--tail", default=100, show_default=True, type=click.IntRange(-1), help="Lines of each log; -1 for all lines."
-)
+@click.option("--tail", default=100, type=click.IntRange(-1), help="Lines of each log; -1 for all lines.")
 @ON_CLUSTER
 def logs_command(target: str, kubectl: "Kubectl | None", follow: bool, tail: int, **programs: Any) -> None:
     """Print the logs of a job's programs.
@@ -629,15 +623,12 @@ def resume_command(name: str, overrides: tuple[str, ...], kubectl: "Kubectl") ->
 
 
 @cli.command("lab")
-@click.option("--clients", default=3, show_default=True, type=click.IntRange(1, 50), help="Number of clients.")
-@click.option(
-    "--client-port", default=8001, show_default=True, type=PORT, help="Port of the first client; the others follow."
-)
-@click.option("--aggregator-port", default=9000, show_default=True, type=PORT, help="Port of the aggregator.")
+@click.option("--clients", default=3, type=click.IntRange(1, 50), help="Number of clients.")
+@click.option("--client-port", default=8001, type=PORT, help="Port of the first client; the others follow.")
+@click.option("--aggregator-port", default=9000, type=PORT, help="Port of the aggregator.")
 @click.option(
     "--metrics-port",
     default=9190,
-    show_default=True,
     type=PORT,
     help="Port of the aggregator's metrics for Prometheus; those of the clients follow.",
 )
@@ -656,7 +647,6 @@ def lab_command(**options: Any) -> None:
     "--host",
     envvar="FEDJOB_HOST",
     default="127.0.0.1",
-    show_default=True,
     help="Address to listen on; 0.0.0.0 for all.",
 )
 @security_options
@@ -664,15 +654,12 @@ def lab_command(**options: Any) -> None:
     "--port",
     envvar="FEDJOB_PORT",
     default=5000,
-    show_default=True,
     type=click.IntRange(0, 65535),
     help="TCP port; 0 picks a free one.",
 )
 @folder_option("Data directory. An existing one is resumed.  [default: runs/server]", envvar="FEDJOB_DIR")
 @click.option("--rounds", type=click.IntRange(1, 10_000), help="Default number of rounds per session.  [default: 3]")
-@click.option(
-    "--replicas", default=1, show_default=True, type=click.IntRange(1, 5), help="Number of aggregators, for failover."
-)
+@click.option("--replicas", default=1, type=click.IntRange(1, 5), help="Number of aggregators, for failover.")
 @click.option(
     "--start-when-ready",
     "starts_when_ready",
@@ -682,14 +669,12 @@ def lab_command(**options: Any) -> None:
 @click.option(
     "--places",
     default=0,
-    show_default=True,
     type=click.IntRange(0, 10_000),
     help="Minimum number of client slots per session. A client keeps an index that is lower.",
 )
 @click.option(
     "--min-clients",
     default=1,
-    show_default=True,
     type=click.IntRange(1, 10_000),
     help="Minimum number of clients to start a session, and of updates to commit a round.",
 )

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from fedjob import EXIT_USAGE, CommandError, answer, say
-from fedjob.kubectl import RESOURCE, Document, Kubectl
+from fedjob.kubectl import RESOURCE, Kubectl
 from fedjob.manifest import ManifestError, check_document, load_manifest
 from fedjob.progress import watch
 from fedjob_operator.api.rules import unsupported_on_cluster
-from fedjob_operator.api.types import Phase, dump
+from fedjob_operator.api.types import Document, Phase, dump
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
 from fedjob_operator.core.finished import SERVE_UNTIL, resume_point
 

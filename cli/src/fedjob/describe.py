@@ -9,10 +9,10 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from fedjob import CommandError, answer, say
-from fedjob.kubectl import Document, Kubectl, opened
+from fedjob.kubectl import Kubectl, opened
 from fedjob.progress import rounded, seconds_left, slow_round
 from fedjob_operator.api.status import Summary
-from fedjob_operator.api.types import ConditionStatus, ConditionType, Phase
+from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import LoggedFailure

@@ -9,7 +9,8 @@ from typing import Final
 from typing_extensions import override
 
 from fedjob import EXIT_FAILED, CommandError, answer
-from fedjob.kubectl import RESOURCE, Document, Kubectl
+from fedjob.kubectl import RESOURCE, Kubectl
+from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
 from fedjob_protocol.process import utc_now
 

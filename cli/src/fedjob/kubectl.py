@@ -26,7 +26,7 @@ from fedjob import EXIT_USAGE, CommandError, answer, say, wants_json
 from fedjob.child import request, waiting
 from fedjob.folder import RunFolder
 from fedjob_operator.api.problems import path_of
-from fedjob_operator.api.types import ConditionType
+from fedjob_operator.api.types import ConditionType, Document
 from fedjob_operator.api.v1alpha1 import (
     API_VERSION,
     JOB_UID_LABEL,
@@ -63,8 +63,6 @@ MAX_PAGES: Final = 10_000
 _LOG_LINES: Final = re.compile(r"^[EIW][0-9]{4} .*\n?", re.MULTILINE)
 """Log lines of kubectl, which precede its error message."""
 _FORBIDDEN: Final = re.compile(r'cannot (\w+) resource "([^"]+)" in API group "[^"]*" in the namespace "([^"]+)"')
-
-Document = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,9 +14,9 @@ from typing import Final
 
 from fedjob import CommandError, answer, say, wants_json
 from fedjob.folder import RunFolder
-from fedjob.kubectl import ClusterJob, Document, Kubectl
+from fedjob.kubectl import ClusterJob, Kubectl
 from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Phase
+from fedjob_operator.api.types import Document, Phase
 from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_LABEL, ROLE_LABEL
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.observed import PodRole
