@@ -1,9 +1,11 @@
 """Requests to the API server: wire format, retries and timeouts."""
 
 import asyncio
+import gc
 import json
 import time
-from contextlib import asynccontextmanager
+import weakref
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 from aiohttp import web
@@ -163,6 +165,32 @@ async def test_an_unanswered_request_eventually_fails(tmp_path):
         with pytest.raises(ApiUnavailableError, match=f"GET {POD}: the server is shutting down"):
             await client.get(PODS, "lab", "p")
         assert len(api.requests) > 3
+
+
+@pytest.mark.parametrize("seconds", [0.05, 10], ids=["cancelled", "given up"])
+async def test_a_failed_request_frees_its_body_without_the_garbage_collector(tmp_path, monkeypatch, seconds):
+    class Body(dict):
+        pass
+
+    async def busy(*_):
+        await asyncio.sleep(0.1)
+        return 503, {}, {}
+
+    monkeypatch.setattr(clients, "DEADLINE_SECONDS", 0.3)
+    monkeypatch.setattr(KubeClient, "_send", busy)
+    async with connected(tmp_path) as (_, client):
+        body = Body()
+        alive = weakref.ref(body)
+        gc.disable()
+        try:
+            with suppress(TimeoutError, ApiUnavailableError):
+                async with asyncio.timeout(seconds):
+                    await client.create(PODS, "lab", body)
+            del body
+            await asyncio.sleep(0)
+            assert alive() is None
+        finally:
+            gc.enable()
 
 
 async def test_a_hanging_server_times_out(tmp_path, monkeypatch):

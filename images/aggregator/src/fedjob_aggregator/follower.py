@@ -342,10 +342,9 @@ class Follower:
         async def catch_up() -> None:
             holdings = await self._writer.perform(lambda: self._ask(leadership, peer))
             await self._registrations.adopt(holdings.members)
-            copying = self._writer.perform(partial(self._store.copy, peer, holdings))
-            await asyncio.wait([copying])
+            done, _ = await asyncio.wait([self._writer.perform(partial(self._store.copy, peer, holdings))])
             copied()  # also after an error
-            copying.result()
+            done.pop().result()  # a variable would keep the error, and its buffers, alive
 
         while True:
             await catch_up()

@@ -17,7 +17,7 @@ from kubernetes.aio.client.configuration import Configuration
 from kubernetes.aio.client.rest import RESTClientObject
 from kubernetes.aio.config import ConfigException, load_incluster_config, load_kube_config
 from kubernetes.aio.config.kube_config import KubeConfigLoader
-from tenacity import AsyncRetrying, retry_if_exception_type, wait_exponential
+from tenacity import AsyncRetrying, retry_always, wait_exponential
 
 from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.documents import (
@@ -212,25 +212,25 @@ class KubeClient:
         loop, spent, asked, problem = asyncio.get_running_loop(), 0.0, 0.0, "no answer"
         backoff = wait_exponential(FIRST_PAUSE_SECONDS, max=MAX_PAUSE_SECONDS)
         retrying = AsyncRetrying(
-            retry=retry_if_exception_type(ApiUnavailableError),
+            retry=retry_always,
             wait=lambda state: max(backoff(state) * random.uniform(0.5, 1.0), asked),  # noqa: S311 - jitter
             stop=lambda state: spent + state.idle_for + state.upcoming_sleep >= DEADLINE_SECONDS,
-            reraise=True,
+            retry_error_callback=lambda _: None,
         )
         async for attempt in retrying:
-            with attempt:
-                async with flow, self._in_flight:
-                    began, left = loop.time(), DEADLINE_SECONDS - spent - attempt.retry_state.idle_for
-                    status, headers, answer = await self._try(verb, url, body, min(left, TRY_SECONDS))
-                spent, asked = spent + loop.time() - began, _retry_after(headers)
-                # A timeout has no message, so report the previous failure.
-                fallback = f"{METHODS[verb]} {path}: status {status}" if status else problem
-                problem = text(answer.get("message"))[:MAX_MESSAGE] or fallback
-                if status in {0, HTTPStatus.TOO_MANY_REQUESTS} or status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-                    raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
-        if not 200 <= status < 300:
-            raise ApiRefusedError(problem, status=status, reason=text(answer.get("reason")))
-        return answer
+            async with flow, self._in_flight:
+                began, left = loop.time(), DEADLINE_SECONDS - spent - attempt.retry_state.idle_for
+                status, headers, answer = await self._try(verb, url, body, min(left, TRY_SECONDS))
+            if 200 <= status < 300:
+                return answer
+            # A timeout has no message, so report the previous failure.
+            fallback = f"{METHODS[verb]} {path}: status {status}" if status else problem
+            problem = text(answer.get("message"))[:MAX_MESSAGE] or fallback
+            if 0 < status < HTTPStatus.INTERNAL_SERVER_ERROR and status != HTTPStatus.TOO_MANY_REQUESTS:
+                raise ApiRefusedError(problem, status=status, reason=text(answer.get("reason")))
+            spent, asked = spent + loop.time() - began, _retry_after(headers)
+            attempt.retry_state.set_result(status)  # tenacity would keep an exception, and so the body, alive
+        raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
 
     async def _try(self, verb: str, url: str, body: Body, seconds: float) -> Response:
         try:
