@@ -1,9 +1,11 @@
 """The reference page of the command line."""
 
+import io
 from collections.abc import Iterator
-from itertools import chain
 
 import click
+from cyclopts import App
+from rich.console import Console
 
 from fedjob.__main__ import cli
 from fedjob_aggregator.command import main as aggregator
@@ -16,9 +18,10 @@ WIDTH = 100
 
 def command_line() -> str:
     """Return the page."""
-    programs = {"fedjob": cli, "fedjob-client": client, "fedjob-aggregator": aggregator}
-    contexts = chain.from_iterable(_walk(command, name, None) for name, command in programs.items())
-    blocks = [block for context in contexts for block in (f"## {context.command_path}", _help(context))]
+    texts = {context.command_path: context.command.get_help(context) for context in _walk(cli, "fedjob", None)}
+    for program, words in ((client, []), (client, ["check"]), (aggregator, [])):
+        texts[" ".join([*program.name, *words])] = _help(program, words)
+    blocks = [block for name, text in texts.items() for block in (f"## {name}", fence("text", text))]
     return page("Command line", "The output of `--help` for each command.", *blocks)
 
 
@@ -33,5 +36,7 @@ def _walk(command: click.Command, name: str, parent: click.Context | None) -> It
             yield from _walk(below, below.name or "", context)
 
 
-def _help(context: click.Context) -> str:
-    return fence("text", context.command.get_help(context))
+def _help(program: App, words: list[str]) -> str:
+    text = io.StringIO()
+    program.help_print(words, console=Console(file=text, width=WIDTH, color_system=None, legacy_windows=False))
+    return "\n".join(line.rstrip() for line in text.getvalue().strip().splitlines())

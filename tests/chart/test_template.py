@@ -17,7 +17,7 @@ MONITORING = {"metrics__serviceMonitor__enabled": True, "metrics__podMonitor__en
 def arguments(out):
     """Return the operator's arguments. A kubelet reads `$$` as `$`."""
     given = [argument.replace("$$", "$") for argument in out.operator()["args"]]
-    return main.make_context("fedjob-operator", given).params
+    return vars(main.parse_args(given)[1].arguments["options"])
 
 
 def jobs(out):

@@ -16,7 +16,6 @@ import aiohttp
 import psutil
 import pytest
 from aiohttp import web
-from click.testing import CliRunner
 
 from fedjob_client.command import main
 from fedjob_client.gpu import cuda_available
@@ -149,8 +148,9 @@ def test_a_client_that_requires_a_gpu_exits_without_one(tmp_path: Path):
     assert "there is no NVIDIA driver" in errors.splitlines()[-1]
 
 
-def test_help_names_the_variable_of_every_flag():
-    shown = CliRunner().invoke(main, ["--help"]).stdout
+def test_help_names_the_variable_of_every_flag(capsys):
+    main.help_print([])
+    shown = capsys.readouterr().out
     flags = {
         "FEDJOB_PORT",
         "FEDJOB_HOST",

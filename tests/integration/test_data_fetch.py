@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -38,6 +39,7 @@ DATA = published(CONTENT)
 @pytest.fixture(autouse=True)
 def _published(monkeypatch):
     monkeypatch.setattr("fedjob_client.data.published.PUBLISHED", {"mnist": DATA})
+    monkeypatch.setattr("pooch.core.time", SimpleNamespace(sleep=lambda _seconds: None))
 
 
 class Mirror(ThreadingHTTPServer):
@@ -60,6 +62,7 @@ class Handler(BaseHTTPRequestHandler):
             return
         self.send_response(200)
         self.send_header("Content-Length", str(len(content)))
+        self.send_header("Content-Encoding", "gzip")  # as some servers describe a .gz file
         self.end_headers()
         self.wfile.write(content[: len(content) // 2] if fault == "cut" else content)
 
@@ -88,6 +91,8 @@ def test_files_are_fetched_once_and_valid_ones_are_kept(tmp_path: Path):
         fetch("mnist", folder, base=f"{base}/")
         assert server.asked == ["a.gz", "b.gz", "a.gz"]
     assert {path.name: path.read_bytes() for path in folder.iterdir()} == CONTENT
+    (folder / "usual").touch()
+    assert (folder / "a.gz").stat().st_mode == (folder / "usual").stat().st_mode
 
 
 def test_a_broken_transfer_is_retried_and_eventually_fails(tmp_path: Path):
@@ -102,20 +107,20 @@ def test_a_broken_transfer_is_retried_and_eventually_fails(tmp_path: Path):
 
 
 @pytest.mark.parametrize(
-    ("content", "expected_message"),
+    ("content", "tries", "expected_message"),
     [
-        (b"x" * 5000, r"a.gz is not the published file: its sha256 is [0-9a-f]{64}, expected [0-9a-f]{64}"),
-        (b"x" * 5001, r"a.gz is not the published file: it has more than 5000 bytes"),
-        (None, r"a.gz: status 404 Not Found; .* selects another server"),
+        (b"x" * 5000, 3, r"a.gz is not the published file: SHA256 .* expected [0-9a-f]{64} but got [0-9a-f]{64}$"),
+        (b"x" * 5001, 1, r"a.gz is not the published file: it has more than 5000 bytes"),
+        (None, 1, r"a.gz: status 404 Not Found; .* selects another server"),
     ],
 )
-def test_a_file_that_differs_from_the_published_one_is_discarded(tmp_path: Path, content, expected_message):
+def test_a_file_that_differs_from_the_published_one_is_discarded(tmp_path: Path, content, tries, expected_message):
     files = dict(CONTENT)
     files.pop("a.gz")
     with serving(files | ({} if content is None else {"a.gz": content})) as (server, base):
         with pytest.raises(DataError, match=expected_message):
             fetch("mnist", tmp_path, base=base)
-        assert server.asked == ["a.gz"]
+        assert server.asked == ["a.gz"] * tries
     assert list(tmp_path.iterdir()) == []
 
 
@@ -137,12 +142,15 @@ def test_both_download_commands_give_one_line_errors(tmp_path: Path):
 
 def test_data_that_a_job_names_without_a_path_are_downloaded_once(tmp_path: Path, monkeypatch):
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    left = tmp_path / "fedjob/mnist/tmp1a2b3c4d"  # by a download that was killed
+    left.parent.mkdir(parents=True)
+    left.touch()
     with serving(CONTENT) as (server, base):
         monkeypatch.setenv("FEDJOB_DATA_MIRROR", base)
         with ThreadPoolExecutor() as pool:  # as several clients on one machine
             folders = set(pool.map(fetched, ["mnist"] * 5))
         assert sorted(server.asked) == sorted(CONTENT)
-    assert folders == {tmp_path / "fedjob" / "mnist"}
+    assert (folders, left.exists()) == ({left.parent}, False)
 
 
 def small_mnist(_: Path) -> dict[str, bytes]:

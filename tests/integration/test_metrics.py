@@ -3,10 +3,14 @@
 import re
 import socket
 import urllib.request
+from contextlib import ExitStack
+from urllib.parse import urlsplit
 
 import numpy as np
+import psutil
 from prometheus_client.parser import text_string_to_metric_families
 
+from fedjob_protocol.metrics import MAX_SCRAPERS
 from fedjob_protocol.process import EXIT_USAGE
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.tensors import encode
@@ -84,6 +88,18 @@ def test_a_disconnected_scraper_does_not_block_the_next_one(tmp_path):
         for request in (b"", b"GET /metr", b"\x00" * 100 + b"\r\n\r\n", b"GET /metrics HTTP/1.1\r\n\r\n"):
             with socket.create_connection((host, int(port))) as connection:
                 connection.sendall(request)
+        assert scrape(url)["fedjob_aggregator_committed_round",] == -1
+        assert not [line for line in program.errors if "Traceback" in line]
+
+
+def test_silent_connections_take_a_limited_number_of_threads_for_a_limited_time(tmp_path):
+    with aggregator(tmp_path, "--metrics-port", "0") as program, ExitStack() as stack:
+        url, process = announced(lambda: program.errors), psutil.Process(program.process.pid)
+        address, before = ("127.0.0.1", urlsplit(url).port), process.num_threads()
+        silent = [stack.enter_context(socket.create_connection(address, SECONDS)) for _ in range(2 * MAX_SCRAPERS)]
+        assert silent[-1].recv(1) == b""
+        assert process.num_threads() <= before + MAX_SCRAPERS + 1
+        assert {connection.recv(1) for connection in silent} == {b""}
         assert scrape(url)["fedjob_aggregator_committed_round",] == -1
         assert not [line for line in program.errors if "Traceback" in line]
 

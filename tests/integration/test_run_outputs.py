@@ -155,7 +155,7 @@ def limited_to(size):
     return lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (size, size))
 
 
-@pytest.mark.parametrize("size", [10, 1000], ids=["at once", "later"])
+@pytest.mark.parametrize("size", [35, 1000], ids=["at once", "later"])  # the semaphore of its queue takes 32 bytes
 def test_unwritable_curves_give_a_one_line_error(run, tmp_path, size):
     done = subprocess.run(
         [FEDJOB, "rounds", str(run / "run"), "--tensorboard", "curves"],
@@ -174,26 +174,16 @@ def test_unwritable_curves_give_a_one_line_error(run, tmp_path, size):
 
 
 FULL_DISK = """
-import errno, sys
-import tensorboardX.record_writer as package
+import pathlib
 from fedjob.__main__ import main
 
-class Full:
-    def __init__(self, path):
-        self.file, self.left = open(path, "wb"), 1000
-        self.fileno, self.flush, self.close = self.file.fileno, self.file.flush, self.file.close
-
-    def write(self, data):
-        self.left -= len(data)
-        if self.left < 0:
-            raise OSError(errno.ENOSPC, "No space left on device")
-        self.file.write(data)
-
-package.open_file = Full
+real = pathlib.Path.open
+pathlib.Path.open = lambda path, *a, **k: real(pathlib.Path("/dev/full") if "tfevents" in path.name else path, *a, **k)
 main()
 """
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/full")
 def test_a_job_continues_when_the_disk_of_its_curves_is_full(tmp_path):
     done = subprocess.run(
         [sys.executable, "-c", FULL_DISK, "run", str(EXAMPLE), "--dir", "run", "--tensorboard", "curves",

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import socket
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -19,7 +18,6 @@ from fedjob.show import fields_of
 from fedjob_operator.api.types import Phase, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
-from fedjob_protocol.process import utc_now
 
 MAX_CLIENTS: Final = 50
 """Limit of the clients with curves of their own, the first by index."""
@@ -35,55 +33,60 @@ LAST_SECONDS: Final = 30.0
 
 
 class EventFile:
-    """A new event file for TensorBoard.
-
-    Args:
-        folder: Folder of the file.
-
-    Raises:
-        CommandError: If the file cannot be written.
-    """
+    """A new event file for TensorBoard, in a folder. Its methods raise `CommandError` if it cannot be written."""
 
     def __init__(self, folder: Path) -> None:
-        from tensorboardX.proto.event_pb2 import Event  # noqa: PLC0415 - optional
-        from tensorboardX.record_writer import RecordWriter  # noqa: PLC0415 - optional
+        from tensorboardX import SummaryWriter, record_writer  # noqa: PLC0415 - optional
 
-        now = utc_now().timestamp()
-        # An absolute path: tensorboardX treats the prefixes "s3:" and "gs:" as buckets.
-        self._path = folder.absolute() / f"events.out.tfevents.{int(now)}.{socket.gethostname()}.{os.getpid()}"
+        self._storage = _Storage()
+        record_writer.register_writer_factory("fedjob", self._storage)
         with file_errors(folder, exit_code=EXIT_USAGE):
-            folder.mkdir(parents=True, exist_ok=True)
-            self._file: Any = RecordWriter(str(self._path))
-        self._write([Event(wall_time=now, file_version="brain.Event:2")])
+            self._writer = SummaryWriter(
+                f"fedjob:{folder.absolute()}", max_queue=1000, flush_secs=1, filename_suffix=f".{os.getpid()}"
+            )
 
     def add(self, records: Sequence[RoundRecord]) -> None:
-        """Write the curves at some rounds.
+        """Write the curves at some rounds."""
+        for record in records:
+            for tag, value in scalars(record):
+                self._writer.add_scalar(tag, value, record.round, record.committed_at.timestamp())
+        if self._storage.problem:
+            self.finish()
 
-        Raises:
-            CommandError: If the file cannot be written. It is closed then.
-        """
-        from tensorboardX.proto.event_pb2 import Event  # noqa: PLC0415 - optional
-        from tensorboardX.summary import scalar  # noqa: PLC0415 - optional
+    def finish(self, _job: FederatedJob | None = None, _model: Path | None = None) -> None:
+        """Write the remaining events, and close the file."""
+        self._writer.close()
+        if self._storage.problem:
+            raise CommandError(f"{self._storage.problem}; free space or use another folder")
 
-        self._write(
-            Event(wall_time=record.committed_at.timestamp(), step=record.round, summary=scalar(tag, value))
-            for record in records
-            for tag, value in scalars(record)
-        )
 
-    def _write(self, events: Iterable[Any]) -> None:
+class _Storage:
+    """The file of a `SummaryWriter`. An error is kept: raised, it would end the writer's thread and block its queue."""
+
+    problem: str | None = None
+
+    def directory_check(self, url: str) -> None:
+        Path(url.partition(":")[2]).mkdir(parents=True, exist_ok=True)
+
+    def open(self, url: str) -> "_Storage":
+        self._file = Path(url.partition(":")[2]).open("wb")  # noqa: SIM115 - the writer closes it
+        return self
+
+    def write(self, data: bytes) -> None:
+        if not self.problem:
+            self._call(self._file.write, data)
+
+    def flush(self) -> None:
+        self._call(self._file.flush)
+
+    def close(self) -> None:
+        self._call(self._file.close)
+
+    def _call(self, function: Callable[..., object], *arguments: bytes) -> None:
         try:
-            for event in events:
-                self._file.write(event.SerializeToString())
-            self._file.flush()
+            function(*arguments)
         except OSError as error:
-            with suppress(OSError):
-                self._file.close()
-            reason = error.strerror or error
-            raise CommandError(f"{self._path} cannot be written: {reason}; free space or use another folder") from error
-
-    def finish(self, job: FederatedJob, model: Path | None) -> None:
-        """Do nothing: event files have no end."""
+            self.problem = f"{self._file.name} cannot be written: {error.strerror or error}"
 
 
 class MlflowRun:

@@ -10,14 +10,15 @@ import os
 import secrets
 import socket
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 import aiohttp
-import click
+from cyclopts import Parameter, Token
 from pydantic import ValidationError
 
 from fedjob_operator.adapters.http import HttpPrograms
@@ -38,7 +39,8 @@ from fedjob_operator.health import HealthServer, Heart, ProbeResult
 from fedjob_operator.ports import Programs
 from fedjob_protocol.concurrency import background
 from fedjob_protocol.errors import FedJobError
-from fedjob_protocol.options import PORT, CommandSettings, Option
+from fedjob_protocol.metrics import serve_metrics
+from fedjob_protocol.options import CommandSettings, CommaSeparated, Port
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.routes import METRICS_PORT
 
@@ -53,17 +55,15 @@ FLUSH_SECONDS: Final = 0.5
 CONNECTIONS: Final = 500
 
 
-def names(value: str) -> tuple[str, ...]:
-    """Split names at commas."""
-    return tuple(name for part in value.split(",") if (name := part.strip()))
-
-
-def job_settings(value: str) -> JobSettings:
+def job_settings(_type: type, tokens: Sequence[Token]) -> JobSettings:
     """Parse the settings of all jobs."""
     try:
-        return JobSettings.model_validate_json(value, by_alias=True, by_name=False)
+        return JobSettings.model_validate_json(tokens[-1].value, by_alias=True, by_name=False)
     except ValidationError as error:
-        raise click.BadParameter("; ".join(map(str, problems_of(error, JobSettings)))) from error
+        raise ValueError("; ".join(map(str, problems_of(error, JobSettings)))) from error
+
+
+AS_JSON: Final = Parameter(converter=job_settings, accepts_keys=False, show_default=False)
 
 
 def own_namespace(file: Path = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")) -> str:
@@ -79,35 +79,40 @@ def own_identity() -> str:
     return f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
 
 
+@dataclass(frozen=True, kw_only=True)
 class OperatorSettings(CommandSettings):
     """Settings of an operator."""
 
-    log_format: Annotated[str, Option(click.Choice(["text", "json"]))] = "text"
+    log_format: Literal["text", "json"] = "text"
     """Format of log lines."""
-    jobs: Annotated[JobSettings, Option(job_settings, default="{}")] = JobSettings()
+    jobs: Annotated[JobSettings, AS_JSON] = field(default_factory=JobSettings)
     """Settings for all jobs as JSON: the chart's value jobs."""
-    namespaces: Annotated[tuple[str, ...], Option(names, default="")] = ()
+    namespaces: CommaSeparated = ()
     """Comma-separated namespaces to watch for jobs; empty: all."""
-    namespace: Annotated[str, Option(default=own_namespace, show_default="that of the pod, or default")]
+    namespace: Annotated[str, Parameter(show_default="that of the pod, or default")] = field(
+        default_factory=own_namespace
+    )
     """Namespace of the operator, with its Lease and key."""
-    identity: Annotated[str, Option(default=own_identity, show_default="host name and a random part")]
+    identity: Annotated[str, Parameter(show_default="host name and a random part")] = field(
+        default_factory=own_identity
+    )
     """Unique name of this operator in the Lease, such as that of its pod."""
-    key_secret: Annotated[str, Option()] = "fedjob-operator-key"  # noqa: S105 - its name
+    key_secret: str = "fedjob-operator-key"  # noqa: S105 - its name
     """Secret with the key for the credentials of jobs; created if it does not exist."""
-    lease: Annotated[str, Option()] = "fedjob-operator"
+    lease: str = "fedjob-operator"
     """Lease for the leader election."""
-    host: Annotated[str, Option()] = "0.0.0.0"  # noqa: S104 - a pod
+    host: str = "0.0.0.0"  # noqa: S104 - a pod
     """Address to listen on for health checks and metrics."""
-    health_port: Annotated[int, Option(PORT)] = HEALTH_PORT
+    health_port: Port = HEALTH_PORT
     """Port of /healthz and /readyz; 0 picks a free one."""
-    metrics_port: Annotated[int, Option(PORT)] = METRICS_PORT
+    metrics_port: Port = METRICS_PORT
     """Port of /metrics; 0 picks a free one."""
-    reach: Annotated[str, Option(click.Choice(["direct", "api-proxy"]))] = "direct"
+    reach: Literal["direct", "api-proxy"] = "direct"
     """Reach pods directly, or from outside the cluster through the API server."""
-    kubeconfig: Annotated[str | None, Option(click.Path(dir_okay=False))] = None
-    """Kubeconfig file.  [default: the pod's ServiceAccount, or that of kubectl]"""
-    context: Annotated[str | None, Option()] = None
-    """Context of the kubeconfig.  [default: the current one]"""
+    kubeconfig: str | None = None
+    """Kubeconfig file. [default: the pod's ServiceAccount, or that of kubectl]"""
+    context: str | None = None
+    """Context of the kubeconfig. [default: the current one]"""
 
 
 async def serve(settings: OperatorSettings) -> None:
@@ -147,7 +152,8 @@ async def serve(settings: OperatorSettings) -> None:
         ready = partial(_readiness, watches, lease)
         health = HealthServer(settings.host, settings.health_port, alive=heart.verdict, ready=ready)
         stack.callback(health.close)
-        stack.callback(metrics.serve(settings.host, settings.metrics_port))
+        scraped = stack.enter_context(serve_metrics(metrics.registry, settings.host, settings.metrics_port))
+        stack.callback(scraped.shutdown)
         _ = await stack.enter_async_context(background(heart.run(), "heart"))
         log.info("health on port %d of %s", health.server_port, settings.host)
         for client in (api, own_api, lease_api):

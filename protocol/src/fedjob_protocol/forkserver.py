@@ -35,9 +35,9 @@ MAX_MESSAGE_BYTES: Final = 1024
 PR_SET_PDEATHSIG: Final = 1
 """Of ``prctl``: the signal that the kernel sends when the parent ends."""
 PROGRAM_MODULES: Final = (
-    "fedjob_aggregator.app",
-    "fedjob_aggregator.http.server",
+    "fedjob_aggregator.command",
     "fedjob_client.app",
+    "fedjob_client.command",
     "fedjob_client.service",
 )
 """Modules that the programs import, whatever their job."""

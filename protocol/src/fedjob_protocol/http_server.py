@@ -1,4 +1,4 @@
-"""Shared parts of the HTTP servers: start and stop, connection limits, protection against foreign web pages, metrics.
+"""Shared parts of the HTTP servers: start and stop, connection limits, protection against foreign web pages.
 
 Imported only by programs that serve with uvicorn.
 """
@@ -9,32 +9,26 @@ import logging
 import os
 import socket
 import sys
-import threading
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager
-from socketserver import TCPServer
-from typing import Any, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 import uvicorn
-from prometheus_client import CollectorRegistry, Gauge, MetricsHandler
-from prometheus_client.core import GaugeMetricFamily
-from prometheus_client.process_collector import ProcessCollector
-from prometheus_client.registry import Collector
+from prometheus_client import CollectorRegistry
 from starlette.types import ASGIApp
 from typing_extensions import override
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from fedjob_protocol import process
 from fedjob_protocol.errors import PROBLEM_MEDIA_TYPE, ErrorCode, Refusal, quote
+from fedjob_protocol.metrics import serve_metrics
 from fedjob_protocol.options import ServerSettings
-from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, __version__
+from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION
 
 REQUEST_SECONDS: Final = 30.0
 LINGER_SECONDS: Final = 10.0
 """Time for which the rest of a refused body is read and dropped, so that its sender reads the answer."""
-MAX_SHOWN: Final = 10
-"""Maximum number of metrics of a model that Prometheus sees."""
 MAX_HEAD_BYTES: Final = 64 << 10
 GRACE_SECONDS: Final = 1
 """Time for open requests after SIGTERM."""
@@ -172,7 +166,8 @@ def open_ports(program: str, settings: ServerSettings, registry: CollectorRegist
         inherited = os.environ.get(process.LISTENING_VARIABLE)
         listening = socket.socket(fileno=int(inherited)) if inherited else process.listen(settings.host, settings.port)
         if settings.metrics_port is not None:
-            _serve_metrics(registry, process.listen(settings.host, settings.metrics_port, option="--metrics-port"))
+            server = serve_metrics(registry, settings.host, settings.metrics_port)
+            _log.info("metrics at %s/metrics", process.base_url(server.socket))
     except process.CannotListenError as error:
         sys.stderr.write(f"{program}: {error}\n")
         process.exit_now(process.EXIT_USAGE)
@@ -242,60 +237,3 @@ def _is_address(host: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-# Metrics
-
-SILENCE_SECONDS: Final = 5.0
-"""Time after which a silent scraper is disconnected."""
-
-
-def program_registry(prefix: str) -> CollectorRegistry:
-    """Return a registry with the program's version and, on Linux, the usual ``process_…`` metrics."""
-    registry = CollectorRegistry(auto_describe=True)
-    ProcessCollector(registry=registry)
-    build = Gauge(f"{prefix}_build_info", "Always 1; the program's version is a label.", ["version"], registry=registry)
-    build.labels(version=__version__).set(1)
-    return registry
-
-
-class ModelMetrics(Collector):
-    """A gauge with the metrics of the newest model, by name.
-
-    Args:
-        name: Name of the gauge.
-        documentation: Its meaning.
-        registry: Where it is shown.
-    """
-
-    def __init__(self, name: str, documentation: str, registry: CollectorRegistry) -> None:
-        self._name, self._documentation = name, documentation
-        self.values: Mapping[str, float] = {}
-        """Replaced as a whole; the first `MAX_SHOWN` names are shown."""
-        registry.register(self)
-
-    @override
-    def collect(self) -> Iterator[GaugeMetricFamily]:
-        family = GaugeMetricFamily(self._name, self._documentation, labels=["metric"])
-        for name, value in sorted(self.values.items())[:MAX_SHOWN]:
-            family.add_metric([name], value)
-        yield family
-
-
-def _serve_metrics(registry: CollectorRegistry, listening: socket.socket) -> None:
-    """Answer scrapes one at a time from a daemon thread, on a socket from `fedjob_protocol.process.listen`."""
-    server = _MetricsServer(listening.getsockname(), _Handler.factory(registry), bind_and_activate=False)
-    server.socket.close()  # created by the constructor, never bound
-    server.socket = listening
-    threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
-    _log.info("metrics at %s/metrics", process.base_url(listening))
-
-
-class _Handler(MetricsHandler):
-    timeout = SILENCE_SECONDS
-
-
-class _MetricsServer(TCPServer):
-    @override
-    def handle_error(self, request: Any, client_address: Any) -> None:
-        """Ignore scrapers that disconnect early."""

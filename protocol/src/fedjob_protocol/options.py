@@ -1,58 +1,90 @@
 """Settings of the programs, each declared once: a field is also a command option and an environment variable."""
 
-from pathlib import Path
-from typing import Annotated, Any, Final
+import os
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Annotated, Final, NoReturn
 
-import click
-from pydantic import BaseModel, ConfigDict
+from cyclopts import App, ArgumentCollection, CycloptsError, Parameter, Token, config, validators
+from typing_extensions import override
 
-PORT: Final = click.IntRange(0, 65535)
-FOLDER: Final = click.Path(file_okay=False, path_type=Path)
-EXISTING_FILE: Final = click.Path(exists=True, dir_okay=False, path_type=Path)
-LEVELS: Final = click.Choice(["debug", "info", "warning", "error"], case_sensitive=False)
+from fedjob_protocol.process import EXIT_USAGE
+from fedjob_protocol.routes import __version__
 
-
-class Option:
-    """Annotation of a field that is an option. Its docstring is the help text.
-
-    Args:
-        parser: Type of click, or a function that converts the text; by default the type of the default value.
-        flag: Name of the option, if it is not that of the field.
-        arguments: Further arguments of `click.Option`.
-    """
-
-    def __init__(self, parser: Any = None, *, flag: str | None = None, **arguments: Any) -> None:
-        self.flag = flag
-        self.arguments = {"type": parser, "show_default": True, "show_envvar": True, **arguments}
+NO_OPTION: Final = Parameter(parse=False)
+"""Marks a field that only the program sets, such as a token: other users can read a command line."""
 
 
-class CommandSettings(BaseModel):
-    """Settings of every program."""
+def between(least: int, most: int | None = None) -> Parameter:
+    """Limit an option to a range of whole numbers."""
+    return Parameter(converter=_whole_number, validator=validators.Number(gte=least, lte=most))
 
-    model_config = ConfigDict(frozen=True, extra="forbid", use_attribute_docstrings=True)
 
-    log_level: Annotated[str, Option(LEVELS)] = "info"
+def _whole_number(_type: type, tokens: Sequence[Token]) -> int:
+    try:
+        return int(tokens[-1].value)  # cyclopts would round 1.5
+    except ValueError:
+        raise ValueError(f"{tokens[-1].value!r} is not a whole number.") from None
+
+
+def _split(_type: type, tokens: Sequence[Token]) -> tuple[str, ...]:
+    return tuple(name for part in tokens[-1].value.split(",") if (name := part.strip()))
+
+
+Port = Annotated[int, between(0, 65535)]
+CommaSeparated = Annotated[tuple[str, ...], Parameter(converter=_split, show_default=False)]
+LogLevel = StrEnum("LogLevel", ["DEBUG", "INFO", "WARNING", "ERROR"])
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class CommandSettings:
+    """Settings of every program. The docstring of a field is its help text."""
+
+    log_level: LogLevel = LogLevel.INFO
     """Verbosity of the log on standard error."""
 
-    @classmethod
-    def options(cls, prefix: str = "FEDJOB") -> list[click.Parameter]:
-        """Return the options of the command. The environment variable of ``--log-level`` is ``PREFIX_LOG_LEVEL``."""
-        found: list[click.Parameter] = []
-        for name, field in cls.model_fields.items():
-            if option := next((item for item in field.metadata if isinstance(item, Option)), None):
-                flag = option.flag or name.replace("_", "-")
-                derived = {"envvar": f"{prefix}_{flag.replace('-', '_').upper()}", "default": field.default}
-                found.append(click.Option([f"--{flag}", name], help=field.description, **derived | option.arguments))
-        return found
 
-
+@dataclass(frozen=True, kw_only=True)
 class ServerSettings(CommandSettings):
     """Settings of client and aggregator."""
 
-    host: Annotated[str, Option()] = "127.0.0.1"
+    host: str = "127.0.0.1"
     """Address to listen on; 0.0.0.0 for all."""
-    port: int
-    metrics_port: Annotated[int | None, Option(PORT)] = None
-    """TCP port for Prometheus, without authentication; 0 picks a free one.  [default: none]"""
-    insecure: Annotated[bool, Option(is_flag=True)] = False
+    port: Port
+    metrics_port: Port | None = None
+    """TCP port for Prometheus, without authentication; 0 picks a free one. [default: none]"""
+    insecure: bool = False
     """Listen beyond this machine without authentication."""
+
+
+class _Environment(config.Env):
+    """Reads only exact names, and skips empty values; `config.Env` would take ``FEDJOB_PORT_80_TCP`` for ``--port``."""
+
+    @override
+    def __call__(self, app: App, commands: tuple[str, ...], arguments: ArgumentCollection) -> None:
+        for argument in arguments.filter_by(parse=True):
+            is_given = any(token.source == "cli" for token in argument.tokens)
+            if argument.parameter.allow_config and not argument.children and not is_given:
+                own = self.prefix + argument.name.removeprefix("--").replace("-", "_").upper()
+                names = [name for name in (own, *(argument.parameter.env_var or ())) if os.environ.get(name)]
+                argument.tokens = [Token(keyword=name, value=os.environ[name], source="env") for name in names[:1]]
+
+
+def program(name: str, *, prefix: str = "FEDJOB_", epilogue: str | None = None) -> App:
+    """Return the command line of a program. The environment variable of ``--log-level`` is ``{prefix}LOG_LEVEL``."""
+
+    def refuse(error: CycloptsError) -> NoReturn:
+        sys.stderr.write(f"{name}: {error} See {name} --help.\n")  # one line, for logs; cyclopts would draw a box
+        sys.exit(EXIT_USAGE)
+
+    return App(
+        name=name,
+        version=f"{name}, version {__version__}",
+        config=_Environment(prefix, command=False),
+        default_parameter=Parameter(negative=(), allow_repeating=True),  # the last value counts
+        help_epilogue=epilogue,
+        error_formatter=refuse,
+    )

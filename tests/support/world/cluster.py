@@ -13,7 +13,7 @@ from datetime import datetime
 from random import Random
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import MagicMock, patch
 
 from kubernetes.aio.client.configuration import Configuration
 
@@ -29,7 +29,6 @@ from fedjob_operator.adapters.kube.documents import (
     name_of,
     uid_of,
 )
-from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.types import Document, entries
 from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator.core.observed import PodRole
@@ -319,7 +318,7 @@ class SimulatedCluster:
             patch.object(service, "Watches", watches),
             patch.object(service, "utc_now", now),
             patch.object(service, "time", SimpleNamespace(monotonic=self.loop.time)),
-            patch.object(OperatorMetrics, "serve", lambda *_: lambda: None),
+            patch.object(service, "serve_metrics", MagicMock()),
             patch("os._exit", lambda code: self.problems.append(f"the operator exited with code {code}")),
             patch("aiohttp.connector.monotonic", self.loop.time),
             simulated_edges(self._network),

@@ -346,7 +346,7 @@ async def test_callers_are_refused_when_the_client_stops_while_a_function_runs()
 )
 def test_contradictory_settings_are_rejected(values, expected_message):
     with pytest.raises(SettingsError, match=expected_message):
-        Settings(**values)
+        Settings(**values).check()
 
 
 def test_the_job_comes_from_the_environment():

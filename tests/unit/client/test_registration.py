@@ -36,7 +36,7 @@ CONFIG = a_config(
 @pytest.fixture
 def outside(tmp_path):
     """Return settings for a client whose server does not respond."""
-    return Settings(server_urls=("http://127.0.0.1:1",), client_url="http://site.example:2", state_dir=str(tmp_path))
+    return Settings(server_urls=("http://127.0.0.1:1",), client_url="http://site.example:2", state_dir=tmp_path)
 
 
 def body(**changes):
@@ -146,7 +146,7 @@ async def test_a_client_without_registration_accepts_no_job_assignment():
 
 def test_the_secret_is_private_and_survives_a_restart(tmp_path):
     folder = state_folder({"XDG_STATE_HOME": str(tmp_path)}, 8001)
-    assert folder == str(tmp_path / "fedjob" / "client-8001")
+    assert folder == tmp_path / "fedjob" / "client-8001"
     secret = kept_secret(tmp_path / "fedjob" / "client-8001")
     assert kept_secret(tmp_path / "fedjob" / "client-8001") == secret
     assert stat.S_IMODE((tmp_path / "fedjob" / "client-8001" / IDENTITY_FILE).stat().st_mode) == 0o600

@@ -5,9 +5,8 @@ import random
 from contextlib import suppress
 
 import pytest
-from click.testing import CliRunner
 
-from fedjob_client.command import check
+from fedjob_client.command import main
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_client.site import MAX_MADE_BYTES, NO_SITE, AuditLog, Entry, check_epochs, permitted, read_site
 from fedjob_protocol.config import ClientConfig
@@ -138,15 +137,16 @@ def test_none_of_10_000_generated_jobs_bypasses_the_policy(policy, tmp_path):
         assert job.max_model_bytes <= min(MAX_MADE_BYTES, 64 << 20)
 
 
-def test_a_site_can_check_a_job_before_it_joins(policy, tmp_path):
+def test_a_site_can_check_a_job_before_it_joins(policy, tmp_path, capsys):
     job = tmp_path / "job.yaml"
     spec = "{model: {name: mlp}, data: {name: digits}, training: {epochs: %d}, clientGroups: [{name: sites}]}"
     for epochs, code, answer in ((5, 0, "sites: accepted"), (6, 1, "sites: refused: limits.epochsPerRound: 6")):
         job.write_text(f"spec: {spec % epochs}", encoding="utf-8")
-        done = CliRunner().invoke(check, [str(job), "--site", str(policy)])
-        assert (done.exit_code, done.output.startswith(answer)) == (code, True), done.output
+        assert main(["check", str(job), "--site", str(policy)], result_action="return_value") == code
+        assert capsys.readouterr().out.startswith(answer)
     job.write_text("a: 1", encoding="utf-8")
-    assert "is not a valid manifest" in CliRunner().invoke(check, [str(job)]).output
+    with pytest.raises(SystemExit, match="is not a valid manifest"):
+        main(["check", str(job)])
 
 
 def test_the_audit_log_has_a_line_for_each_task(tmp_path):

@@ -4,13 +4,11 @@ import re
 import shutil
 import subprocess
 
-import click
 import pytest
 import yaml
 
 from fedjob.__main__ import server_command
 from fedjob_client.command import main as client_command
-from fedjob_client.command import port_of
 from tests.support.repository import ROOT
 
 CLIENTS = {"client-1": 8001, "client-2": 8002, "client-3": 8003}
@@ -23,15 +21,6 @@ def read(name):
 def lab():
     """Return the services that start without a profile."""
     return {name: service for name, service in read("compose.yaml")["services"].items() if "profiles" not in service}
-
-
-def variables(command: click.Command) -> set[str]:
-    """Return the environment variables that a program reads."""
-    names = {"FEDJOB_DIR"}
-    for option in command.params:
-        given = option.envvar or f"FEDJOB_{(option.name or '').upper()}"
-        names.update([given] if isinstance(given, str) else given)
-    return names
 
 
 def test_three_clients_and_a_server_use_the_lab_ports():
@@ -63,15 +52,18 @@ def test_clients_are_built_for_cpu_or_gpu_as_configured():
         assert {services[name]["image"] for name in CLIENTS} == {f"fedjob.invalid/{target}:lab"}
 
 
-def test_each_client_registers_where_the_aggregator_reaches_it_and_has_data_of_its_own():
+def test_each_client_registers_where_the_aggregator_reaches_it_and_has_data_of_its_own(capsys):
+    client_command.help_print([])
+    variables = set(re.findall(r"[A-Z_]+", capsys.readouterr().out))
     services = lab()
     assert len({services[name]["environment"]["FEDJOB_INDEX"] for name in CLIENTS}) == 3
     for name, port in CLIENTS.items():
         environment = services[name]["environment"]
         assert environment["SERVER_URL"] == "http://server:9000"
         assert environment["CLIENT_URL"] == f"http://{name}:{port}"
-        assert environment.keys() <= variables(client_command)
-    assert services["server"]["environment"].keys() <= variables(server_command)
+        assert environment.keys() <= variables
+    variables = {"FEDJOB_DIR", *(option.envvar for option in server_command.params)}
+    assert services["server"]["environment"].keys() <= variables
 
 
 def test_writable_paths_are_volumes_or_memory():
@@ -121,10 +113,7 @@ def test_compose_accepts_the_files(files):
     assert done.returncode == 0, done.stderr
 
 
-def test_a_registering_client_listens_on_the_target_of_published_port_5000():
-    assert port_of(None, "http://host:5000") == 5000
-    assert port_of(None, None) == 8000
-    assert port_of(8001, "http://host:5000") == 8001
+def test_the_image_leaves_the_port_to_the_client():
     image = (ROOT / "images/client/Dockerfile").read_text(encoding="utf-8")
     assert "FEDJOB_PORT" not in image, "the image must not override the port"
     assert "FEDJOB_HOST=0.0.0.0" in image

@@ -22,7 +22,7 @@ USES = [
     ("fedjob_client.transfer", "aiohttp:ClientRequest", "update_expect_continue _continue loop"),
     ("fedjob_client.transfer", "aiohttp:Payload", "_autoclose _size _value"),
     ("fedjob_client.cuda.kernels", "numba.cuda.simulator.kernelapi:FakeCUDAShared", "array _allocations"),
-    ("fedjob.tracking", "tensorboardX.record_writer:RecordWriter", "write flush close"),
+    ("fedjob.tracking", "tensorboardX:record_writer", "register_writer_factory"),
 ]
 
 

@@ -1,12 +1,13 @@
 """Create the service and the HTTP application."""
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated
 
-import click
-from pydantic import Field
+from cyclopts import Parameter
+from cyclopts.types import Directory, ExistingFile, PositiveFloat
 
 from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.follower import Follower, ReplicaStore, open_replica
@@ -25,48 +26,49 @@ from fedjob_aggregator.uploads import UploadReceiver
 from fedjob_aggregator.writer import Writer
 from fedjob_protocol.credentials import AGGREGATOR, credential
 from fedjob_protocol.http_application import Application
-from fedjob_protocol.options import EXISTING_FILE, FOLDER, PORT, Option, ServerSettings
+from fedjob_protocol.options import NO_OPTION, Port, ServerSettings, between
 from fedjob_protocol.routes import AGGREGATOR_PORT
 
 
+@dataclass(frozen=True, kw_only=True)
 class Settings(ServerSettings):
     """Settings of one aggregator process."""
 
-    port: Annotated[int, Option(PORT)] = AGGREGATOR_PORT
+    port: Port = AGGREGATOR_PORT
     """TCP port; 0 picks a free one."""
-    folder: Annotated[Path, Option(FOLDER, flag="dir")] = Path("aggregator-data")
+    folder: Annotated[Directory, Parameter(name="--dir")] = Path("aggregator-data")
     """Folder for checkpoints, manifest and round log; created if it does not exist."""
-    job_uid: Annotated[str | None, Option()] = None
-    """Unique id of the job that owns the folder.  [default: the first job that opens a round]"""
-    replica: Annotated[str | None, Option()] = None
-    """Name of this aggregator, if the job has several.  [default: none]"""
-    staging_bytes: Annotated[int | None, Option(click.IntRange(0))] = None
-    """Memory for uploads in progress, in bytes; others use the disk.  [default: one update, at least 64 MiB]"""
-    max_uploads: Annotated[int, Option(click.IntRange(1))] = 64
+    job_uid: str | None = None
+    """Unique id of the job that owns the folder. [default: the first job that opens a round]"""
+    replica: str | None = None
+    """Name of this aggregator, if the job has several. [default: none]"""
+    staging_bytes: Annotated[int | None, between(0)] = None
+    """Memory for uploads in progress, in bytes; others use the disk. [default: one update, at least 64 MiB]"""
+    max_uploads: Annotated[int, between(1)] = 64
     """Maximum number of concurrent uploads; others wait."""
-    idle_seconds: Annotated[float, Option(click.FloatRange(0, min_open=True))] = 60.0
+    idle_seconds: PositiveFloat = 60.0
     """Time without data after which an upload is cancelled, in seconds."""
-    max_clients: Annotated[int, Option(click.IntRange(1, 10_000))] = DEFAULT_MAX_CLIENTS
+    max_clients: Annotated[int, between(1, 10_000)] = DEFAULT_MAX_CLIENTS
     """Maximum number of registered clients."""
-    max_clients_per_host: Annotated[int, Option(click.IntRange(1, 10_000))] = DEFAULT_MAX_PER_HOST
+    max_clients_per_host: Annotated[int, between(1, 10_000)] = DEFAULT_MAX_PER_HOST
     """Maximum number of registered clients per host."""
-    tls_cert: Annotated[Path | None, Option(EXISTING_FILE)] = None
+    tls_cert: ExistingFile | None = None
     """PEM file with the certificate; connections to --port then need TLS. Reloaded on change."""
-    tls_key: Annotated[Path | None, Option(EXISTING_FILE)] = None
-    """PEM file with the key of --tls-cert.  [default: read from --tls-cert]"""
-    sessions: Annotated[bool, Option(is_flag=True)] = False
+    tls_key: ExistingFile | None = None
+    """PEM file with the key of --tls-cert. [default: read from --tls-cert]"""
+    sessions: bool = False
     """Accept training requests at /training."""
-    members_folder: Annotated[Path | None, Option(FOLDER, flag="members-dir")] = None
-    """Folder for the registered clients.  [default: that of the checkpoints]"""
-    session_clients: Annotated[int, Option(click.IntRange(0, 10_000))] = 1
+    members_folder: Annotated[Directory | None, Parameter(name="--members-dir")] = None
+    """Folder for the registered clients. [default: that of the checkpoints]"""
+    session_clients: Annotated[int, between(0, 10_000)] = 1
     """Minimum number of connected clients to start a training session."""
-    session_places: Annotated[int, Option(click.IntRange(0, 10_000))] = 0
+    session_places: Annotated[int, between(0, 10_000)] = 0
     """Minimum number of client slots per training session. A client keeps an index that is lower."""
-    token: str | None = Field(default=None, repr=False)
+    token: Annotated[str | None, NO_OPTION] = field(default=None, repr=False)
     """Credential of the operator in the header ``Fedjob-Token``; ``None``: no request needs a credential."""
-    key: str | None = Field(default=None, repr=False)
+    key: Annotated[str | None, NO_OPTION] = field(default=None, repr=False)
     """Key of the credentials of clients, readers and standbys."""
-    groups: tuple[Group, ...] = (open_group(),)
+    groups: Annotated[tuple[Group, ...], NO_OPTION] = (open_group(),)
     """Clients that may register."""
 
 

@@ -4,10 +4,9 @@ import os
 import secrets
 import socket
 import sys
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
-import click
 from pydantic import ValidationError
 from starlette.types import ASGIApp
 
@@ -19,6 +18,7 @@ from fedjob_aggregator.storage.checkpoints import FolderError
 from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_application import describe
 from fedjob_protocol.http_server import HttpServer, open_ports, server_config
+from fedjob_protocol.options import program
 from fedjob_protocol.process import (
     EXIT_FATAL,
     EXIT_USAGE,
@@ -38,31 +38,26 @@ from fedjob_protocol.registration import (
     members_variable,
     registration_variable,
 )
-from fedjob_protocol.routes import __version__
 
 PROGRAM = "fedjob-aggregator"
+EPILOGUE = f"""{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key for all others.
+Without them, requests need no credential."""
+
+main = program(PROGRAM, epilogue=EPILOGUE)
 
 
-@click.command(
-    params=Settings.options(),
-    context_settings={"help_option_names": ["-h", "--help"]},
-    epilog=(
-        f"{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key for all others. "
-        "Without them, requests need no credential."
-    ),
-)
-@click.version_option(__version__, prog_name=PROGRAM)
-def main(**options: Any) -> None:
+@main.default
+def run(*, options: Settings = Settings()) -> None:
     """Receive, verify and fold the updates of federated rounds; commit and serve the models.
 
     Once it serves, it prints one line of JSON with its address; logs go to standard error. SIGTERM stops it cleanly. It
     serves one job, or none: then POST /aggregate and the page at / still work.
     """
-    log_to_stderr(options["log_level"])
+    log_to_stderr(options.log_level)
     token = os.environ.get(TOKEN_VARIABLE) or None
-    groups = _groups(options["max_clients"], is_job=token is not None and not options["sessions"])
+    groups = _groups(options.max_clients, is_job=token is not None and not options.sessions)
     key = os.environ.get(AGGREGATOR_KEY_VARIABLE) or None
-    settings = Settings(token=token, key=key, groups=groups, **options)
+    settings = replace(options, token=token, key=key, groups=groups)
     metrics = MetricsRecorder()
     listening = open_ports(PROGRAM, settings, metrics.registry, _open_to_all(settings))
     serve(settings, listening, metrics)

@@ -9,7 +9,7 @@ from prometheus_client import Counter, Gauge, Histogram
 
 from fedjob_protocol.aggregator_api import Verdict
 from fedjob_protocol.errors import ErrorCode
-from fedjob_protocol.http_server import ModelMetrics, program_registry
+from fedjob_protocol.metrics import ModelMetrics, program_registry
 
 PREFIX: Final = "fedjob_aggregator"
 ROUND_BUCKETS: Final = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 150, 300, 600, 1800, 3600, 7200)

@@ -1,7 +1,6 @@
 """Entry point of ``fedjob-client``."""
 
 import os
-import sys
 
 from fedjob_protocol.lifeline import hold_lifeline
 
@@ -11,8 +10,6 @@ def main() -> None:
     hold_lifeline(os.environ)
     from fedjob_client import command  # noqa: PLC0415
 
-    if sys.argv[1:2] == ["check"]:
-        command.check(sys.argv[2:], prog_name="fedjob-client check")
     command.main()
 
 

@@ -2,16 +2,18 @@
 
 import logging
 import os
+import sys
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Annotated, NoReturn
 
-import click
+from cyclopts import Parameter
+from cyclopts.types import ExistingFile
 
 from fedjob_client.errors import ClientError, SettingsError, explained, raised_by_user
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.settings import (
     Settings,
-    check_encrypted,
     prepare_environment,
     read_config,
     set_identity,
@@ -21,71 +23,75 @@ from fedjob_client.site import NO_SITE, Site, SiteData, decisions, read_site
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_server import open_ports
-from fedjob_protocol.options import EXISTING_FILE
+from fedjob_protocol.options import Port, program
 from fedjob_protocol.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
 from fedjob_protocol.registration import REGISTRATION_TOKEN_VARIABLE
-from fedjob_protocol.routes import CLIENT_PORT, MEMBER_PORT, SERVER_URL, __version__
+from fedjob_protocol.routes import CLIENT_PORT, MEMBER_PORT, SERVER_URL
 
 _log = logging.getLogger(__name__)
 
-EPILOG = """`fedjob-client check job.yaml` shows whether this site would accept a job. Without a job (environment
-variable FEDJOB_CONFIG) the client serves POST /train and POST /predict on synthetic data; GET /docs shows the API.
-FEDJOB_TOKEN is the token that callers of /v1 have to send, FEDJOB_AGGREGATOR_TOKEN the one that is sent to the job's
-aggregator, FEDJOB_REGISTRATION_TOKEN the one that is sent to register."""
+EPILOGUE = """Without a job (environment variable FEDJOB_CONFIG) the client serves POST /train and POST /predict on
+synthetic data; GET /docs shows the API. FEDJOB_TOKEN is the token that callers of /v1 have to send,
+FEDJOB_AGGREGATOR_TOKEN the one that is sent to the job's aggregator, FEDJOB_REGISTRATION_TOKEN the one that is sent to
+register."""
 
-SITE_OPTIONS = (
-    click.Option(
-        ["--site", "site_file"],
-        type=click.Path(dir_okay=False, path_type=Path),
-        envvar="FEDJOB_SITE",
-        show_envvar=True,
-        help="File with the policy of this site.  [default: jobs may use built-in models and data]",
-    ),
-    click.Option(["--data"], metavar="NAME=PATH", multiple=True, help="Data set that jobs may use; repeatable."),
-    click.Option(["--trainer"], metavar="MODULE:CLASS", multiple=True, help="Trainer that jobs may use; repeatable."),
-)
+main = program("fedjob-client", epilogue=EPILOGUE)
 
 
-@click.command(
-    params=[*Settings.options(), *SITE_OPTIONS], epilog=EPILOG, context_settings={"help_option_names": ["-h", "--help"]}
-)
-@click.version_option(__version__, prog_name="fedjob-client")
-def main(site_file: Path | None, data: tuple[str, ...], trainer: tuple[str, ...], **options: Any) -> None:
-    """Run a client of a federated job."""
-    log_to_stderr(options["log_level"])
+@Parameter(name="*")
+@dataclass(frozen=True)
+class SiteOptions:
+    """Options for the policy of a site."""
+
+    file: Annotated[Path | None, Parameter(name="--site")] = None
+    """File with the policy of this site. [default: jobs may use built-in models and data]"""
+    data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False, allow_config=False)] = ()
+    """Data set that jobs may use; repeatable."""
+    trainer: Annotated[tuple[str, ...], Parameter(metavar="MODULE:CLASS", show_default=False, allow_config=False)] = ()
+    """Trainer that jobs may use; repeatable."""
+
+    def read(self) -> Site:
+        """Return the policy from its file and the other options."""
+        site = NO_SITE if self.file is None else read_site(self.file)
+        named = {name: SiteData(path=path) for name, path in map(_named_path, self.data)}
+        return site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
+
+
+@main.default
+def start(*, port: Port | None = None, options: Settings = Settings(), policy: SiteOptions = SiteOptions()) -> None:
+    """Run a client of a federated job.
+
+    Args:
+        port: TCP port to listen on; 0 picks a free one. [default: 8000; with --server-url 5000]
+        options: The other settings.
+        policy: The policy of the site.
+    """
+    log_to_stderr(options.log_level)
+    servers = options.server_urls or ((SERVER_URL,) if options.client_url else ())
+    if port is None:
+        port = MEMBER_PORT if servers else CLIENT_PORT
     try:
-        given: dict[str, Any] = {name: value for name, value in options.items() if value not in ("", None)}
-        servers = given.get("server_urls", SERVER_URL if "client_url" in given else None)
-        given["server_urls"] = tuple(filter(None, (servers or "").replace(" ", "").split(",")))
-        if not given["insecure"]:
-            check_encrypted(given["server_urls"])
-        given["port"] = port_of(given.get("port"), servers)
-        if servers is not None and "state_dir" not in given:
-            given["state_dir"] = state_folder(os.environ, given["port"])
-        settings = Settings(
+        settings = replace(
+            options,
+            port=port,
+            server_urls=servers,
+            client_url=options.client_url or None,
+            state_dir=options.state_dir or (state_folder(os.environ, port) if servers else None),
             registration_token=os.environ.get(REGISTRATION_TOKEN_VARIABLE, "").strip() or None,
             token=os.environ.get(TOKEN_VARIABLE) or None,
             aggregator_token=os.environ.get(SHOWN_VARIABLE) or None,
             config=read_config(os.environ),
-            site=_site(site_file, data, trainer),
-            **given,
+            site=policy.read(),
         )
+        settings.check()
     except SettingsError as error:
         _die(error, EXIT_USAGE)
     prepare_environment(os.environ)
     _run(settings)
 
 
-def _site(file: Path | None, data: tuple[str, ...], trainers: tuple[str, ...]) -> Site:
-    """Return the policy from its file and the command line."""
-    site = NO_SITE if file is None else read_site(file)
-    named = {name: SiteData(path=path) for name, path in map(_named_path, data)}
-    return site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *trainers)})
-
-
-@click.command("check", params=[*SITE_OPTIONS])
-@click.argument("file", type=EXISTING_FILE)
-def check(file: Path, site_file: Path | None, data: tuple[str, ...], trainer: tuple[str, ...]) -> None:
+@main.command
+def check(manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions()) -> int:
     """Check whether this site would accept the job in a manifest, and can read its data.
 
     Exit code 1 means that it would not.
@@ -95,7 +101,7 @@ def check(file: Path, site_file: Path | None, data: tuple[str, ...], trainer: tu
 
     has_problem = False
     try:
-        for group, decision in decisions(_site(site_file, data, trainer), file):
+        for group, decision in decisions(policy.read(), manifest):
             problem = decision if isinstance(decision, ClientError) else None
             if isinstance(decision, ClientConfig) and decision.trainer is None:
                 try:
@@ -103,11 +109,10 @@ def check(file: Path, site_file: Path | None, data: tuple[str, ...], trainer: tu
                 except ClientError as error:
                     problem = error
             has_problem |= problem is not None
-            click.echo(f"{group}: {'accepted' if problem is None else f'refused: {problem}'}")
+            print(f"{group}: {'accepted' if problem is None else f'refused: {problem}'}")
     except ClientError as error:
-        raise click.ClickException(str(error)) from error
-    if has_problem:
-        raise SystemExit(1)
+        sys.exit(f"fedjob-client: {error}")
+    return int(has_problem)
 
 
 def _named_path(text: str) -> tuple[str, str]:
@@ -118,13 +123,6 @@ def _named_path(text: str) -> tuple[str, str]:
     if not Path(path).exists():
         raise SettingsError(f"--data {text}: there is no file or folder {path}")
     return name, str(Path(path).absolute())
-
-
-def port_of(given: int | None, server_url: str | None) -> int:
-    """Return the port to listen on; members have another default."""
-    if given is not None:
-        return given
-    return MEMBER_PORT if server_url else CLIENT_PORT
 
 
 def _run(settings: Settings) -> NoReturn:

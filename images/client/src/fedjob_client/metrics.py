@@ -7,7 +7,7 @@ from prometheus_client import Counter, Histogram
 
 from fedjob_client.task_machine import ENDED
 from fedjob_protocol.client_api import EvaluationState
-from fedjob_protocol.http_server import ModelMetrics, program_registry
+from fedjob_protocol.metrics import ModelMetrics, program_registry
 
 PREFIX: Final = "fedjob_client"
 BUCKETS: Final = (0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 150, 300, 600, 1800, 3600, 7200)

@@ -69,7 +69,7 @@ class Membership:
         state = service.settings.state_dir
         if state is None:
             _log.warning("there is no audit log, and after a restart the server sees a new client: set --state-dir")
-        self._secret = secrets.token_hex(16) if state is None else kept_secret(Path(state))
+        self._secret = secrets.token_hex(16) if state is None else kept_secret(state)
         self._index = service.settings.index
         self._answering: set[asyncio.Task[None]] = set()
         # The last logged state, to log each change once:

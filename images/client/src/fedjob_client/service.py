@@ -4,7 +4,6 @@ import asyncio
 import logging
 import uuid
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import aiohttp
@@ -62,7 +61,7 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
     is_trainer = config.role is Role.TRAINER
     store: Store = {}
     if settings.state_dir is not None and is_trainer:
-        store = Folder(Path(settings.state_dir) / config.job_uid / f"client-{config.index}")
+        store = Folder(settings.state_dir / config.job_uid / f"client-{config.index}")
 
     def make() -> Trainer:
         trainer = make_trainer(factory, context)
@@ -107,7 +106,7 @@ class Service:
         self.recorder = recorder
         self._taking = asyncio.Lock()
         self.worker = Worker(hides_details=self.is_outside and self.settings.site.report.errors == "type")
-        folder = Path(settings.state_dir) if self.is_outside and settings.state_dir else None
+        folder = settings.state_dir if self.is_outside else None
         self._audit_log = AuditLog(folder / AUDIT_FILE if folder else None)
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
@@ -172,7 +171,7 @@ class Service:
                 raise Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: the client's log has the details") from error
             await self.close()
             if self.settings.state_dir is not None:
-                await asyncio.to_thread(forget_old_jobs, Path(self.settings.state_dir))
+                await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
             self._begin(loaded)
         self._note(config.job_name, "join", None)
         examples = announced_examples(loaded.trainer)

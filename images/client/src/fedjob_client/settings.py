@@ -6,19 +6,20 @@ import os
 import ssl
 from collections.abc import Iterable, Mapping, MutableMapping
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
 from urllib.parse import urlsplit
 
-import click
+from cyclopts import Parameter
+from cyclopts.types import Directory
 from pydantic import ValidationError
-from typing_extensions import override
 
 from fedjob_client.errors import SettingsError
 from fedjob_client.parameters import describe, first_error
 from fedjob_client.site import NO_SITE, Site
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device
-from fedjob_protocol.options import PORT, Option, ServerSettings
+from fedjob_protocol.options import NO_OPTION, CommaSeparated, ServerSettings, between
 from fedjob_protocol.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
 from fedjob_protocol.registration import RegisterRequest
 from fedjob_protocol.routes import CLIENT_PORT
@@ -30,47 +31,47 @@ NUMBA_OCCUPANCY_VARIABLE: Final = "NUMBA_CUDA_LOW_OCCUPANCY_WARNINGS"
 """Numba warns of problems that are too small to keep a GPU busy; there is nothing wrong with them."""
 
 
+@dataclass(frozen=True, kw_only=True)
 class Settings(ServerSettings):
     """Settings of one client process."""
 
-    port: Annotated[int, Option(PORT, default=None)] = CLIENT_PORT
-    """TCP port to listen on; 0 picks a free one.  [default: 8000; with --server-url 5000]"""
-    insecure: Annotated[bool, Option(is_flag=True)] = False
+    port: Annotated[int, NO_OPTION] = CLIENT_PORT
+    insecure: bool = False
     """Listen beyond this machine without authentication, and connect to other machines without TLS."""
-    index: Annotated[int | None, Option(click.IntRange(0, 10**6), envvar=["FEDJOB_INDEX", INDEX_VARIABLE])] = None
-    """Index of the client, which selects its data. A server grants it if it is free.  [default: 0; with --server-url
+    index: Annotated[int | None, between(0, 10**6), Parameter(env_var=INDEX_VARIABLE)] = None
+    """Index of the client, which selects its data. A server grants it if it is free. [default: 0; with --server-url
     the first free one]"""
-    device: Annotated[Device, Option(click.Choice([*map(str, Device)], case_sensitive=False))] = Device.AUTO
+    device: Device = Device.AUTO
     """Where to train; auto uses a GPU if there is one, gpu requires it."""
-    threads: Annotated[int, Option(click.IntRange(1, 256))] = 1
+    threads: Annotated[int, between(1, 256)] = 1
     """Threads for your own trainer, or for the model cnn."""
-    server_urls: Annotated[tuple[str, ...], Option(flag="server-url", envvar="SERVER_URL", default=None)] = ()
-    """Aggregator to register with; several addresses of one server are separated by commas.  [default: none; with
+    server_urls: Annotated[CommaSeparated, Parameter(name="--server-url", env_var="SERVER_URL")] = ()
+    """Aggregator to register with; several addresses of one server are separated by commas. [default: none; with
     --client-url http://127.0.0.1:5000]"""
-    server_ca: Annotated[str | None, Option(click.Path(exists=True, dir_okay=False))] = None
-    """PEM file with the authority of the server's certificate.  [default: those of the system]"""
-    client_url: Annotated[str | None, Option(envvar="CLIENT_URL")] = None
+    server_ca: str | None = None
+    """PEM file with the authority of the server's certificate. [default: those of the system]"""
+    client_url: Annotated[str | None, Parameter(env_var="CLIENT_URL")] = None
     """URL of this client. The server only shows it."""
-    group: Annotated[str | None, Option()] = None
-    """Client group to join.  [default: any that accepts this client]"""
-    state_dir: Annotated[str | None, Option(click.Path(file_okay=False))] = None
+    group: str | None = None
+    """Client group to join. [default: any that accepts this client]"""
+    state_dir: Directory | None = None
     """Directory for layers that stay at this client (model.exclude), and for the secret by which a server recognises it
-    after a restart.  [default: in memory; with --server-url one per user and port]"""
-    stopped_exit_code: Annotated[int, Option(click.IntRange(0, 255))] = 0
+    after a restart. [default: in memory; with --server-url one per user and port]"""
+    stopped_exit_code: Annotated[int, between(0, 255)] = 0
     """Exit code after SIGTERM; use 143 to report a stopped client as failed."""
-    registration_token: str | None = None
+    registration_token: Annotated[str | None, NO_OPTION] = None
     """Token that is sent to register."""
-    token: str | None = None
+    token: Annotated[str | None, NO_OPTION] = None
     """Token that callers of ``/v1`` have to send; ``None`` for no authentication."""
-    aggregator_token: str | None = None
+    aggregator_token: Annotated[str | None, NO_OPTION] = None
     """Token that is sent to aggregators."""
-    config: ClientConfig | None = None
+    config: Annotated[ClientConfig | None, NO_OPTION] = None
     """The job; ``None`` for a client without one."""
-    site: Site = NO_SITE
+    site: Annotated[Site, NO_OPTION] = NO_SITE
     """The policy of the site."""
 
-    @override
-    def model_post_init(self, _context: object) -> None:
+    def check(self) -> None:
+        """Raise `SettingsError` if the settings cannot be used together."""
         try:
             RegisterRequest(client_url=self.client_url, group=self.group)
         except ValidationError as problem:
@@ -85,6 +86,8 @@ class Settings(ServerSettings):
         for url in self.server_urls:
             if not url.startswith(("http://", "https://")):
                 raise SettingsError(f"{url!r} is not a URL: it has to start with http:// or https://")
+        if not self.insecure:
+            check_encrypted(self.server_urls)
 
     def accepts(self, token: str | None) -> bool:
         """Return whether callers may use ``/v1`` with a token; compare it in constant time."""
@@ -112,7 +115,7 @@ def _is_loopback(host: str) -> bool:
     return host == "localhost"
 
 
-def state_folder(environment: Mapping[str, str], port: int) -> str | None:
+def state_folder(environment: Mapping[str, str], port: int) -> Path | None:
     """Return the folder of a member, one per user and port; ``None`` if there is no such folder."""
     if port == 0:
         return None
@@ -122,7 +125,7 @@ def state_folder(environment: Mapping[str, str], port: int) -> str | None:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError:  # such as in a container
         return None
-    return str(folder)
+    return folder
 
 
 def read_config(environment: Mapping[str, str]) -> ClientConfig | None:

@@ -7,8 +7,6 @@ import time
 from contextlib import redirect_stdout
 from typing import Any, Final
 
-import click
-
 from fedjob_client.errors import TrainerError, explained
 from fedjob_client.settings import Settings, prepare_environment, read_config
 from fedjob_protocol.config import ClientConfig
@@ -32,7 +30,7 @@ def main() -> None:
         case ["json", training] if config:
             with redirect_stdout(sys.stderr):
                 found = call_once(config, TrainingConfig.model_validate_json(training))
-            click.echo(json.dumps(found))
+            print(json.dumps(found))
         case _:
             sys.exit("start this program with: fedjob try FILE")
 
@@ -43,7 +41,7 @@ def _import(trainer: str, folder: str) -> int:
     try:
         load_trainer(trainer, folder)
     except TrainerError as error:
-        click.echo(explained(error), err=True)
+        print(explained(error), file=sys.stderr)
         return MISSING_MODULE if isinstance(error.__cause__, ModuleNotFoundError) else 1
     return 0
 
@@ -67,19 +65,19 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     trainer = load_job(config, Settings()).trainer
     base = checked_params(trainer.init(config.seed))
     values = sum(array.size for array in base.values())
-    click.echo(f"init: {len(base)} arrays, {values} values")
+    print(f"init: {len(base)} arrays, {values} values")
     began = time.perf_counter()
     update = trainer.train({name: array.copy() for name, array in base.items()}, TrainConfig(**dict(training), round=1))
     seconds = time.perf_counter() - began
     delta = delta_of(update, base)
     metrics, _ = finite_metrics(update.metrics)
-    click.echo(f"train: {update.num_examples} examples in {seconds:.2f} s {metrics_text(metrics)}")
+    print(f"train: {update.num_examples} examples in {seconds:.2f} s {metrics_text(metrics)}")
     found: dict[str, Any] = {"arrays": len(base), "values": values, "seconds": seconds}
     found["examples"], found["training"] = int(update.num_examples), metrics
     if callable(getattr(trainer, "evaluate", None)):
         trained = {name: (array + delta[name]).astype(array.dtype) for name, array in base.items()}
         metrics, _ = finite_metrics(trainer.evaluate(trained, EvalConfig(round=1)), what="evaluate")
-        click.echo(f"evaluate, on this client's own examples: {metrics_text(metrics)}")
+        print(f"evaluate, on this client's own examples: {metrics_text(metrics)}")
         found["evaluation"] = metrics
     return found
 

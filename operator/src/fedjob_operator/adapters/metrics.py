@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from prometheus_client import CollectorRegistry, Counter, Histogram, start_http_server
+from prometheus_client import CollectorRegistry, Counter, Histogram
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from typing_extensions import override
@@ -56,16 +56,6 @@ class OperatorMetrics(Collector):
         self.registry = CollectorRegistry()
         self.registry.register(COUNTERS)
         self.registry.register(self)
-
-    def serve(self, host: str, port: int) -> Callable[[], None]:
-        """Serve the page from its own thread; return a function that stops it."""
-        server, _ = start_http_server(port, addr=host, registry=self.registry)
-
-        def stop() -> None:
-            server.shutdown()
-            server.server_close()
-
-        return stop
 
     @override
     def collect(self) -> Iterator[GaugeMetricFamily]:

@@ -1,8 +1,6 @@
 """The operator's metrics and their bounded labels."""
 
-import http.client
 import re
-import socket
 
 import pytest
 from prometheus_client import generate_latest
@@ -77,17 +75,3 @@ def test_no_label_names_a_pod(metrics, world):
     assert len(figures(metrics)) == before
     labels = set(re.findall(r"(\w+)=", "".join(figures(metrics))))
     assert labels <= {"namespace", "phase", "role", "le", "verb", "code", "result"}
-
-
-def test_the_page_is_served_until_shutdown(metrics):
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    stop = metrics.serve("127.0.0.1", port)
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
-    connection.request("GET", "/metrics")
-    assert b"fedjob_pass_seconds_count" in connection.getresponse().read()
-    connection.close()
-    stop()
-    with pytest.raises(ConnectionRefusedError):
-        http.client.HTTPConnection("127.0.0.1", port, timeout=10).connect()

@@ -1,0 +1,73 @@
+"""Prometheus metrics: those that several programs have, and their server."""
+
+import socket
+from collections.abc import Iterator, Mapping
+from socketserver import TCPServer
+from typing import Any, Final
+
+from prometheus_client import CollectorRegistry, Gauge, start_http_server
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.process_collector import ProcessCollector
+from prometheus_client.registry import Collector
+from typing_extensions import override
+
+from fedjob_protocol.process import CannotListenError
+from fedjob_protocol.routes import __version__
+
+MAX_SHOWN: Final = 10
+"""Maximum number of metrics of a model that Prometheus sees."""
+MAX_SCRAPERS: Final = 32
+"""Maximum number of connections; each takes a thread."""
+SILENCE_SECONDS: Final = 5.0
+"""Time after which a silent scraper is disconnected."""
+
+
+def program_registry(prefix: str) -> CollectorRegistry:
+    """Return a registry with the program's version and, on Linux, the usual ``process_…`` metrics."""
+    registry = CollectorRegistry(auto_describe=True)
+    ProcessCollector(registry=registry)
+    build = Gauge(f"{prefix}_build_info", "Always 1; the program's version is a label.", ["version"], registry=registry)
+    build.labels(version=__version__).set(1)
+    return registry
+
+
+class ModelMetrics(Collector):
+    """A gauge with the metrics of the newest model, by name.
+
+    Args:
+        name: Name of the gauge.
+        documentation: Its meaning.
+        registry: Where it is shown.
+    """
+
+    def __init__(self, name: str, documentation: str, registry: CollectorRegistry) -> None:
+        self._name, self._documentation = name, documentation
+        self.values: Mapping[str, float] = {}
+        """Replaced as a whole; the first `MAX_SHOWN` names are shown."""
+        registry.register(self)
+
+    @override
+    def collect(self) -> Iterator[GaugeMetricFamily]:
+        family = GaugeMetricFamily(self._name, self._documentation, labels=["metric"])
+        for name, value in sorted(self.values.items())[:MAX_SHOWN]:
+            family.add_metric([name], value)
+        yield family
+
+
+def serve_metrics(registry: CollectorRegistry, host: str, port: int) -> TCPServer:
+    """Answer scrapes from daemon threads; raise `CannotListenError` if the port cannot be used."""
+    connections: list[socket.socket] = []
+
+    def admit(connection: socket.socket, _address: object) -> bool:
+        connection.settimeout(SILENCE_SECONDS)
+        connections[:] = [other for other in (*connections, connection) if other.fileno() >= 0]
+        return len(connections) <= MAX_SCRAPERS
+
+    try:
+        server: Any = start_http_server(port, host, registry)[0]
+    except OSError as error:
+        message = f"cannot listen on {host}:{port}: {error.strerror}; choose another port with --metrics-port"
+        raise CannotListenError(message) from error
+    server.verify_request = admit
+    server.handle_error = lambda *_: None  # a scraper that is silent or disconnects
+    return server  # type: ignore[no-any-return]
