@@ -10,10 +10,10 @@ import numpy as np
 import psutil
 from prometheus_client.parser import text_string_to_metric_families
 
-from fedjob_protocol.metrics import MAX_SCRAPERS
 from fedjob_protocol.process import EXIT_USAGE
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.tensors import encode
+from fedjob_protocol.threaded_server import MAX_CONNECTIONS
 from tests.integration.client_support import a_client, a_config, an_aggregator, an_api
 from tests.support.aggregators import Aggregator, aggregator, delta, model
 from tests.support.runs import wait_until
@@ -96,11 +96,10 @@ def test_silent_connections_take_a_limited_number_of_threads_for_a_limited_time(
     with aggregator(tmp_path, "--metrics-port", "0") as program, ExitStack() as stack:
         url, process = announced(lambda: program.errors), psutil.Process(program.process.pid)
         address, before = ("127.0.0.1", urlsplit(url).port), process.num_threads()
-        silent = [stack.enter_context(socket.create_connection(address, SECONDS)) for _ in range(2 * MAX_SCRAPERS)]
-        assert silent[-1].recv(1) == b""
-        assert process.num_threads() <= before + MAX_SCRAPERS + 1
-        assert {connection.recv(1) for connection in silent} == {b""}
+        silent = [stack.enter_context(socket.create_connection(address, SECONDS)) for _ in range(4 * MAX_CONNECTIONS)]
         assert scrape(url)["fedjob_aggregator_committed_round",] == -1
+        assert process.num_threads() < before + 2 * MAX_CONNECTIONS
+        assert {connection.recv(1) for connection in silent} == {b""}
         assert not [line for line in program.errors if "Traceback" in line]
 
 

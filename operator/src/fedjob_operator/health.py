@@ -2,14 +2,12 @@
 
 import asyncio
 import json
-import threading
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Any, Final
+from typing import Final
 
-from typing_extensions import override
+from fedjob_protocol.threaded_server import Handler, ThreadedServer
 
 LOOP_SECONDS: Final = 30.0
 """Time for which the event loop may be blocked before the operator is restarted."""
@@ -62,44 +60,21 @@ class Heart:
         return ProbeResult(ok=not problem, message=problem or "alive")
 
 
-class HealthServer(ThreadingHTTPServer):
+class HealthServer(ThreadedServer):
     """Serves ``/healthz`` and ``/readyz``: 200 or 500, with one line of JSON. Port 0 picks a free one."""
 
     def __init__(self, host: str, port: int, *, alive: Probe, ready: Probe) -> None:
         super().__init__((host, port), _Handler)
         self.probes = {"/healthz": alive, "/readyz": ready}
-        threading.Thread(target=self.serve_forever, name="health", daemon=True).start()
-
-    def close(self) -> None:
-        """Stop listening."""
-        self.shutdown()
-        self.server_close()
-
-    @override
-    def handle_error(self, request: object, client_address: object) -> None:
-        """Ignore probes that disconnect early: they count as failed already."""
+        self.start()
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(Handler):
     server: HealthServer
-    timeout = 5  # seconds for a slow peer to send its request
 
-    def do_GET(self) -> None:
-        probe = self.server.probes.get(self.path.partition("?")[0])
-        if probe is None:
-            self._send(HTTPStatus.NOT_FOUND, {"paths": list(self.server.probes)})
-            return
-        verdict = probe()
-        self._send(HTTPStatus.OK if verdict.ok else HTTPStatus.INTERNAL_SERVER_ERROR, asdict(verdict))
-
-    def _send(self, status: HTTPStatus, document: dict[str, Any]) -> None:
-        body = json.dumps(document).encode() + b"\n"
-        self.send_response(status)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    @override
-    def log_message(self, format: str, *args: object) -> None:
-        """Log nothing: probes come every few seconds."""
+    def do_GET(self) -> None:  # noqa: N802 - called by the base class
+        status, document = HTTPStatus.NOT_FOUND, {"paths": list(self.server.probes)}
+        if probe := self.server.probes.get(self.path.partition("?")[0]):
+            document = asdict(probe())
+            status = HTTPStatus.OK if document["ok"] else HTTPStatus.INTERNAL_SERVER_ERROR
+        self.send(status, json.dumps(document).encode() + b"\n", {"Content-Type": "application/json"})

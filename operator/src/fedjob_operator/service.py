@@ -89,14 +89,10 @@ class OperatorSettings(CommandSettings):
     """Settings for all jobs as JSON: the chart's value jobs."""
     namespaces: CommaSeparated = ()
     """Comma-separated namespaces to watch for jobs; empty: all."""
-    namespace: Annotated[str, Parameter(show_default="that of the pod, or default")] = field(
-        default_factory=own_namespace
-    )
-    """Namespace of the operator, with its Lease and key."""
-    identity: Annotated[str, Parameter(show_default="host name and a random part")] = field(
-        default_factory=own_identity
-    )
-    """Unique name of this operator in the Lease, such as that of its pod."""
+    namespace: Annotated[str, Parameter(show_default=False)] = field(default_factory=own_namespace)
+    """Namespace of the operator, with its Lease and key. [default: that of the pod, or default]"""
+    identity: Annotated[str, Parameter(show_default=False)] = field(default_factory=own_identity)
+    """Unique name of this operator in the Lease, such as that of its pod. [default: host name and a random part]"""
     key_secret: str = "fedjob-operator-key"  # noqa: S105 - its name
     """Secret with the key for the credentials of jobs; created if it does not exist."""
     lease: str = "fedjob-operator"

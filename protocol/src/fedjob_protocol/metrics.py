@@ -1,9 +1,8 @@
 """Prometheus metrics: those that several programs have, and their server."""
 
-import socket
 from collections.abc import Iterator, Mapping
 from socketserver import TCPServer
-from typing import Any, Final
+from typing import Final
 
 from prometheus_client import CollectorRegistry, Gauge, start_http_server
 from prometheus_client.core import GaugeMetricFamily
@@ -13,13 +12,10 @@ from typing_extensions import override
 
 from fedjob_protocol.process import CannotListenError
 from fedjob_protocol.routes import __version__
+from fedjob_protocol.threaded_server import limit_connections
 
 MAX_SHOWN: Final = 10
 """Maximum number of metrics of a model that Prometheus sees."""
-MAX_SCRAPERS: Final = 32
-"""Maximum number of connections; each takes a thread."""
-SILENCE_SECONDS: Final = 5.0
-"""Time after which a silent scraper is disconnected."""
 
 
 def program_registry(prefix: str) -> CollectorRegistry:
@@ -56,18 +52,10 @@ class ModelMetrics(Collector):
 
 def serve_metrics(registry: CollectorRegistry, host: str, port: int) -> TCPServer:
     """Answer scrapes from daemon threads; raise `CannotListenError` if the port cannot be used."""
-    connections: list[socket.socket] = []
-
-    def admit(connection: socket.socket, _address: object) -> bool:
-        connection.settimeout(SILENCE_SECONDS)
-        connections[:] = [other for other in (*connections, connection) if other.fileno() >= 0]
-        return len(connections) <= MAX_SCRAPERS
-
     try:
-        server: Any = start_http_server(port, host, registry)[0]
+        server, _ = start_http_server(port, host, registry)
     except OSError as error:
         message = f"cannot listen on {host}:{port}: {error.strerror}; choose another port with --metrics-port"
         raise CannotListenError(message) from error
-    server.verify_request = admit
-    server.handle_error = lambda *_: None  # a scraper that is silent or disconnects
-    return server  # type: ignore[no-any-return]
+    limit_connections(server)
+    return server

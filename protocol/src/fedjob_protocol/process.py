@@ -11,7 +11,7 @@ import sys
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from pathlib import Path
@@ -210,10 +210,8 @@ def exit_now(code: int) -> NoReturn:
     """Flush the log and standard streams, and exit without waiting for busy threads."""
     logging.shutdown()
     for stream in (sys.stdout, sys.stderr):
-        try:
+        with suppress(OSError, ValueError):  # the reader is gone
             stream.flush()
-        except (OSError, ValueError):  # the reader is gone
-            continue
     os._exit(code)
 
 

@@ -125,10 +125,10 @@ def test_a_new_job_in_the_same_folder_begins_with_its_own_rounds(page, tmp_path)
 
 
 def test_idle_connections_neither_block_the_page_nor_use_up_descriptors(page, monkeypatch):
-    monkeypatch.setattr("fedjob.page.serve.MAX_CONNECTIONS", 5)
-    idle = [socket.create_connection(("127.0.0.1", page.server_port)) for _ in range(20)]
+    monkeypatch.setattr("fedjob_protocol.threaded_server.MAX_CONNECTIONS", 5)
+    idle = [socket.create_connection(("127.0.0.1", page.server_port), timeout=20) for _ in range(20)]
     assert read(page.url)[0] == 200
-    assert len(page.open_connections) <= 6
+    assert [connection.recv(1) for connection in idle[:16]] == [b""] * 16
     for connection in idle:
         connection.close()
 

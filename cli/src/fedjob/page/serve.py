@@ -4,14 +4,11 @@ import asyncio
 import json
 import secrets
 import signal
-import socket
 import time
 import webbrowser
-from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from importlib.resources import files
 from pathlib import Path
 from threading import Event, Thread
@@ -19,13 +16,12 @@ from types import MappingProxyType
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
-from typing_extensions import override
-
 from fedjob import EXIT_USAGE, CommandError, answer, say
 from fedjob.child import request
 from fedjob.folder import RunFolder, all_runs
 from fedjob.kubectl import RESOURCE, ClusterJob, Kubectl, Source
 from fedjob.page.data import JobPage
+from fedjob_protocol.threaded_server import Handler, ThreadedServer
 
 HOST: Final = "127.0.0.1"
 FILES: Final = MappingProxyType(
@@ -43,13 +39,12 @@ HEADERS: Final = MappingProxyType(
         "Cache-Control": "no-store",
     }
 )
-MAX_CONNECTIONS: Final = 32
 STOP_SECONDS: Final = 30.0
 """Timeout for the end of a job and its programs."""
 LOOK_SECONDS: Final = 0.1
 
 
-class PageServer(ThreadingHTTPServer):
+class PageServer(ThreadedServer):
     """Serves the page of some jobs until `close`.
 
     Args:
@@ -60,40 +55,14 @@ class PageServer(ThreadingHTTPServer):
     def __init__(self, sources: Sequence[Source], *, stop: Callable[[], None] | None = None) -> None:
         super().__init__((HOST, 0), _Handler)
         self.stop = stop
-        self.open_connections: deque[socket.socket] = deque()
         self.jobs = {str(number): JobPage(source) for number, source in enumerate(sources)}
         self.token = secrets.token_urlsafe(16)
         self.hosts = {f"{name}:{self.server_port}" for name in (HOST, "localhost")}
         self.url = f"http://{HOST}:{self.server_port}/{self.token}/"
-        Thread(target=self.serve_forever, daemon=True).start()
-
-    @override
-    def process_request(self, request: Any, client_address: Any) -> None:
-        """Serve a connection, and close the oldest one if there are too many."""
-        self.open_connections.append(request)
-        if len(self.open_connections) > MAX_CONNECTIONS:
-            with suppress(OSError):
-                self.open_connections.popleft().shutdown(socket.SHUT_RDWR)
-        super().process_request(request, client_address)
-
-    @override
-    def shutdown_request(self, request: Any) -> None:
-        """Close a connection."""
-        with suppress(ValueError):
-            self.open_connections.remove(request)
-        super().shutdown_request(request)
-
-    @override
-    def handle_error(self, request: Any, client_address: Any) -> None:
-        """Ignore clients that disconnect early or send invalid requests: the terminal shows the job."""
-
-    def close(self) -> None:
-        """Stop serving."""
-        self.shutdown()
-        self.server_close()
+        self.start()
 
 
-class _Handler(BaseHTTPRequestHandler):
+class _Handler(Handler):
     server: PageServer
     protocol_version = "HTTP/1.1"
     timeout = 60
@@ -139,17 +108,8 @@ class _Handler(BaseHTTPRequestHandler):
         self._send(status, "application/json", json.dumps(document).encode())
 
     def _send(self, status: HTTPStatus, kind: str, body: bytes, headers: dict[str, str] | None = None) -> None:
-        self.send_response(status)
-        for name, value in {**HEADERS, **(headers or {})}.items():
-            self.send_header(name, value)
-        self.send_header("Content-Type", f"{kind}; charset=utf-8" if kind.startswith("text/") else kind)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    @override
-    def log_message(self, format: str, *args: Any) -> None:
-        """Log nothing: the terminal shows the job."""
+        kind = f"{kind}; charset=utf-8" if kind.startswith("text/") else kind
+        self.send(status, body, {**HEADERS, **(headers or {}), "Content-Type": kind})
 
 
 def stop_run(folder: RunFolder) -> None:

@@ -75,7 +75,6 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
             options,
             port=port,
             server_urls=servers,
-            client_url=options.client_url or None,
             state_dir=options.state_dir or (state_folder(os.environ, port) if servers else None),
             registration_token=os.environ.get(REGISTRATION_TOKEN_VARIABLE, "").strip() or None,
             token=os.environ.get(TOKEN_VARIABLE) or None,

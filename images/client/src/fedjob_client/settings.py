@@ -4,7 +4,7 @@ import hmac
 import ipaddress
 import os
 import ssl
-from collections.abc import Iterable, Mapping, MutableMapping
+from collections.abc import Mapping, MutableMapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -86,27 +86,15 @@ class Settings(ServerSettings):
         for url in self.server_urls:
             if not url.startswith(("http://", "https://")):
                 raise SettingsError(f"{url!r} is not a URL: it has to start with http:// or https://")
-        if not self.insecure:
-            check_encrypted(self.server_urls)
+            if url.startswith("http://") and not self.insecure and not _is_loopback(urlsplit(url).hostname or ""):
+                raise SettingsError(
+                    f"{url}: http:// sends tokens and updates unencrypted to another machine; use https://, or allow "
+                    f"it with --insecure ({INSECURE_VARIABLE}=1)"
+                )
 
     def accepts(self, token: str | None) -> bool:
         """Return whether callers may use ``/v1`` with a token; compare it in constant time."""
         return self.token is None or hmac.compare_digest((token or "").encode("latin-1"), self.token.encode())
-
-
-def check_encrypted(urls: Iterable[str]) -> None:
-    """Refuse to send updates and tokens unencrypted to other machines.
-
-    Raises:
-        SettingsError: A URL begins with ``http://``, and its host is not this machine.
-    """
-    for url in urls:
-        parts = urlsplit(url)
-        if parts.scheme == "http" and not _is_loopback(parts.hostname or ""):
-            raise SettingsError(
-                f"{url}: http:// sends tokens and updates unencrypted to another machine; use https://, or allow it "
-                f"with --insecure ({INSECURE_VARIABLE}=1)"
-            )
 
 
 def _is_loopback(host: str) -> bool:

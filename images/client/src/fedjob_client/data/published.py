@@ -110,21 +110,18 @@ def fetch(name: str, folder: Path, *, base: str | None = None) -> list[Path]:
     root = (base or (f"{mirror.rstrip('/')}/{name}" if mirror else data.base)).rstrip("/")
     if not root.startswith(("http://", "https://")):
         raise DataError(f"{root}: the URL has to start with http:// or https://")
+    return [folder / file.name for file in data.files if _fetch(root, folder, file)]
+
+
+def _fetch(root: str, folder: Path, file: File) -> bool:
+    """Make sure that a folder has a file; return whether it was downloaded."""
     import pooch  # noqa: PLC0415 - most clients download nothing
-
-    pooch.get_logger().setLevel(logging.WARNING)
-    digests = {file.name: file.sha256 for file in data.files}
-    cache = pooch.Pooch(folder, f"{root}/", digests, retry_if_failed=TRIES - 1)
-    return [folder / file.name for file in data.files if _fetch(cache, file)]
-
-
-def _fetch(cache: Any, file: File) -> bool:
-    """Make sure that pooch's folder has a file; return whether it was downloaded."""
-    from pooch import HTTPDownloader  # noqa: PLC0415 - as above
     from requests import RequestException  # noqa: PLC0415 - as above
 
+    pooch.get_logger().setLevel(logging.WARNING)
+    cache = pooch.Pooch(folder, f"{root}/", {file.name: file.sha256}, retry_if_failed=TRIES - 1)
     url, system = cache.get_url(file.name), ssl.get_default_verify_paths()
-    download = HTTPDownloader(
+    download = pooch.HTTPDownloader(
         chunk_size=BLOCK_BYTES,
         timeout=SILENCE_SECONDS,
         verify=system.cafile or system.capath or True,

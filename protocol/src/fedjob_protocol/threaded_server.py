@@ -1,0 +1,63 @@
+"""Small HTTP servers with a thread per connection, which work without an event loop: probes, metrics, a job's page."""
+
+import socket
+from collections.abc import Mapping
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+from typing import Any, Final
+
+from typing_extensions import override
+
+from fedjob_protocol.process import BACKLOG
+
+MAX_CONNECTIONS: Final = 32
+SILENCE_SECONDS: Final = 5.0
+"""Time after which a silent peer is disconnected, unless the handler has a ``timeout``."""
+
+
+def limit_connections(server: Any) -> None:
+    """Make a `socketserver` server close its oldest connection if there are too many, and log no errors of peers."""
+    connections: list[socket.socket] = []
+
+    def admit(connection: socket.socket, _address: object) -> bool:
+        connection.settimeout(SILENCE_SECONDS)
+        connections[:] = [other for other in (*connections, connection) if other.fileno() >= 0]
+        if len(connections) > MAX_CONNECTIONS:
+            with suppress(OSError):
+                connections.pop(0).shutdown(socket.SHUT_RDWR)
+        return True
+
+    server.socket.listen(BACKLOG)
+    server.verify_request = admit
+    server.handle_error = lambda *_: None
+
+
+class ThreadedServer(ThreadingHTTPServer):
+    """Serves in the background, from `start` until `close`."""
+
+    def start(self) -> None:
+        """Start serving."""
+        limit_connections(self)
+        Thread(target=self.serve_forever, daemon=True).start()
+
+    def close(self) -> None:
+        """Stop serving."""
+        self.shutdown()
+        self.server_close()
+
+
+class Handler(BaseHTTPRequestHandler):
+    """Answers requests without logging them."""
+
+    def send(self, status: int, body: bytes, headers: Mapping[str, str]) -> None:
+        """Send a response."""
+        self.send_response(status)
+        for name, value in {**headers, "Content-Length": str(len(body))}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    @override
+    def log_message(self, format: str, *args: Any) -> None:
+        """Log nothing."""
