@@ -142,7 +142,7 @@ def test_both_download_commands_give_one_line_errors(tmp_path: Path):
 
 def test_data_that_a_job_names_without_a_path_are_downloaded_once(tmp_path: Path, monkeypatch):
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
-    left = tmp_path / "fedjob/mnist/tmp1a2b3c4d"  # by a download that was killed
+    left = tmp_path / "fedjob/mnist/a.gz.part"  # by a download that was killed
     left.parent.mkdir(parents=True)
     left.touch()
     with serving(CONTENT) as (server, base):

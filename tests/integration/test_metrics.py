@@ -13,7 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from fedjob_protocol.process import EXIT_USAGE
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.tensors import encode
-from fedjob_protocol.threaded_server import MAX_CONNECTIONS
+from fedjob_protocol.threaded_server import MAX_CONNECTIONS, MAX_HEAD_BYTES
 from tests.integration.client_support import a_client, a_config, an_aggregator, an_api
 from tests.support.aggregators import Aggregator, aggregator, delta, model
 from tests.support.runs import wait_until
@@ -88,6 +88,10 @@ def test_a_disconnected_scraper_does_not_block_the_next_one(tmp_path):
         for request in (b"", b"GET /metr", b"\x00" * 100 + b"\r\n\r\n", b"GET /metrics HTTP/1.1\r\n\r\n"):
             with socket.create_connection((host, int(port))) as connection:
                 connection.sendall(request)
+        with socket.create_connection((host, int(port)), SECONDS) as connection:  # a head that does not end
+            head = b"Accept: application/openmetrics-text;version=abc\r\nLong: ".ljust(MAX_HEAD_BYTES, b"x")
+            connection.sendall(b"GET /metrics HTTP/1.1\r\n" + head)
+            assert connection.recv(5) == b"HTTP/"
         assert scrape(url)["fedjob_aggregator_committed_round",] == -1
         assert not [line for line in program.errors if "Traceback" in line]
 

@@ -40,10 +40,12 @@ class EventFile:
 
         self._storage = _Storage()
         record_writer.register_writer_factory("fedjob", self._storage)
-        with file_errors(folder, exit_code=EXIT_USAGE):
+        try:
             self._writer = SummaryWriter(
                 f"fedjob:{folder.absolute()}", max_queue=1000, flush_secs=1, filename_suffix=f".{os.getpid()}"
             )
+        except OSError as error:
+            raise CommandError(f"{error.filename or 'shared memory'}: {error.strerror}", exit_code=EXIT_USAGE) from None
 
     def add(self, records: Sequence[RoundRecord]) -> None:
         """Write the curves at some rounds."""

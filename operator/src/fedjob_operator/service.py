@@ -88,7 +88,7 @@ class OperatorSettings(CommandSettings):
     jobs: Annotated[JobSettings, AS_JSON] = field(default_factory=JobSettings)
     """Settings for all jobs as JSON: the chart's value jobs."""
     namespaces: CommaSeparated = ()
-    """Comma-separated namespaces to watch for jobs; empty: all."""
+    """Comma-separated namespaces to watch for jobs. [default: all]"""
     namespace: Annotated[str, Parameter(show_default=False)] = field(default_factory=own_namespace)
     """Namespace of the operator, with its Lease and key. [default: that of the pod, or default]"""
     identity: Annotated[str, Parameter(show_default=False)] = field(default_factory=own_identity)

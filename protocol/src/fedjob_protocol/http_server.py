@@ -25,11 +25,11 @@ from fedjob_protocol.errors import PROBLEM_MEDIA_TYPE, ErrorCode, Refusal, quote
 from fedjob_protocol.metrics import serve_metrics
 from fedjob_protocol.options import ServerSettings
 from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION
+from fedjob_protocol.threaded_server import MAX_HEAD_BYTES
 
 REQUEST_SECONDS: Final = 30.0
 LINGER_SECONDS: Final = 10.0
 """Time for which the rest of a refused body is read and dropped, so that its sender reads the answer."""
-MAX_HEAD_BYTES: Final = 64 << 10
 GRACE_SECONDS: Final = 1
 """Time for open requests after SIGTERM."""
 

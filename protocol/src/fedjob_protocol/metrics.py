@@ -1,8 +1,10 @@
 """Prometheus metrics: those that several programs have, and their server."""
 
+import io
 from collections.abc import Iterator, Mapping
 from socketserver import TCPServer
 from typing import Final
+from wsgiref.simple_server import WSGIRequestHandler
 
 from prometheus_client import CollectorRegistry, Gauge, start_http_server
 from prometheus_client.core import GaugeMetricFamily
@@ -12,7 +14,7 @@ from typing_extensions import override
 
 from fedjob_protocol.process import CannotListenError
 from fedjob_protocol.routes import __version__
-from fedjob_protocol.threaded_server import limit_connections
+from fedjob_protocol.threaded_server import Handler, limit_connections
 
 MAX_SHOWN: Final = 10
 """Maximum number of metrics of a model that Prometheus sees."""
@@ -50,6 +52,10 @@ class ModelMetrics(Collector):
         yield family
 
 
+class _Scrape(Handler, WSGIRequestHandler):
+    get_stderr = io.StringIO  # an invalid header would put a traceback into the log
+
+
 def serve_metrics(registry: CollectorRegistry, host: str, port: int) -> TCPServer:
     """Answer scrapes from daemon threads; raise `CannotListenError` if the port cannot be used."""
     try:
@@ -57,5 +63,6 @@ def serve_metrics(registry: CollectorRegistry, host: str, port: int) -> TCPServe
     except OSError as error:
         message = f"cannot listen on {host}:{port}: {error.strerror}; choose another port with --metrics-port"
         raise CannotListenError(message) from error
+    server.RequestHandlerClass = _Scrape
     limit_connections(server)
     return server

@@ -19,7 +19,8 @@ NO_OPTION: Final = Parameter(parse=False)
 
 def between(least: int, most: int | None = None) -> Parameter:
     """Limit an option to a range of whole numbers."""
-    return Parameter(converter=_whole_number, validator=validators.Number(gte=least, lte=most))
+    limits = validators.Number(gte=least, lte=most)
+    return Parameter(converter=_whole_number, validator=limits, metavar=f"{least}..{most or ''}")
 
 
 def _whole_number(_type: type, tokens: Sequence[Token]) -> int:
@@ -66,8 +67,10 @@ class _Environment(config.Env):
     @override
     def __call__(self, app: App, commands: tuple[str, ...], arguments: ArgumentCollection) -> None:
         for argument in arguments.filter_by(parse=True):
-            is_given = any(token.source == "cli" for token in argument.tokens)
-            if argument.parameter.allow_config and not argument.children and not is_given:
+            given = [token.value for token in argument.tokens if token.source == "cli"]
+            if "" in given and not argument.is_flag():  # as from --server-ca "$UNSET"
+                raise CycloptsError(msg=f"{argument.name} needs a value.")
+            if argument.parameter.allow_config and not argument.children and not given:
                 own = self.prefix + argument.name.removeprefix("--").replace("-", "_").upper()
                 names = [name for name in (own, *(argument.parameter.env_var or ())) if os.environ.get(name)]
                 argument.tokens = [Token(keyword=name, value=os.environ[name], source="env") for name in names[:1]]
@@ -77,7 +80,7 @@ def program(name: str, *, prefix: str = "FEDJOB_", epilogue: str | None = None) 
     """Return the command line of a program. The environment variable of ``--log-level`` is ``{prefix}LOG_LEVEL``."""
 
     def refuse(error: CycloptsError) -> NoReturn:
-        sys.stderr.write(f"{name}: {error} See {name} --help.\n")  # one line, for logs; cyclopts would draw a box
+        sys.stderr.write(f"{name}: {error} See --help.\n")  # one line, for logs; cyclopts would draw a box
         sys.exit(EXIT_USAGE)
 
     return App(

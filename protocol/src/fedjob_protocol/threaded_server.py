@@ -1,5 +1,6 @@
 """Small HTTP servers with a thread per connection, which work without an event loop: probes, metrics, a job's page."""
 
+import io
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
@@ -12,8 +13,7 @@ from typing_extensions import override
 from fedjob_protocol.process import BACKLOG
 
 MAX_CONNECTIONS: Final = 32
-SILENCE_SECONDS: Final = 5.0
-"""Time after which a silent peer is disconnected, unless the handler has a ``timeout``."""
+MAX_HEAD_BYTES: Final = 64 << 10
 
 
 def limit_connections(server: Any) -> None:
@@ -21,7 +21,6 @@ def limit_connections(server: Any) -> None:
     connections: list[socket.socket] = []
 
     def admit(connection: socket.socket, _address: object) -> bool:
-        connection.settimeout(SILENCE_SECONDS)
         connections[:] = [other for other in (*connections, connection) if other.fileno() >= 0]
         if len(connections) > MAX_CONNECTIONS:
             with suppress(OSError):
@@ -48,7 +47,19 @@ class ThreadedServer(ThreadingHTTPServer):
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers requests without logging them."""
+    """Answers requests without logging them, and with limits on silence and on the size of their head."""
+
+    timeout = 5
+
+    @override
+    def parse_request(self) -> bool:
+        stream, head = self.rfile, bytearray()
+        while line := stream.readline(MAX_HEAD_BYTES - len(head)).lstrip(b"\r\n"):
+            head += line
+        self.rfile = io.BytesIO(head)
+        is_valid = super().parse_request()
+        self.rfile = stream
+        return is_valid
 
     def send(self, status: int, body: bytes, headers: Mapping[str, str]) -> None:
         """Send a response."""

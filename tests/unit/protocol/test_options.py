@@ -38,7 +38,7 @@ def test_a_registering_client_listens_on_port_5000(settings):
     assert (settings().port, settings("--port", "8001", SERVER_URL="https://a").port) == (8000, 8001)
 
 
-@pytest.mark.parametrize("words", ["--token=secret", "--index=1.5", "--port=70000", "--log-level=loud", "--site"])
+@pytest.mark.parametrize("words", ["--token=secret", "--index=1.5", "--port=70000", "--device=tpu", "--server-ca="])
 def test_a_wrong_option_is_named_in_one_line(settings, capsys, words):
     with pytest.raises(SystemExit, match="2"):
         settings(words)

@@ -89,11 +89,11 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
     _run(settings)
 
 
-@main.command
+@main.command(help_epilogue="")
 def check(manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions()) -> int:
     """Check whether this site would accept the job in a manifest, and can read its data.
 
-    Exit code 1 means that it would not.
+    Exit code 1 means that it would not, or that a file is invalid. To find misspelt fields, use fedjob validate.
     """
     prepare_environment(os.environ)
     from fedjob_client.data.registry import load_dataset  # noqa: PLC0415 - imports NumPy

@@ -3,19 +3,18 @@
 ``python -m fedjob_client.data.published NAME [--dir=FOLDER] [--from=URL] [--quiet=True]`` is for `fedjob data fetch`.
 """
 
-import io
 import logging
 import os
-import ssl
 import sys
 from collections.abc import Mapping
-from http import HTTPStatus
+from http.client import HTTPException
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
+from urllib.error import HTTPError, URLError
+from urllib.request import urlopen
 
 from filelock import FileLock
-from typing_extensions import override
 
 from fedjob_client.errors import DataError, one_line
 from fedjob_protocol.tensors import BLOCK_BYTES
@@ -23,6 +22,7 @@ from fedjob_protocol.tensors import BLOCK_BYTES
 SILENCE_SECONDS: Final = 60.0
 """Timeout for each block."""
 TRIES: Final = 3
+TRANSIENT: Final = (URLError, HTTPException, ConnectionError, TimeoutError, ValueError)
 MIRROR_VARIABLE: Final = "FEDJOB_DATA_MIRROR"
 """Environment variable with the URL of another server, on which each data set has a folder of its name."""
 
@@ -76,8 +76,6 @@ def fetched(name: str) -> Path:
     try:
         with FileLock(folder / ".lock"):
             _log.info("downloading %s to %s", name, folder)
-            for part in folder.glob("tmp????????"):  # of a process that was killed
-                part.unlink()
             fetch(name, folder)
     except OSError as error:
         raise DataError(f"{folder}: {error.strerror or error}; set data.path to the folder of {name}") from error
@@ -114,58 +112,62 @@ def fetch(name: str, folder: Path, *, base: str | None = None) -> list[Path]:
 
 
 def _fetch(root: str, folder: Path, file: File) -> bool:
-    """Make sure that a folder has a file; return whether it was downloaded."""
+    """Make sure that a folder has a file, with pooch; return whether it was downloaded."""
     import pooch  # noqa: PLC0415 - most clients download nothing
-    from requests import RequestException  # noqa: PLC0415 - as above
+
+    part = folder / f"{file.name}.part"
+
+    def download(url: str, temporary: str, _cache: object) -> None:
+        Path(temporary).unlink()  # other users could not read it, and each killed process would leave one behind
+        try:
+            _download(url, part, file)
+        except TRANSIENT as error:
+            raise ValueError(one_line(error)) from error  # which pooch retries
+        part.replace(temporary)
 
     pooch.get_logger().setLevel(logging.WARNING)
     cache = pooch.Pooch(folder, f"{root}/", {file.name: file.sha256}, retry_if_failed=TRIES - 1)
-    url, system = cache.get_url(file.name), ssl.get_default_verify_paths()
-    download = pooch.HTTPDownloader(
-        chunk_size=BLOCK_BYTES,
-        timeout=SILENCE_SECONDS,
-        verify=system.cafile or system.capath or True,
-        headers={"Accept-Encoding": "identity"},
-        hooks={"response": _check},
-    )
-
-    def limited(_url: str, part: str, _cache: object) -> None:
-        Path(part).unlink()  # as pooch creates it, other users could not read it
-        with _Part(Path(part), file, url) as stream:
-            download(url, stream, cache)
-
     try:
-        return bool(cache.fetch(file.name, lambda _path, action, _cache: action != "fetch", limited))
-    except RequestException as error:
-        hint = "if you have the files, set data.path to their folder"
-        raise DataError(f"{url}: {one_line(error)}; tried {TRIES} times; {hint}") from error
+        return bool(cache.fetch(file.name, lambda _path, action, _cache: action != "fetch", download))
     except ValueError as error:
-        raise DataError(f"{url} is not the published file: {str(error).partition('. ')[0]}") from error
+        if error.__cause__ is None:
+            raise DataError(f"{root}/{file.name} is not the published file: {str(error).partition('. ')[0]}") from error
+        hint = "if you have the files, set data.path to their folder"
+        raise DataError(f"{root}/{file.name}: {error}; tried {TRIES} times; {hint}") from error
+    finally:
+        part.unlink(missing_ok=True)
 
 
-def _check(response: Any, **_options: object) -> None:
-    """Raise `DataError` if the server refuses, which pooch would retry."""
-    response.raw.headers.discard("Content-Encoding")  # some servers name that of a .gz file, which has to stay packed
-    if HTTPStatus.BAD_REQUEST <= response.status_code < HTTPStatus.INTERNAL_SERVER_ERROR:
+def _download(url: str, part: Path, file: File) -> None:
+    """Write the response to a file, and the progress to the terminal.
+
+    Raises:
+        DataError: The server refuses, or sends too much.
+        URLError: The server fails or cannot be reached.
+        HTTPException: The response is damaged.
+        OSError: The connection breaks, or the file cannot be written.
+    """
+    try:
+        with (
+            urlopen(url, timeout=SILENCE_SECONDS) as response,  # noqa: S310 - http or https, see `fetch`
+            part.open("wb") as stream,
+        ):
+            left = file.size
+            while block := response.read(min(BLOCK_BYTES, left + 1)):
+                left -= len(block)
+                if left < 0:
+                    raise DataError(f"{url} is not the published file: it has more than {file.size} bytes")
+                stream.write(block)
+                if sys.stderr.isatty():
+                    sys.stderr.write(f"\r{file.name}: {(file.size - left) >> 20} of {file.size >> 20} MB ")
+    except HTTPError as error:
+        error.close()
+        if error.code >= 500:
+            raise
         hint = f"{MIRROR_VARIABLE}, or --from of `fedjob data fetch`, selects another server"
-        raise DataError(f"{response.url}: status {response.status_code} {response.reason}; {hint}")
-
-
-class _Part(io.BufferedWriter):
-    """A file that is being downloaded. It takes no more than the published size, and shows the progress."""
-
-    def __init__(self, path: Path, file: File, url: str) -> None:
-        super().__init__(io.FileIO(path, "x"))
-        self._file, self._url = file, url
-
-    @override
-    def write(self, block: Any) -> int:
-        size = self.tell() + len(block)
-        if size > self._file.size:
-            raise DataError(f"{self._url} is not the published file: it has more than {self._file.size} bytes")
-        if sys.stderr.isatty():
-            sys.stderr.write(f"\r{self._file.name}: {size >> 20} of {self._file.size >> 20} MB ")
-        return super().write(block)
+        raise DataError(f"{url}: status {error.code} {error.reason}; {hint}") from error
+    if left:
+        raise ConnectionError(f"ended after {file.size - left} of {file.size} bytes")
 
 
 def main() -> None:
