@@ -218,12 +218,11 @@ async def request(
             async for block in response.content.iter_chunked(BLOCK_BYTES):
                 received += block
                 on_bytes(len(received), response.content_length)
-            raw = bytes(received)
     except (aiohttp.ClientError, OSError) as error:
         raise CommandError(f"{program} does not answer: {type(error).__name__}: {error}") from error
     if response.status >= 400:
-        raise CommandError(f"{program}: {_detail(raw, response.status)}")
-    return raw
+        raise CommandError(f"{program}: {_detail(bytes(received), response.status)}")
+    return bytes(received)
 
 
 def _detail(raw: bytes, status: int) -> str:

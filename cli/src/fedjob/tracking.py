@@ -40,12 +40,8 @@ class EventFile:
 
         self._storage = _Storage()
         record_writer.register_writer_factory("fedjob", self._storage)
-        try:
-            self._writer = SummaryWriter(
-                f"fedjob:{folder.absolute()}", max_queue=1000, flush_secs=1, filename_suffix=f".{os.getpid()}"
-            )
-        except OSError as error:
-            raise CommandError(f"{error.filename or 'shared memory'}: {error.strerror}", exit_code=EXIT_USAGE) from None
+        with file_errors(Path("/dev/shm"), exit_code=EXIT_USAGE):  # noqa: S108 - the semaphores of the writer's queue
+            self._writer = SummaryWriter(f"fedjob:{folder}", max_queue=1000, filename_suffix=f".{os.getpid()}")
 
     def add(self, records: Sequence[RoundRecord]) -> None:
         """Write the curves at some rounds."""
@@ -71,24 +67,22 @@ class _Storage:
         Path(url.partition(":")[2]).mkdir(parents=True, exist_ok=True)
 
     def open(self, url: str) -> "_Storage":
-        self._file = Path(url.partition(":")[2]).open("wb")  # noqa: SIM115 - the writer closes it
+        self._file = Path(url.partition(":")[2]).absolute().open("wb", buffering=0)
         return self
 
     def write(self, data: bytes) -> None:
-        if not self.problem:
-            self._call(self._file.write, data)
-
-    def flush(self) -> None:
-        self._call(self._file.flush)
-
-    def close(self) -> None:
-        self._call(self._file.close)
-
-    def _call(self, function: Callable[..., object], *arguments: bytes) -> None:
         try:
-            function(*arguments)
+            while data and not self.problem:
+                data = data[self._file.write(data) :]
         except OSError as error:
             self.problem = f"{self._file.name} cannot be written: {error.strerror or error}"
+
+    def flush(self) -> None:
+        """Do nothing: the file has no buffer."""
+
+    def close(self) -> None:
+        with file_errors(Path(self._file.name)):
+            self._file.close()
 
 
 class MlflowRun:

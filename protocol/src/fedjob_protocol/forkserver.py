@@ -34,12 +34,7 @@ from fedjob_protocol.process import LISTENING_VARIABLE
 MAX_MESSAGE_BYTES: Final = 1024
 PR_SET_PDEATHSIG: Final = 1
 """Of ``prctl``: the signal that the kernel sends when the parent ends."""
-PROGRAM_MODULES: Final = (
-    "fedjob_aggregator.command",
-    "fedjob_client.app",
-    "fedjob_client.command",
-    "fedjob_client.service",
-)
+PROGRAM_MODULES: Final = ("fedjob_aggregator.command", "fedjob_client.app", "fedjob_client.command")
 """Modules that the programs import, whatever their job."""
 
 

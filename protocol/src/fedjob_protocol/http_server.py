@@ -10,7 +10,7 @@ import os
 import socket
 import sys
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -185,9 +185,11 @@ def is_private_name(header: str) -> bool:
     """
     try:
         name = (urlsplit(f"//{header}").hostname or "").rstrip(".")
+        if "." in name and not name.endswith(".localhost"):
+            ipaddress.ip_address(name.partition("%")[0])
     except ValueError:
         return False
-    return "." not in name or name.endswith(".localhost") or _is_address(name)
+    return True
 
 
 def check_host(header: str, own_url: str | None = None) -> None:
@@ -225,15 +227,6 @@ def check_reader(headers: Mapping[str, str]) -> None:
 
 
 def _netloc(url: str | None) -> str:
-    try:
+    with suppress(ValueError):
         return urlsplit(url or "").netloc.lower()
-    except ValueError:
-        return ""
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host.split("%", maxsplit=1)[0])
-    except ValueError:
-        return False
-    return True
+    return ""

@@ -28,6 +28,7 @@ from fedjob_client.service import Service
 from fedjob_client.trainer import Array, EvalConfig, TrainConfig
 from fedjob_protocol.config import Device
 from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.wire import Message
 
 MAX_WORK: Final = 2_000_000_000
 """Largest ``epochs * num_samples``, which takes seconds to a minute."""
@@ -46,14 +47,11 @@ LEARNING_RATE: Final = {SimpleModel.LINEAR: 0.01, SimpleModel.LOGISTIC: 0.1}
 Finite = Annotated[float, Field(ge=-1e9, le=1e9, allow_inf_nan=False)]
 
 
-class SimpleTrainRequest(BaseModel):
+class SimpleTrainRequest(Message):
     """Body of ``POST /train``. All fields are optional."""
 
     model_config = ConfigDict(
-        frozen=True,
-        extra="forbid",
-        use_attribute_docstrings=True,
-        json_schema_extra={"example": {"epochs": 50, "learning_rate": 0.01}},
+        alias_generator=None, json_schema_extra={"example": {"epochs": 50, "learning_rate": 0.01}}
     )
 
     w: Finite = 0.0

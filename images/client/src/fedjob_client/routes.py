@@ -52,6 +52,7 @@ from fedjob_protocol.http_application import (
 from fedjob_protocol.http_server import check_same_origin
 from fedjob_protocol.process import EXIT_FATAL, exit_now
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.wire import Message
 
 job_router = APIRouter(tags=["job"])
 
@@ -187,15 +188,10 @@ PREDICT_SECONDS: Final = 60.0
 simple_router = APIRouter(tags=["simple"])
 
 
-class PredictRequest(BaseModel):
+class PredictRequest(Message):
     """Body of ``POST /predict``: either ``inputs`` or ``samples``."""
 
-    model_config = ConfigDict(
-        frozen=True,
-        extra="forbid",
-        use_attribute_docstrings=True,
-        json_schema_extra={"example": {"inputs": [1.0, 2.0]}},
-    )
+    model_config = ConfigDict(json_schema_extra={"example": {"inputs": [1.0, 2.0]}})
 
     inputs: Any = None
     """One entry per prediction: a number, or a list of features."""
