@@ -29,7 +29,11 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true", help="fewer sizes, as for bench.py")
     options = parser.parse_args()
     checkouts = {"other": options.other.resolve(), "this": HERE.parent}
+    available = _benchmarks_of(checkouts["other"])
     for name in options.only or MEASUREMENTS:
+        if name not in available:
+            print(f"{name}: skipped, the other checkout does not have this benchmark")
+            continue
         runs: dict[str, list[dict[str, Any]]] = defaultdict(list)
         for run in range(options.runs):
             for label in sorted(checkouts, reverse=run % 2 == 1):
@@ -43,6 +47,12 @@ def main() -> None:
                 )
                 ratio = f"{this.median / other.median:.2f}" if other.median else "none"
                 print(f"{result['name']}: ratio {ratio}", other.line(), this.line(), sep="\n", flush=True)
+
+
+def _benchmarks_of(checkout: Path) -> list[str]:
+    """Return the names of a checkout's benchmarks."""
+    command = [str(checkout / ".venv/bin/python"), "-c", "import bench; print(*bench.MEASUREMENTS)"]
+    return subprocess.check_output(command, cwd=checkout / "bench", text=True).split()
 
 
 def _measure(checkout: Path, name: str, *, quick: bool) -> dict[str, Any]:
