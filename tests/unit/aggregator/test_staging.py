@@ -1,6 +1,7 @@
 """Upload staging: in memory within the budget, in an unlinked file beyond it, without data loss or leaks."""
 
 import asyncio
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
@@ -15,7 +16,7 @@ from fedjob_aggregator.storage.disk import (
     StagingArea,
     read_blocks,
 )
-from fedjob_aggregator.uploads import Reception
+from fedjob_aggregator.uploads import BLOCKS_PER_TURN, Reception
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.tensors import encode, read_header
 from tests.unit.aggregator.harness import full
@@ -182,6 +183,33 @@ async def test_the_verifier_receives_every_byte_in_order(tmp_path, budget):
     assert reception.received_bytes == len(body)
     assert verifier.seen == body
     sink.close()
+
+
+async def test_fast_senders_share_a_worker_in_turns_of_several_blocks(tmp_path):
+    area, order, both_wait = StagingArea(tmp_path, 0), [], threading.Event()
+    first, second = (area.open(2 * BLOCKS_PER_TURN * DISK_BLOCK_BYTES) for _ in range(2))
+
+    class Refilling:
+        """A verifier during whose work the next block always arrives."""
+
+        def __init__(self, sink):
+            self.sink = sink
+
+        def feed(self, _block):
+            order.append(self.sink)
+            self.sink.advance(len(self.sink.space()))
+
+    with ThreadPoolExecutor(1) as worker:
+        worker.submit(both_wait.wait, 10)
+        receptions = [Reception(sink, Refilling(sink), worker) for sink in (first, second)]
+        for reception in receptions:
+            reception.advance(DISK_BLOCK_BYTES)
+        both_wait.set()
+        for reception in receptions:
+            await reception.settle()
+    first.close()
+    second.close()
+    assert order == 2 * ([first] * BLOCKS_PER_TURN + [second] * BLOCKS_PER_TURN)
 
 
 async def test_a_full_disk_is_reported_to_the_sender(tmp_path, monkeypatch):

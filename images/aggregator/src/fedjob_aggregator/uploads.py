@@ -11,6 +11,7 @@ import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import chain, islice
 from typing import Annotated, Final, TypeAlias
 
 import numpy as np
@@ -43,6 +44,8 @@ SMALL_BODY_BYTES: Final = 256 << 10
 """Bodies up to this are received whole and verified on the event loop: faster than the switch to a thread."""
 PIECE_BYTES: Final = 512 << 10
 """Size of the pieces that are hashed and then scanned: small enough to stay in the CPU's cache."""
+BLOCKS_PER_TURN: Final = 8
+"""Blocks of one upload after which a worker thread turns to the next upload."""
 HEADER_SLACK_BYTES: Final = 64 << 10
 """Room in the header of an update for padding, metadata and spaces."""
 
@@ -286,6 +289,8 @@ class Reception:
         self._sink = sink
         self._verifier = verifier
         self._workers = workers
+        self._loop = asyncio.get_running_loop()
+        self._progress = asyncio.Event()
         self._working: asyncio.Future[None] | None = None
         self._error: BaseException | None = None
 
@@ -306,7 +311,8 @@ class Reception:
             Refusal: ``storage-full``.
         """
         while self._working is not None and not self._sink.space():
-            await asyncio.wait([self._working])
+            self._progress.clear()
+            await self._progress.wait()
         if isinstance(self._error, OSError):
             raise Refusal(ErrorCode.STORAGE_FULL, f"the upload cannot be staged: {self._error}") from self._error
         if self._error is not None:
@@ -319,17 +325,20 @@ class Reception:
 
     def _work(self) -> None:
         if self._working is None and self._error is None and (block := self._sink.take()) is not None:
-            self._working = asyncio.get_running_loop().run_in_executor(self._workers, self._take, block)
+            self._working = self._loop.run_in_executor(self._workers, self._take, block)
             self._working.add_done_callback(self._worked)
 
-    def _take(self, block: memoryview) -> None:
-        """Process a block in a worker thread."""
-        self._verifier.feed(block)
-        self._sink.store(block)
+    def _take(self, first: memoryview) -> None:
+        """Process a block in a worker thread, then those that filled meanwhile, without waiting for the event loop."""
+        for block in islice(chain([first], iter(self._sink.take, None)), BLOCKS_PER_TURN):
+            self._verifier.feed(block)
+            self._sink.store(block)
+            self._loop.call_soon_threadsafe(self._progress.set)
 
     def _worked(self, working: "asyncio.Future[None]") -> None:
         self._working = None
         self._error = self._error or working.exception()
+        self._progress.set()
         self._work()
 
 
