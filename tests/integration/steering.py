@@ -9,6 +9,7 @@ from fedjob.__main__ import cli
 from tests.support.runs import manifest, write_manifest
 
 TRAINER = """
+import contextlib
 import os
 import pathlib
 import time
@@ -35,9 +36,9 @@ class Held:
         return {"w": np.full(4, seed, dtype=np.float32)}
 
     def train(self, params, config):
-        if (HERE / f"reset-{config.round}").exists() and not hasattr(self, "connection"):
+        with contextlib.suppress(FileNotFoundError):
+            (HERE / f"reset-{config.round}").unlink()  # succeeds for only one of the round's clients
             self.connection = "lost"
-            (HERE / f"reset-{config.round}").unlink()
         if hasattr(self, "connection"):
             raise ConnectionError("store:443: connection reset by peer")
         while (HERE / f"hold-{config.round}").exists() or (HERE / f"hold-{config.round}-{self.index}").exists():
