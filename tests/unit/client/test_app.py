@@ -340,6 +340,9 @@ async def test_callers_are_refused_when_the_client_stops_while_a_function_runs()
     ("values", "expected_message"),
     [
         ({"server_urls": ("a:9000",), "client_url": "http://b"}, "'a:9000' is not a URL"),
+        ({"server_urls": ("http://[x",)}, "is not a URL"),
+        ({"server_urls": ("https://a:900o",)}, "is not a URL"),
+        ({"server_urls": ("https://:9000",)}, "is not a URL"),
         ({"server_urls": ("http://a",), "group": "my lab"}, "group"),
         ({"server_urls": ("http://a",), "client_url": "http://me@b"}, "client_url"),
     ],

@@ -84,9 +84,7 @@ class Settings(ServerSettings):
         if self.site != NO_SITE and not self.server_urls:
             raise SettingsError("--site, --data and --trainer require --server-url")
         for url in self.server_urls:
-            if not url.startswith(("http://", "https://")):
-                raise SettingsError(f"{url!r} is not a URL: it has to start with http:// or https://")
-            if url.startswith("http://") and not self.insecure and not _is_loopback(urlsplit(url).hostname or ""):
+            if not _is_loopback(_host(url)) and url.startswith("http://") and not self.insecure:
                 raise SettingsError(
                     f"{url}: http:// sends tokens and updates unencrypted to another machine; use https://, or allow "
                     f"it with --insecure ({INSECURE_VARIABLE}=1)"
@@ -95,6 +93,15 @@ class Settings(ServerSettings):
     def accepts(self, token: str | None) -> bool:
         """Return whether callers may use ``/v1`` with a token; compare it in constant time."""
         return self.token is None or hmac.compare_digest((token or "").encode("latin-1"), self.token.encode())
+
+
+def _host(url: str) -> str:
+    """Return the host in a server's URL; raise `SettingsError` if the URL is malformed."""
+    with suppress(ValueError):
+        parts = urlsplit(url)
+        if url.startswith(("http://", "https://")) and parts.hostname and parts.port != 0:
+            return parts.hostname
+    raise SettingsError(f"{url!r} is not a URL: expected http://HOST[:PORT] or https://HOST[:PORT]")
 
 
 def _is_loopback(host: str) -> bool:
