@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -16,7 +17,7 @@ from fedjob_aggregator.storage.disk import (
     StagingArea,
     read_blocks,
 )
-from fedjob_aggregator.uploads import BLOCKS_PER_TURN, Reception
+from fedjob_aggregator.uploads import BLOCKS_PER_TURN, Incoming, Reception, RequestBody, UploadHeaders, UploadReceiver
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.tensors import encode, read_header
 from tests.unit.aggregator.harness import full
@@ -168,10 +169,7 @@ async def receive(sink, verifier, body):
             space[:count] = body[position : position + count]
             reception.advance(count)
             position += count
-        try:
-            await asyncio.wait_for(reception.room(), 10)
-        finally:
-            await reception.settle()
+        await asyncio.wait_for(reception.room(), 10)
     return reception
 
 
@@ -205,8 +203,8 @@ async def test_fast_senders_share_a_worker_in_turns_of_several_blocks(tmp_path):
         for reception in receptions:
             reception.advance(DISK_BLOCK_BYTES)
         both_wait.set()
-        for reception in receptions:
-            await reception.settle()
+        while len(order) < 4 * BLOCKS_PER_TURN:  # noqa: ASYNC110 - nothing announces it
+            await asyncio.sleep(0.01)
     first.close()
     second.close()
     assert order == 2 * ([first] * BLOCKS_PER_TURN + [second] * BLOCKS_PER_TURN)
@@ -225,3 +223,80 @@ async def test_a_verifier_bug_does_not_accept_the_upload(tmp_path):
     sink = StagingArea(tmp_path, 8 * MIB).open(2 * MIB)
     with pytest.raises(ZeroDivisionError):
         await receive(sink, Recorder(ZeroDivisionError()), body_of(2 * MIB))
+
+
+@pytest.fixture
+def gate(monkeypatch):
+    """Hold the only worker at its first block until ``gate.open`` is set."""
+    gate = SimpleNamespace(reached=threading.Event(), open=threading.Event())
+    monkeypatch.setattr("os.cpu_count", lambda: 1)
+    monkeypatch.setattr("fedjob_aggregator.uploads.Verifier.feed", lambda *_: (gate.reached.set(), gate.open.wait(30)))
+    yield gate
+    gate.open.set()
+
+
+async def refusal_of(receiver, client, move):
+    """Receive an initial model of 8 MiB from ``move``; return the reason for which it is refused."""
+    fields = {"term": "1", "attempt": "1", "examples": "1", "digest": "xxh3-128:" + "0" * 32}
+    headers = UploadHeaders(
+        **{f"fedjob-{name}": value for name, value in fields.items()}, **{"content-length": str(8 * MIB)}
+    )
+    attempt = SimpleNamespace(round=0, spec=SimpleNamespace(max_model_bytes=8 * MIB))
+    with pytest.raises(Refusal) as caught:
+        await receiver.receive(client, headers, attempt, RequestBody(read=None, move=move), Incoming())
+    return caught.value.detail
+
+
+def has_memory(area):
+    sink = area.open(8 * MIB)
+    sink.close()
+    return not is_on_disk(sink)
+
+
+async def test_a_broken_upload_that_is_also_interrupted_frees_its_memory_after_the_worker(tmp_path, gate):
+    area = StagingArea(tmp_path, 8 * MIB)
+    receiver = UploadReceiver(area, None, max_uploads=1, idle_seconds=30)
+
+    async def breaks(reception, _length):
+        reception.advance(MEMORY_BLOCK_BYTES)
+        await asyncio.to_thread(gate.reached.wait, 30)
+        asyncio.get_running_loop().call_soon(receiver.stop_all, Refusal(ErrorCode.ROUND_CLOSED, "closed"))
+        raise Refusal(ErrorCode.TRUNCATED, "ended")
+
+    await asyncio.create_task(refusal_of(receiver, 0, breaks))
+    assert not has_memory(area)
+    gate.open.set()
+    async with asyncio.timeout(10):
+        while not has_memory(area):  # noqa: ASYNC110 - nothing announces it
+            await asyncio.sleep(0.01)
+
+
+async def test_an_upload_that_waits_for_a_worker_is_dropped_at_once(tmp_path, gate, caplog):
+    area = StagingArea(tmp_path, 16 * MIB)
+    receiver = UploadReceiver(area, None, max_uploads=2, idle_seconds=30)
+
+    async def stalls(reception, _length):
+        reception.advance(MEMORY_BLOCK_BYTES)
+        await asyncio.Event().wait()
+
+    uploads = asyncio.gather(*[refusal_of(receiver, client, stalls) for client in range(2)])
+    await asyncio.to_thread(gate.reached.wait, 30)
+    receiver.stop_all(Refusal(ErrorCode.UNAVAILABLE, "stopping"))
+    assert await asyncio.wait_for(uploads, 10) == ["stopping"] * 2
+    assert has_memory(area)
+    assert not caplog.records
+
+
+async def test_the_wait_for_a_slow_disk_does_not_count_as_the_senders_idle_time(tmp_path, gate):
+    receiver = UploadReceiver(StagingArea(tmp_path, 0), None, max_uploads=1, idle_seconds=0.1)
+    events = []
+
+    async def waits(reception, _length):
+        reception.advance(2 * DISK_BLOCK_BYTES)
+        await asyncio.sleep(0.15)
+        asyncio.get_running_loop().call_later(0.09, events.append, "still in time")
+        gate.open.set()
+        await asyncio.Event().wait()
+
+    events.append(await asyncio.create_task(refusal_of(receiver, 0, waits)))
+    assert events == ["still in time", f"nothing arrived for 0.1 s after {2 * DISK_BLOCK_BYTES} bytes"]

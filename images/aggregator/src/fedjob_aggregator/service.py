@@ -330,7 +330,6 @@ class Service:
         self._changed.set()
         self._cancel_timers()
         self._writer.stop()
-        self._receiver.stop()
 
     def _cancel_timers(self) -> None:
         for timer in (self._deadline, self._commit):

@@ -9,7 +9,7 @@ import math
 import os
 import time
 from collections.abc import Awaitable, Callable
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import chain, islice
 from typing import Annotated, Final, TypeAlias
@@ -291,8 +291,9 @@ class Reception:
         self._workers = workers
         self._loop = asyncio.get_running_loop()
         self._progress = asyncio.Event()
-        self._working: asyncio.Future[None] | None = None
+        self._working: Future[None] | None = None
         self._error: BaseException | None = None
+        self._is_discarded = False
 
     def space(self) -> memoryview:
         """Return the memory for the next bytes; empty while there is no room (see `room`)."""
@@ -318,15 +319,16 @@ class Reception:
         if self._error is not None:
             raise self._error
 
-    async def settle(self) -> None:
-        """Wait until no thread works on this body; never raises."""
-        while self._working is not None:
-            await asyncio.wait([self._working])
+    def discard(self) -> None:
+        """Start no further work, and close the sink as soon as no thread uses it."""
+        self._is_discarded = True
+        if self._working is None or self._working.cancel():
+            self._sink.close()
 
     def _work(self) -> None:
         if self._working is None and self._error is None and (block := self._sink.take()) is not None:
-            self._working = self._loop.run_in_executor(self._workers, self._take, block)
-            self._working.add_done_callback(self._worked)
+            self._working = self._workers.submit(self._take, block)
+            asyncio.wrap_future(self._working).add_done_callback(self._worked)
 
     def _take(self, first: memoryview) -> None:
         """Process a block in a worker thread, then those that filled meanwhile, without waiting for the event loop."""
@@ -337,9 +339,12 @@ class Reception:
 
     def _worked(self, working: "asyncio.Future[None]") -> None:
         self._working = None
-        self._error = self._error or working.exception()
+        self._error = None if working.cancelled() else working.exception()
         self._progress.set()
-        self._work()
+        if self._is_discarded:
+            self._sink.close()
+        else:
+            self._work()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -404,10 +409,6 @@ class UploadReceiver:
         """Cancel all uploads in progress and answer with this refusal."""
         for incoming in list(self._incoming.values()):
             incoming.interrupt(refusal)
-
-    def stop(self) -> None:
-        """Start no further work."""
-        self._workers.shutdown(wait=False, cancel_futures=True)
 
     async def receive(
         self, client: int, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
@@ -477,18 +478,17 @@ class UploadReceiver:
             await reception.room()
             return verifier.finish(digest), sink
         except BaseException:
-            await reception.settle()
-            sink.close()
+            reception.discard()
             raise
         finally:
             incoming.received_bytes = reception.received_bytes
             watch.cancel()
 
     async def _watch(self, reception: Reception, incoming: Incoming) -> None:
-        """Cancel an upload that receives nothing although there is room for more."""
-        seen = -1
-        while reception.received_bytes != seen or not reception.space():
-            seen = reception.received_bytes
+        """Cancel an upload that receives nothing for a whole interval although there is room for more."""
+        seen, had_room = 0, False
+        while reception.received_bytes != seen or not had_room:
+            seen, had_room = reception.received_bytes, bool(reception.space())
             await asyncio.sleep(self._idle_seconds)
         detail = f"nothing arrived for {self._idle_seconds:g} s after {seen} bytes"
         incoming.interrupt(Refusal(ErrorCode.TRUNCATED, detail))
