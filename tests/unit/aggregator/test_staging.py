@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
@@ -126,6 +127,17 @@ def test_uploads_over_budget_spill_to_disk_and_freed_memory_is_reused(tmp_path):
     assert is_on_disk(fourth)
     fourth.close()
     second.close()
+
+
+def test_a_closed_sink_holds_no_memory_and_cannot_be_read(tmp_path):
+    area = StagingArea(tmp_path, 3 * MIB)
+    spare, sink = area.open(2 * MIB), area.open(MIB)
+    memory = weakref.ref(sink.space().obj)
+    spare.close()
+    sink.close()
+    assert memory() is None
+    with pytest.raises(ValueError, match="released"):
+        list(sink.blocks(0, MIB))
 
 
 def test_the_default_budget_is_one_update_and_at_least_64_mib(tmp_path):

@@ -177,6 +177,8 @@ class Sink:
         if self._give_back is not None:
             self._give_back(self._memory)
             self._give_back = None
+        self._memory = memoryview(b"")  # a refusal's traceback keeps the sink alive until the garbage collector runs
+        self._memory.release()  # any further use is an error
 
 
 class StagingArea:
