@@ -1,6 +1,8 @@
 """Upload staging: in memory within the budget, in an unlinked file beyond it, without data loss or leaks."""
 
 import asyncio
+import contextlib
+import gc
 import threading
 import weakref
 from concurrent.futures import ThreadPoolExecutor
@@ -18,7 +20,16 @@ from fedjob_aggregator.storage.disk import (
     StagingArea,
     read_blocks,
 )
-from fedjob_aggregator.uploads import BLOCKS_PER_TURN, Incoming, Reception, RequestBody, UploadHeaders, UploadReceiver
+from fedjob_aggregator.uploads import (
+    BLOCKS_PER_TURN,
+    Incoming,
+    InitialCheck,
+    Reception,
+    RequestBody,
+    UploadHeaders,
+    UploadReceiver,
+    Verifier,
+)
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.tensors import encode, read_header
 from tests.unit.aggregator.harness import full
@@ -235,6 +246,29 @@ async def test_a_verifier_bug_does_not_accept_the_upload(tmp_path):
     sink = StagingArea(tmp_path, 8 * MIB).open(2 * MIB)
     with pytest.raises(ZeroDivisionError):
         await receive(sink, Recorder(ZeroDivisionError()), body_of(2 * MIB))
+
+
+@pytest.mark.parametrize("cause", ["busy worker", "bad content", "full disk"])
+async def test_a_discarded_upload_frees_its_memory_without_the_garbage_collector(tmp_path, monkeypatch, request, cause):
+    gc.disable()
+    request.addfinalizer(gc.enable)
+    sink, is_free = StagingArea(tmp_path, 0).open(8 * MIB), threading.Event()
+    monkeypatch.setattr(sink, "store", full if cause == "full disk" else sink.store)
+    memory = weakref.ref(sink.space().obj)
+    with ThreadPoolExecutor(1) as worker:
+        if cause == "busy worker":
+            worker.submit(is_free.wait, 10)
+        reception = Reception(sink, Verifier(InitialCheck(), 8 * MIB) if cause == "bad content" else Recorder(), worker)
+        reception.advance(2 * DISK_BLOCK_BYTES)
+        if cause != "busy worker":
+            with contextlib.suppress(Refusal):
+                await reception.room()
+            await asyncio.wrap_future(worker.submit(int))
+        reception.discard()
+        await asyncio.sleep(0)
+        is_freed = memory() is None
+        is_free.set()
+    assert is_freed
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from dataclasses import dataclass
-from itertools import chain, islice
+from itertools import islice
 from typing import Annotated, Final, TypeAlias
 
 import numpy as np
@@ -217,7 +217,7 @@ class Verifier:
                 try:
                     self._look_at(piece)
                 except Refusal as refusal:
-                    self._refusal = refusal
+                    self._refusal = Refusal(refusal.code, refusal.detail)  # its traceback would hold the block
 
     def finish(self, announced: str) -> Header:
         """Return the header of the complete body if its digest is the announced one.
@@ -321,18 +321,18 @@ class Reception:
 
     def discard(self) -> None:
         """Start no further work, and close the sink as soon as no thread uses it."""
-        self._is_discarded = True
+        self._is_discarded, self._error = True, None  # an error's traceback would hold a block
         if self._working is None or self._working.cancel():
             self._sink.close()
 
     def _work(self) -> None:
-        if self._working is None and self._error is None and (block := self._sink.take()) is not None:
-            self._working = self._workers.submit(self._take, block)
+        if self._working is None and self._error is None and self._sink.ready_bytes():
+            self._working = self._workers.submit(self._take)
             asyncio.wrap_future(self._working).add_done_callback(self._worked)
 
-    def _take(self, first: memoryview) -> None:
-        """Process a block in a worker thread, then those that filled meanwhile, without waiting for the event loop."""
-        for block in islice(chain([first], iter(self._sink.take, None)), BLOCKS_PER_TURN):
+    def _take(self) -> None:
+        """Process blocks in a worker thread, also those that fill meanwhile, without waiting for the event loop."""
+        for block in islice(iter(self._sink.take, None), BLOCKS_PER_TURN):
             self._verifier.feed(block)
             self._sink.store(block)
             self._loop.call_soon_threadsafe(self._progress.set)
@@ -342,7 +342,7 @@ class Reception:
         self._error = None if working.cancelled() else working.exception()
         self._progress.set()
         if self._is_discarded:
-            self._sink.close()
+            self.discard()
         else:
             self._work()
 

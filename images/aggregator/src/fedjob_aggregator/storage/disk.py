@@ -137,11 +137,16 @@ class Sink:
         """Count bytes that were written to `space`."""
         self._received += count
 
+    def ready_bytes(self) -> int:
+        """Return the length of the full blocks that were not taken yet; the body's last block may be shorter."""
+        received = self._received  # read once: a worker calls this while the event loop advances
+        rest = 0 if received == self.total_bytes else received % self._block_bytes
+        return received - rest - self._taken
+
     def take(self) -> memoryview | None:
         """Return the next full block, or in memory all full blocks; `store` the result before taking more."""
-        begin, size = self._taken, self._block_bytes
-        end = self._received if self._received == self.total_bytes else self._received // size * size
-        block = self._memory[begin:end] if self._file is None else self._block(begin // size)[: end - begin]
+        rest = self._memory[self._taken :] if self._file is None else self._block(self._taken // self._block_bytes)
+        block = rest[: self.ready_bytes()]
         self._taken += len(block)
         return block or None
 
@@ -216,7 +221,7 @@ class StagingArea:
         else:
             file = tempfile.TemporaryFile(dir=self._folder, buffering=0)  # noqa: SIM115 - closed by the sink
             block_bytes = min(DISK_BLOCK_BYTES, total_bytes)
-            return Sink(total_bytes, memoryview(bytearray(2 * block_bytes)), block_bytes, file=file)
+            return Sink(total_bytes, np.empty(2 * block_bytes, dtype=np.uint8).data, block_bytes, file=file)
         self._used += len(memory)
         return Sink(total_bytes, memory, give_back=self._take_back)
 
