@@ -66,6 +66,7 @@ async def test_the_exit_status_is_reported(server, tmp_path):
     failed, killed = await start(server, tmp_path, "fail"), await start(server, tmp_path, "wait")
     assert await end_of(failed) == 1
     assert "ValueError: as asked" in (tmp_path / "log").read_text()
+    await killed.stdout.readline()  # a program names itself after the fork, before its first line
     assert psutil.Process(killed.pid).name() == "client-7"
     killed.terminate()
     assert await end_of(killed) == -signal.SIGTERM
