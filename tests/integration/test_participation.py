@@ -20,9 +20,14 @@ def test_ten_of_twenty_are_chosen_in_each_round_and_one_that_drops_out_is_skippe
         run.wait_until(lambda: run.folder.committed() >= 0, "the initial model")
         run.wait_until(lambda: status_of(run).current_round is not None, "the choice of round 1")
         dropped = run.folder.status().current_round.selected[0]
-        (tmp_path / f"hold-1-{dropped}").touch()
+        for name in (f"hold-1-{dropped}", f"not-yet-{dropped}", "hold-2"):
+            (tmp_path / name).touch()
         (tmp_path / "hold-1").unlink()
         run.programs()[f"client-{dropped}"].kill()
+        run.wait_until(lambda: (run.folder.committed(), status_of(run).clients.ready) == (1, 19), "round 1 without it")
+        (tmp_path / f"not-yet-{dropped}").unlink()
+        run.wait_until(lambda: status_of(run).clients.ready == 20, "its return")
+        (tmp_path / "hold-2").unlink()
         assert run.finish() == 0, run.output
     _initial, *rounds = run.folder.rounds()
     assert [(len(record.participants), len(record.contributors)) for record in rounds] == [(12, 10)] * 4
