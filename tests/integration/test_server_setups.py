@@ -1,4 +1,4 @@
-"""Workflows from earlier systems, run with our programs. Most such tests are in the module for their feature."""
+"""Setups of `fedjob server` and clients that are started by hand: ports, addresses, indices, order of starts."""
 
 import json
 import socket
@@ -22,7 +22,6 @@ def is_free(port: int) -> bool:
 
 
 def test_clients_on_consecutive_ports_are_sampled_and_predict_with_the_final_model(tmp_path: Path):
-    """There, a script starts a server at port 3000, and clients at 3001 to 3020, half of which take part in a round."""
     port = next(first for first in range(3000, 20000, 100) if all(map(is_free, range(first, first + NUM_CLIENTS + 1))))
     options = ("--rounds", "3", "--clients-per-round", str(NUM_CLIENTS // 2))
     with serving(tmp_path / "served", *options, port=port) as server, ExitStack() as stack:
@@ -45,7 +44,6 @@ def test_clients_on_consecutive_ports_are_sampled_and_predict_with_the_final_mod
 
 
 def test_a_server_starts_after_the_wait_with_the_clients_that_came_meanwhile(tmp_path: Path):
-    """There: `server.py --server-port 50052 --num-rounds 5 --time-to-wait 10`."""
     options = ("--rounds", "5", "--start-when-ready", "--join-wait-seconds", "10")
     with (
         serving(tmp_path / "served", *options) as server,
@@ -57,7 +55,6 @@ def test_a_server_starts_after_the_wait_with_the_clients_that_came_meanwhile(tmp
 
 
 def test_a_client_has_the_data_of_its_index_even_if_others_are_missing(tmp_path: Path):
-    """There: `client.py --client-id 3`."""
     by_label = ("--set", "spec.data.partition={scheme: ByLabel}")
     options = (str(EXAMPLES / "31-server.yaml"), *by_label, "--places", "5", "--join-wait-seconds", "0")
     with (
@@ -72,7 +69,6 @@ def test_a_client_has_the_data_of_its_index_even_if_others_are_missing(tmp_path:
 
 
 def test_nodes_have_addresses_of_their_own_and_the_same_port(tmp_path: Path):
-    """There, each machine runs one program at port 5000. Here, the server is started last."""
     port, hosts, clients = free_port(), ("127.0.0.2", "127.0.0.3"), []
     with ExitStack() as stack:
         for host in hosts:
