@@ -1,10 +1,10 @@
-"""The tables of ``docs/reliability.md``, from the results of fault runs that are committed beside it."""
+"""The table of ``docs/reliability.md``, from the results of fault runs that are committed beside it."""
 
 import json
 from collections.abc import Mapping
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Final
 
 from generator.markdown import table
 
@@ -15,46 +15,21 @@ PLACES: Final[Mapping[str, str]] = MappingProxyType(
 )
 """The platforms of fault runs, as named in the results."""
 COUNTS: Final = ("runs", "lost", "repeated", "violations")
-BEGIN, END = "<!-- {}: made by `make generate` from docs/results -->", "<!-- end of {} -->"
+BEGIN, END = "<!-- counts: made by `make generate` from docs/results -->", "<!-- end of counts -->"
 
 
 def reliability() -> str:
-    """Return the page, with its tables up to date; the rest of it is written by hand."""
-    text = PAGE.read_text(encoding="utf-8")
-    for name, make in (("counts", _counts), ("recovery", _recovery)):
-        begin, end = BEGIN.format(name), END.format(name)
-        before, _, rest = text.partition(begin)
-        _, _, after = rest.partition(end)
-        text = f"{before}{begin}\n{make()}\n{end}{after}"
-    return text
+    """Return the page, with its table up to date; the rest of it is written by hand."""
+    before, _, rest = PAGE.read_text(encoding="utf-8").partition(BEGIN)
+    _, _, after = rest.partition(END)
+    return f"{before}{BEGIN}\n{_counts()}\n{END}{after}"
 
 
 def _counts() -> str:
-    results = _read(RESULTS / "faults.json")
-    rows = []
-    for name, place in PLACES.items():
-        classes = results.get(name, {}).get("classes", {})
-        rows += [[place, kind, *(str(found[count]) for count in COUNTS)] for kind, found in classes.items()]
-        if classes:
-            sums = [sum(found[count] for found in classes.values()) for count in COUNTS]
-            rows.append([place, "**all**", *(f"**{total}**" for total in sums)])
-    return table(("where", "what goes wrong", *COUNTS), rows)
-
-
-def _recovery() -> str:
+    results = json.loads((RESULTS / "faults.json").read_text(encoding="utf-8"))
     rows = [
-        [
-            name,
-            f"{row['p50Seconds']:.2f} s",
-            f"{row['p95Seconds']:.2f} s",
-            "" if row["goalSeconds"] is None else f"{row['goalSeconds']:g} s",
-            str(row["times"]),
-        ]
-        for name, row in _read(RESULTS / "recovery.json").items()
+        [place, *(str(sum(found[count] for found in classes.values())) for count in COUNTS)]
+        for name, place in PLACES.items()
+        if (classes := results.get(name, {}).get("classes"))
     ]
-    return table(("what was killed, and what is timed", "p50", "p95", "goal", "times"), rows)
-
-
-def _read(file: Path) -> dict[str, Any]:
-    content: dict[str, Any] = json.loads(file.read_text(encoding="utf-8"))
-    return content
+    return table(("where", *COUNTS), rows)

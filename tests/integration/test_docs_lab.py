@@ -18,8 +18,9 @@ import requests
 
 from fedjob.__main__ import lab_command
 from tests.support.repository import ROOT, blocks, section
-from tests.support.runs import FEDJOB, PROGRAMS, assert_gone, environment, wait_until
+from tests.support.runs import FEDJOB, PROGRAMS, assert_gone, environment
 from tests.support.tcp_ports import free_port
+from tests.support.waiting import wait_until
 
 PAGE = ROOT / "docs" / "lab.md"
 CLIENTS = (8001, 8002, 8003)

@@ -1,4 +1,4 @@
-"""docs/sites.md: two sites join the job of the page by its commands; docs/from-other-systems.md: those for FLARE."""
+"""docs/sites.md: two sites join the job of the page by its commands; docs/other-systems.md: those for FLARE."""
 
 import re
 import subprocess
@@ -6,14 +6,15 @@ from pathlib import Path
 
 from tests.support.certificates import make_certificate
 from tests.support.repository import ROOT, blocks, section
-from tests.support.runs import FEDJOB, environment, fedjob, live_run, manifest, wait_until, write_manifest
+from tests.support.runs import FEDJOB, environment, fedjob, live_run, manifest, write_manifest
 from tests.support.tcp_ports import free_port
+from tests.support.waiting import wait_until
 
 PAGE = ROOT / "docs" / "sites.md"
 
 
 def test_a_flare_script_is_converted_as_documented(tmp_path: Path):
-    text = section(ROOT / "docs" / "from-other-systems.md", "NVIDIA FLARE")
+    text = section(ROOT / "docs" / "other-systems.md", "NVIDIA FLARE")
     for language, name in (("python", "client.py"), ("yaml", "job.yaml")):
         (block,) = re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
         (tmp_path / name).write_text(block, encoding="utf-8")
@@ -50,7 +51,7 @@ def test_members_need_tokens_and_the_server_its_own_key(tmp_path: Path):
 
 def test_two_sites_join_as_documented(tmp_path: Path):
     join, check, serve, *_ = blocks(PAGE, "sh")
-    policy, job = blocks(PAGE, "yaml")
+    policy, job, _ = blocks(PAGE, "yaml")
     (tmp_path / "job.yaml").write_text(job, encoding="utf-8")
     port, token = str(free_port()), re.findall(r"FEDJOB_REGISTRATION_TOKEN=(\S+)", serve)[0]
     (address,) = re.findall(r"^fedjob run job.yaml --listen (\S+)$", serve, re.MULTILINE)

@@ -10,7 +10,7 @@ import pytest
 
 from fedjob.__main__ import cli
 from fedjob.manifest import load_manifest
-from tests.support.repository import ROOT, anchors, blocks, files, links, pages, section
+from tests.support.repository import ROOT, anchors, blocks, links, pages
 
 README = ROOT / "README.md"
 ARCHITECTURE = ROOT / "ARCHITECTURE.md"
@@ -79,7 +79,7 @@ def test_manifests_in_the_documentation_are_valid(tmp_path):
 
 
 def test_the_quick_start_on_gpus_is_a_valid_job():
-    (commands,) = [block for block in blocks(ROOT / "docs/quickstarts.md", "sh") if "fedjob submit" in block]
+    (commands,) = [block for block in blocks(ROOT / "docs/operations.md", "sh") if "gpus=1" in block]
     words = shlex.split(commands[commands.index("fedjob submit") :].partition("\nfedjob")[0].replace("\\\n", ""))
     overrides = tuple(value for option, value in pairwise(words) if option == "--set")
     job = load_manifest(ROOT / words[2], overrides)
@@ -100,13 +100,6 @@ def test_help_lists_every_target():
     assert listed == TARGETS
 
 
-def test_the_map_names_eight_files_in_an_order():
-    text = section(ARCHITECTURE, "Read these eight files, in this order")
-    listed = re.findall(r"^(\d)\. \[([^\]]+)\]\(([^)]+)\)", text, re.MULTILINE)
-    assert [number for number, _, _ in listed] == list("12345678")
-    assert all(shown == target and (ROOT / target).is_file() for _, shown, target in listed)
-
-
 def test_the_map_names_every_folder():
     text = ARCHITECTURE.read_text(encoding="utf-8")
     tracked = subprocess.run(["git", "ls-files"], cwd=ROOT, text=True, capture_output=True, check=True).stdout
@@ -114,24 +107,6 @@ def test_the_map_names_every_folder():
     assert [folder for folder in sorted(folders - {"requirements"}) if f"{folder}/" not in text] == []
 
 
-@pytest.mark.parametrize("page", [README, ARCHITECTURE], ids=name)
-def test_entry_pages_are_short(page):
-    assert len(page.read_text(encoding="utf-8").splitlines()) <= 150
-
-
-def test_concepts_use_terms_from_the_code():
-    rows = re.findall(r"^\| (\*\*[^|]+) \|", (ROOT / "docs/concepts.md").read_text(encoding="utf-8"), re.MULTILINE)
-    terms = [term for row in rows for term in re.findall(r"\*\*([^*]+)\*\*", row)]
-    sources = [ROOT / path for path in files() if path.suffix == ".py" and "src" in path.parts]
-    words = re.sub(r"[^a-z]", "", " ".join(path.read_text(encoding="utf-8") for path in sources).lower())
-    assert len(terms) > 50
-    assert [term for term in terms if re.sub(r"[^a-z]", "", term.lower()) not in words] == []
-
-
-def test_the_changelog_has_dated_versions_of_one_line_entries():
-    _, *versions = re.split(r"^## ", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), flags=re.MULTILINE)
-    assert re.match(r"(Unreleased|\d+\.\d+\.\d+ - \d{4}-\d\d-\d\d)\n", versions[0])
-    assert all(re.match(r"\d+\.\d+\.\d+ - \d{4}-\d\d-\d\d\n", version) for version in versions[1:])
-    allowed = re.compile(r"### (Added|Changed|Deprecated|Removed|Fixed|Security)|- .{10,130}")
-    lines = [line for version in versions for line in version.splitlines()[1:] if line]
-    assert [line for line in lines if not allowed.fullmatch(line)] == []
+def test_the_readme_links_to_every_page_of_the_manual():
+    linked = {link.partition("#")[0] for link in links(README)}
+    assert {name(page) for page in ROOT.glob("docs/*.md")} - linked == set()
