@@ -1,4 +1,8 @@
-"""Settings of the programs, each declared once: a field is also a command option and an environment variable."""
+"""Settings of the programs, each declared once: a field is also a command option and an environment variable.
+
+They are dataclasses because cyclopts skips its validators for pydantic models. pydantic-settings 2.16 parses faster,
+but accepts a hidden field, such as a token, as an option.
+"""
 
 import os
 import sys

@@ -10,6 +10,8 @@ integer, half and boolean tensors, such as counters, stay with the client, becau
 
 xxh3-128 detects transmission errors of uploads at memory speed; SHA-256 identifies checkpoints. Imported only by the
 programs that handle weights (extra ``arrays``).
+
+The safetensors library is not used: it writes metadata in random order, which would change the digests.
 """
 
 import hashlib

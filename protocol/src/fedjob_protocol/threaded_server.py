@@ -13,6 +13,7 @@ from typing_extensions import override
 from fedjob_protocol.process import BACKLOG
 
 MAX_CONNECTIONS: Final = 32
+"""Without a limit, any peer could exhaust the threads. Closing the oldest connection lets probes get through."""
 MAX_HEAD_BYTES: Final = 64 << 10
 
 

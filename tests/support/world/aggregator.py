@@ -1,6 +1,8 @@
 """The real aggregator in a simulation: its service, sums, checkpoints and follower.
 
 Only the edges are replaced: the HTTP layer, the writer's thread, fsync, and the connection to the leader.
+
+A copy of the service would drift, and would check only itself.
 """
 
 import asyncio

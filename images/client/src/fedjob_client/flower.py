@@ -1,4 +1,4 @@
-"""Run a Flower app unchanged: its `ClientApp` trains and evaluates, its `ServerApp` creates the initial model.
+"""Run a Flower app: its `ClientApp` trains and evaluates, its `ServerApp` creates the initial model.
 
 ``fedjob run DIR`` and ``fedjob init --flower DIR`` run ``python -m fedjob_client.flower`` in DIR. It reads strategy,
 initial model, rounds and settings from the `ServerApp` without training, for a manifest with ``trainer:

@@ -3,4 +3,10 @@
 `choice` decides whether a client uses the GPU. For regressions, `kernels` has the kernels, and `gradient` the data and
 the training; `networks` does all of it for networks. Numba's CUDA support and PyTorch are imported only if there is a
 GPU.
+
+Networks use PyTorch because cuDNN is faster than our kernels would be. It takes gigabytes, so no image includes it.
+
+``numba-cuda`` is optional: Numba has a copy of its API, with the simulator for the tests. That copy gets no more fixes,
+and the successor ``numba-cuda-mlir`` has no simulator, so the kernels use only what all three share. We install the
+variant ``cu12`` because ``cu13`` needs driver 580.
 """

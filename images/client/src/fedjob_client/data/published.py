@@ -141,6 +141,9 @@ def _fetch(root: str, folder: Path, file: File) -> bool:
 def _download(url: str, part: Path, file: File) -> None:
     """Write the response to a file, and the progress to the terminal.
 
+    pooch's own downloader has no size limit, ignores the system's certificate authorities, and sends credentials from
+    ``~/.netrc`` to a mirror.
+
     Raises:
         DataError: The server refuses, or sends too much.
         URLError: The server fails or cannot be reached.

@@ -2,6 +2,8 @@
 
 A batch is always divided into the same parts, and their sums are added in the same order, so the number of threads does
 not change the result. It agrees with `fedjob_client.models.cnn.Cnn` within 1e-5 of the largest gradient of each array.
+
+That class is the definition, and needs no compilation; this one is several times faster, without PyTorch.
 """
 
 import threading

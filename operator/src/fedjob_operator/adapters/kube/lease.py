@@ -2,6 +2,8 @@
 
 Two operators that both believe they hold it do no harm, since terms and resource versions fence one of them off; they
 would only slow each other down.
+
+The Kubernetes client's election is not used: it neither releases the Lease nor has a timeout for requests.
 """
 
 import asyncio
