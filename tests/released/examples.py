@@ -1,0 +1,72 @@
+"""Run the examples of a release, unchanged."""
+
+import json
+import os
+import shutil
+import struct
+import sys
+from contextlib import ExitStack
+
+import numpy as np
+import yaml
+
+from tests.released.serving import started
+from tests.support.cifar import write_folder
+from tests.support.kubectl import command
+from tests.support.runs import fedjob
+from tests.support.tcp_ports import free_port
+
+WITH_ADAPTERS = ("50-", "52-", "54-")
+
+
+def manifests(checkout):
+    """Return the examples that `fedjob run` runs."""
+    folder = checkout / "examples"
+    files = (file for file in sorted(folder.rglob("*.yaml")) if "kind: FederatedJob" in file.read_text())
+    return [str(file.relative_to(folder)) for file in files]
+
+
+def run_example(release, name, folder, *, python=sys.executable, python_path=""):
+    """Return the digest of an example. Those that need published data get two rounds on generated files."""
+    shutil.copytree(release.checkout() / "examples", folder)
+    file, options = folder / name, []
+    spec = yaml.safe_load(file.read_bytes())["spec"]
+    path = {"PYTHONPATH": os.pathsep.join(filter(None, [python_path, str(folder / "site")]))}
+    if write := {"mnist": _mnist, "cifar10": lambda to: write_folder(to, 20)}.get(spec.get("data", {}).get("name")):
+        options += ["--set", f"spec.data.path={write(folder / 'generated')}", "--set", "spec.rounds=2"]
+    if (script := file.with_name("make_data.py")).exists():
+        command(python, script)
+    if file.with_name("src").is_dir():
+        offline = ("--quiet", "--no-deps", "--no-index", "--no-build-isolation", "--target", folder / "site")
+        command(python, "-m", "pip", "install", *offline, file.parent)
+    with ExitStack() as members:
+        for group in (group for group in spec["clientGroups"] if "external" in group):
+            options += ["--listen", address := f"127.0.0.1:{free_port()}"]
+            for _ in range(group["external"].get("minClients", 1)):
+                words = (python, "-m", "fedjob_client", "--port=0", f"--server-url=http://{address}")
+                members.enter_context(started(*words, cwd=folder, **path))
+        for each in [file.with_name("first.yaml"), file] if file.name == "second.yaml" else [file]:
+            words = ("-m", "fedjob", "run", each, "-o", "json", *options)
+            done = fedjob(*words, cwd=folder, program=str(python), timeout=600, **path)
+            assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout.splitlines()[-1])["status"]["model"]["digest"]
+
+
+def assert_released_digest(release, name, folder):
+    """Compare with the recorded digest; on another CPU or other libraries, with the release's own run here."""
+    digest = run_example(release, name, folder / "today")
+    if digest != release.read("examples.json")[name]:
+        assert digest == run_example(release, name, folder / "released", python_path=release.python_path())
+
+
+def _mnist(folder):
+    folder.mkdir()
+    for part, count in (("train", 600), ("t10k", 50)):
+        labels = np.arange(count) % 10
+        images = (np.arange(784) * (labels[:, None] + 1) + np.arange(count)[:, None]) % 251
+        for name, head, values in (
+            ("images-idx3", struct.pack(">4i", 2051, count, 28, 28), images),
+            ("labels-idx1", struct.pack(">2i", 2049, count), labels),
+        ):
+            (folder / f"{part}-{name}-ubyte").write_bytes(head + values.astype(np.uint8).tobytes())
+    return folder

@@ -1,0 +1,77 @@
+"""Record what a commit offers and stores. A part that exists is never written again."""
+
+import json
+import os
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.released.examples import manifests, run_example
+from tests.released.outputs import output_keys
+from tests.released.recording.stored import write_stored
+from tests.released.releases import HERE, Release
+from tests.support.kubectl import command
+from tests.support.repository import ROOT
+
+ADAPTERS = ROOT / ".venv-adapters/bin/python"
+
+
+def stored(release, path):
+    write_stored(release.programs(), path)
+
+
+def surface(release, path):
+    path.write_text(command(release.programs(".dev") / "python", "-P", HERE / "surface.py", release.checkout()))
+
+
+def adapters(release, path):
+    variables = os.environ | {"PYTHONPATH": release.python_path()}
+    path.write_text(command(ADAPTERS, "-P", HERE / "surface.py", "--adapters", env=variables, seconds=600))
+
+
+def outputs(release, path):
+    found = output_keys(release.programs(), release.restore(path.with_name("copy")))
+    path.write_text("".join(f"{line}\n" for line in sorted(found)))
+
+
+def examples(release, path):
+    how = {"python": ADAPTERS, "python_path": release.python_path()}
+    digests = {name: run_example(release, name, path.parent / name, **how) for name in manifests(release.checkout())}
+    path.write_text(json.dumps(digests, indent=1) + "\n")
+
+
+def cluster(release, path):
+    test = shutil.copy(HERE / "recording/on_api_server.py", release.checkout() / "tests/api/test_record.py")
+    variables = os.environ | {"RECORD_TO": str(path), "FEDJOB_REQUIRE_CLUSTER": "1"}
+    command(
+        release.programs(".dev") / "python", "-m", "pytest", test, cwd=release.checkout(), env=variables, seconds=600
+    )
+
+
+PARTS = {
+    "stored": stored,
+    "surface.txt": surface,
+    "outputs.txt": outputs,
+    "adapters.txt": adapters,
+    "examples.json": examples,
+    "cluster.json": cluster,
+}
+
+
+def main(name, revision):
+    release, commit = Release(name), command("git", "rev-parse", f"{revision}^{{commit}}", cwd=ROOT).strip()
+    if not release.folder.exists():
+        release.folder.mkdir()
+        (release.folder / "commit").write_text(f"{commit}\n")
+    if release.commit != commit:
+        sys.exit(f"{name} was recorded from {release.commit}, not from {commit}; use another NAME")
+    for part, record in PARTS.items():
+        if not (release.folder / part).exists():
+            with tempfile.TemporaryDirectory() as scratch:
+                record(release, Path(scratch).resolve() / part)
+                shutil.move(Path(scratch) / part, release.folder / part)
+            print(f"recorded {name}/{part}", flush=True)
+
+
+main(*sys.argv[1:])

@@ -1,0 +1,91 @@
+"""The recorded releases: their fixtures, and their programs built from git."""
+
+import json
+import os
+import shutil
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from filelock import FileLock
+
+from tests.support.kubectl import command
+from tests.support.repository import DISTRIBUTIONS, ROOT
+
+HERE = Path(__file__).resolve().parent
+PLACEHOLDER = "/recorded"
+"""Stands in a recorded ``job.json`` for the folder in which it was written."""
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """One release, by the name of its folder."""
+
+    name: str
+
+    def __str__(self):
+        return self.name
+
+    @property
+    def folder(self) -> Path:
+        return HERE / self.name
+
+    @property
+    def commit(self) -> str:
+        return (self.folder / "commit").read_text().strip()
+
+    def read(self, name):
+        """Return a recorded JSON file."""
+        return json.loads((self.folder / name).read_bytes())
+
+    def restore(self, target: Path) -> Path:
+        """Copy the stored data, as if the release had written them in the target."""
+        shutil.copytree(self.folder / "stored", target)
+        replace_folder(target, PLACEHOLDER, str(target))
+        return target
+
+    def checkout(self) -> Path:
+        """Return the files of the commit. Needs the history of the repository."""
+        path = ROOT / ".cache" / "released" / self.commit
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with FileLock(f"{path}.lock"):
+            if not path.exists():
+                archive, fresh = path.with_suffix(".tar"), path.with_suffix(".new")
+                command("git", "archive", "--output", archive, self.commit, cwd=ROOT)
+                fresh.mkdir(exist_ok=True)
+                command("tar", "-xf", archive, "-C", fresh)
+                archive.unlink()
+                fresh.rename(path)
+        return path
+
+    def python_path(self) -> str:
+        """Return the PYTHONPATH that runs the release's code on the libraries of another environment."""
+        return os.pathsep.join(str(self.checkout() / folder / "src") for folder in DISTRIBUTIONS)
+
+    def programs(self, stamp=".run") -> Path:
+        """Install the release with its own pinned libraries; return the folder of its programs."""
+        path = self.checkout()
+        with FileLock(f"{path}.lock"):
+            command("make", f".venv/{stamp}", cwd=path, seconds=900, stdin=subprocess.DEVNULL)
+        return path / ".venv" / "bin"
+
+
+RELEASES = [Release(file.parent.name) for file in sorted(HERE.glob("*/commit"))]
+
+
+def replace_folder(root: Path, old: str, new: str) -> None:
+    """Change the absolute paths in the jobs below a folder."""
+    for file in root.rglob("job.json"):
+        file.write_text(file.read_text().replace(old, new))
+
+
+def contents(folder: Path) -> dict[Path, bytes | None]:
+    """Return every file and folder below a folder."""
+    return {path.relative_to(folder): path.read_bytes() if path.is_file() else None for path in folder.rglob("*")}
+
+
+def kept(today, recorded):
+    """Return a document without the keys that were added since."""
+    if isinstance(recorded, dict):
+        return {name: kept(today.get(name), value) for name, value in recorded.items()}
+    return [kept(*pair) for pair in zip(today, recorded, strict=True)] if isinstance(recorded, list) else today

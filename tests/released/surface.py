@@ -1,0 +1,191 @@
+"""List the names that users' programs can depend on: `python surface.py CHECKOUT [--adapters]`.
+
+It describes the fedjob that its interpreter imports, so it must not import the tests.
+"""
+
+import dataclasses
+import importlib
+import inspect
+import json
+import os
+import re
+import subprocess
+import sys
+from enum import Enum
+from pathlib import Path
+
+import yaml
+
+PUBLIC = {
+    "fedjob_client.app": ["create_app"],
+    "fedjob_client.builtin": None,
+    "fedjob_client.data.dataset": None,
+    "fedjob_client.errors": ["Cancelled", "ClientError", "DataError", "TrainerError"],
+    "fedjob_client.settings": ["Settings"],
+    "fedjob_client.sklearn": None,
+    "fedjob_client.trainer": None,
+    "fedjob_protocol.aggregator_api": ["Verdict"],
+    "fedjob_protocol.config": None,
+    "fedjob_protocol.declaration": None,
+    "fedjob_protocol.strategies.strategy": None,
+    "fedjob_protocol.training": None,
+    "fedjob_protocol.wire": None,
+    "fedjob.__main__": ["main", "plugin"],
+    "fedjob_aggregator.__main__": ["main"],
+    "fedjob_client.__main__": ["main"],
+    "fedjob_operator.__main__": ["main"],
+}
+"""Public names by module; ``None``: all that the module defines."""
+ADAPTERS = {"fedjob_client.torch": None, "fedjob_client.flower": ["App"]}
+PROGRAMS = ("fedjob_aggregator", "fedjob_client", "fedjob_client check", "fedjob_operator")
+NEEDS = " needs "
+"""Marks what a caller must give. Such a line may disappear, but not appear for something that existed."""
+
+
+def broken(recorded, today):
+    """Return the lines that break programs written against the recorded ones."""
+    recorded, today = set(recorded), set(today)
+    gone = [f"gone: {line}" for line in recorded - today if NEEDS not in line]
+    demanded = [f"new: {line}" for line in today - recorded if NEEDS in line and line.partition(NEEDS)[0] in recorded]
+    return sorted(gone + demanded)
+
+
+def keys(document, path):
+    """Yield the path of every key in a JSON document."""
+    yield path
+    if isinstance(document, dict):
+        for name, value in document.items():
+            yield from keys(value, f"{path}.{name}")
+    elif isinstance(document, list):
+        for value in document:
+            yield from keys(value, f"{path}[]")
+
+
+def imports(modules):
+    for name, listed in modules.items():
+        module = importlib.import_module(name)
+        defined = re.findall(
+            r"^(?:class |def |from .* as )?([A-Za-z]\w*)(?:[(:]| =|  #)", inspect.getsource(module), re.MULTILINE
+        )
+        for attribute in listed or {*defined, *getattr(module, "__all__", ())}:
+            if hasattr(module, attribute):
+                yield from _object(getattr(module, attribute), f"import {name}:{attribute}")
+
+
+def _object(value, path):
+    yield path
+    if not str(getattr(value, "__module__", "")).startswith("fedjob"):
+        return
+    if inspect.isfunction(value) or inspect.ismethod(value):
+        yield from _signature(value, path)
+    elif inspect.isclass(value) and issubclass(value, Enum):
+        yield from (f"{path}.{member.name} = {member.value}" for member in value)
+    elif inspect.isclass(value):
+        own = [vars(base) for base in value.__mro__ if base.__module__.startswith("fedjob")]
+        names = {name for members in own for name in members} | set(getattr(value, "model_fields", ()))
+        names |= {field.name for field in dataclasses.fields(value)} if dataclasses.is_dataclass(value) else set()
+        if hasattr(value, "model_fields") or any("__init__" in members or "_fields" in members for members in own):
+            yield from _signature(value, path)
+        yield from (f"{path}{NEEDS}method {name}" for name in getattr(value, "__abstractmethods__", ()))
+        for name in names - {"model_config"}:
+            if not name.startswith("_"):
+                member = getattr(value, name, None)
+                yield from _object(None if inspect.isclass(member) else member, f"{path}.{name}")
+
+
+def _signature(function, path):
+    for position, parameter in enumerate(inspect.signature(function).parameters.values()):
+        if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD) or parameter.name == "self":
+            continue
+        yield f"{path}({parameter.name})"
+        if parameter.kind is not parameter.KEYWORD_ONLY:
+            yield f"{path}({parameter.name}) at {position}"
+        if parameter.default is parameter.empty:
+            yield f"{path}{NEEDS}{parameter.name}"
+
+
+def commands(command, path):
+    yield path
+    arguments = [parameter for parameter in command.params if parameter.param_type_name == "argument"]
+    for parameter in command.params:
+        names = [*parameter.opts, *parameter.secondary_opts, *([f"${parameter.envvar}"] if parameter.envvar else [])]
+        for name in [f"argument {arguments.index(parameter)}"] if parameter in arguments else names:
+            yield f"{path} {name}"
+            yield from (f"{path} {name} = {choice}" for choice in getattr(parameter.type, "choices", ()))
+            if parameter.required:
+                yield f"{path}{NEEDS}{name}"
+    for name, inner in getattr(command, "commands", {}).items():
+        yield from commands(inner, f"{path} {name}")
+
+
+def flags(program):
+    words = [sys.executable, "-P", "-m", *program.split(), "--help"]
+    shown = subprocess.run(words, env=os.environ | {"COLUMNS": "400"}, capture_output=True, text=True, check=True)
+    return (f"command {program} {name}" for name in re.findall(r"--[a-z][-a-z]+|\b[A-Z]+_[A-Z_]+", shown.stdout))
+
+
+def fields(schema, path, root, *, is_input=True, within=()):
+    """Yield the fields of a JSON schema, with their types and allowed words."""
+    if not isinstance(schema, dict) or schema.get("$ref") in within:
+        return
+    yield path
+    inner = [(part, path) for name in ("anyOf", "oneOf", "allOf") for part in schema.get(name, ())]
+    if reference := schema.get("$ref"):
+        target, within = root, (*within, reference)
+        for name in reference.split("/")[1:]:
+            target = target.get(name, {})
+        inner.append((target, path))
+    kinds = schema.get("type", [])
+    yield from (f"{path}: {kind}" for kind in ([kinds] if isinstance(kinds, str) else kinds) if kind != "null")
+    yield from (f"{path} = {word}" for word in schema.get("enum", ()))
+    yield from (f"{path}{NEEDS}{name}" for name in schema.get("required", ()) if is_input)
+    inner += [(part, f"{path}.{name}") for name, part in schema.get("properties", {}).items()]
+    for part, name in [*inner, (schema.get("items"), f"{path}[]"), (schema.get("additionalProperties"), f"{path}.*")]:
+        yield from fields(part, name, root, is_input=is_input, within=within)
+
+
+def routes(program, document):
+    for path, methods in document["paths"].items():
+        for method, operation in methods.items():
+            route = f"route {program} {method.upper()} {path}"
+            yield route
+            for parameter in operation.get("parameters", ()):
+                yield f"{route} {parameter['in']} {parameter['name']}"
+                if parameter.get("required"):
+                    yield f"{route}{NEEDS}{parameter['name']}"
+            answers = {status: body for status, body in operation["responses"].items() if status.startswith("2")}
+            for name, body in {"body": operation.get("requestBody", {}), **answers}.items():
+                for content in body.get("content", {}).values():
+                    yield from fields(content.get("schema"), f"{route} {name}", document, is_input=name == "body")
+
+
+def surface(root):
+    """Yield the whole surface. `make verify` checks that the generated files read here match the code."""
+    yield from imports(PUBLIC)
+    yield f"entry points {importlib.import_module('fedjob_protocol.declaration').ENTRY_POINTS}"
+    yield from commands(importlib.import_module("fedjob.__main__").cli, "command fedjob")
+    for program in PROGRAMS:
+        yield from flags(program)
+    built_in = importlib.import_module("fedjob_protocol.builtin")
+    for kind in ("STRATEGIES", "MODELS", "DATA_SETS"):
+        for name, parameters in getattr(built_in, kind).items():
+            schema = parameters.model_json_schema()
+            yield from fields(schema, f"{kind.lower()} {name}", schema)
+    reference = root / "docs/reference"
+    for program in ("aggregator", "client"):
+        yield from routes(program, json.loads((reference / f"{program}.openapi.json").read_bytes()))
+    for page in ("metrics", "reasons", "errors"):
+        for name, rest in re.findall(r"^\| `([\w-]+)` \|(.*)", (reference / f"{page}.md").read_text(), re.MULTILINE):
+            yield f"{page} {name}"
+            if page == "metrics":
+                yield from (f"{page} {name} {word}" for word in re.findall(r"\w+", " ".join(rest.split("|")[:2])))
+    for version in yaml.safe_load((root / "crds/federatedjobs.fedjob.dev.yaml").read_bytes())["spec"]["versions"]:
+        yield from fields(version["schema"]["openAPIV3Schema"], f"crd {version['name']}", {})
+        yield from (f"crd column {column['name']}" for column in version["additionalPrinterColumns"])
+    schema = json.loads((root / "charts/fedjob/values.schema.json").read_bytes())
+    yield from fields(schema, "chart schema", schema, is_input=False)
+    yield from keys(yaml.safe_load((root / "charts/fedjob/values.yaml").read_bytes()), "chart values")
+
+
+if __name__ == "__main__":
+    print(*sorted(set(imports(ADAPTERS) if "--adapters" in sys.argv else surface(Path(sys.argv[1])))), sep="\n")
