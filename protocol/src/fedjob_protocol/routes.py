@@ -1,12 +1,11 @@
 """Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol."""
 
-from importlib.metadata import version
 from typing import Final
 
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 
-__version__ = version("fedjob-protocol")
-"""Version of all five distributions; they are released together."""
+__version__ = "0.1.0"
+"""Version of all packages, equal to the file VERSION. Metadata cannot tell it: several distributions hold this file."""
 
 PROTOCOL_VERSION = 1
 """Version of the messages in this package; header ``Fedjob-Protocol`` of every request and answer."""
