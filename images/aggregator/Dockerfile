@@ -17,7 +17,7 @@ RUN python3 -m venv /build/tools \
 
 # Install our distributions into a separate folder, which becomes a small layer above the dependencies.
 FROM packages AS programs
-COPY VERSION LICENSE ./
+COPY VERSION LICENSE hatch_build.py ./
 COPY protocol protocol
 COPY images/aggregator images/aggregator
 RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels ./protocol ./images/aggregator \

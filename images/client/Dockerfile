@@ -18,7 +18,7 @@ RUN python3 -m venv /build/tools \
 
 # Install our distributions into a separate folder, which becomes a small layer above the dependencies.
 FROM packages AS programs
-COPY VERSION LICENSE ./
+COPY VERSION LICENSE hatch_build.py ./
 COPY protocol protocol
 COPY images/client images/client
 RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels ./protocol ./images/client \

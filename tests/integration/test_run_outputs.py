@@ -214,5 +214,7 @@ def test_without_the_package_nothing_starts(tmp_path):
     settings = running_first(tmp_path, WITHOUT_TENSORBOARD)
     done = fedjob("run", EXAMPLE, "--tensorboard", "curves", cwd=tmp_path, **settings)
     assert done.returncode == 2
-    assert done.stderr == "fedjob: --tensorboard needs tensorboardX: pip install tensorboardX\n"
+    assert done.stderr == (
+        "fedjob: --tensorboard needs tensorboardX, from the extra [tensorboard]: pip install tensorboardX\n"
+    )
     assert not (tmp_path / "runs").exists()

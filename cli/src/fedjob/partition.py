@@ -122,7 +122,8 @@ def draw(survey: Survey, file: Path, *, title: str) -> None:
         from matplotlib import color_sequences  # noqa: PLC0415 - optional
         from matplotlib.figure import Figure  # noqa: PLC0415 - optional
     except ImportError:
-        raise CommandError("--plot needs Matplotlib: pip install matplotlib", exit_code=EXIT_USAGE) from None
+        message = "--plot needs Matplotlib, from the extra [plot]: pip install matplotlib"
+        raise CommandError(message, exit_code=EXIT_USAGE) from None
     shares = survey.clients
     if len(shares) > MAX_BARS:
         raise CommandError(f"--plot shows at most {MAX_BARS} clients, the job has {len(shares)}", exit_code=EXIT_USAGE)

@@ -163,9 +163,12 @@ def check_trackers(events: Path | None, mlflow: str | None) -> None:
     Raises:
         CommandError: If a library is not installed, or the folder cannot be created.
     """
-    for value, module, option in ((events, "tensorboardX", "--tensorboard"), (mlflow, "mlflow", "--mlflow")):
+    for value, module, problem in (
+        (events, "tensorboardX", "--tensorboard needs tensorboardX, from the extra [tensorboard]"),
+        (mlflow, "mlflow", "--mlflow needs mlflow"),
+    ):
         if value is not None and find_spec(module) is None:
-            raise CommandError(f"{option} needs {module}: pip install {module}", exit_code=EXIT_USAGE)
+            raise CommandError(f"{problem}: pip install {module}", exit_code=EXIT_USAGE)
     if events is not None:
         with file_errors(events, exit_code=EXIT_USAGE):
             events.mkdir(parents=True, exist_ok=True)

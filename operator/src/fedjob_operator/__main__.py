@@ -6,10 +6,17 @@ import signal
 import sys
 from contextlib import suppress
 
-from fedjob_operator.adapters.kube.client import LoginError
-from fedjob_operator.service import KeyUnusableError, OperatorSettings, serve
 from fedjob_protocol.options import program
 from fedjob_protocol.process import CannotListenError, log_to_stderr
+
+try:
+    from fedjob_operator.adapters.kube.client import LoginError
+    from fedjob_operator.service import KeyUnusableError, OperatorSettings, serve
+except ModuleNotFoundError as missing:
+    sys.exit(
+        f"fedjob-operator needs the extra [kubernetes], and found no module {missing.name}: "
+        "run pip install '.[kubernetes]' in a clone of fedjob"
+    )
 
 main = program("fedjob-operator", prefix="FEDJOB_OPERATOR_")
 

@@ -83,7 +83,7 @@ def test_kernels_that_do_not_run_are_named_before_the_job_starts(monkeypatch):
 def test_a_missing_gpu_package_gives_an_install_hint(monkeypatch):
     monkeypatch.setattr(choice, "ask_driver", lambda: None)
     monkeypatch.setattr(choice, "PACKAGE", "no_such_package")
-    with pytest.raises(GpuUnavailableError, match=r"install fedjob-client\[cuda\], or use the image client-cuda"):
+    with pytest.raises(GpuUnavailableError, match=r"add the extra \[cuda\] .*, or use the image client-cuda"):
         choice.check_gpu()
 
 

@@ -30,7 +30,8 @@ def test_tests_are_in_one_place():
 
 def test_every_folder_with_tests_is_a_package():
     """Otherwise two test modules of the same name would be one."""
-    folders = {parent for path in PYTHON if path.parts[0] == "tests" for parent in path.parents if parent.parts}
+    tests = [path for path in PYTHON if path.name.startswith(("test_", "conftest"))]
+    folders = {parent for path in tests for parent in path.parents if parent.parts}
     missing = [str(folder) for folder in sorted(folders) if not (ROOT / folder / "__init__.py").is_file()]
     assert missing == []
 

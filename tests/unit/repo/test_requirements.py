@@ -3,15 +3,18 @@
 import re
 import tomllib
 from importlib.metadata import version
+from itertools import chain
 from pathlib import Path
 
 import pytest
+from hatchling.builders.wheel import WheelBuilder
 
 from fedjob_protocol.routes import __version__
 from tests.support.repository import DISTRIBUTIONS, ROOT, files
 
 RUN, DEV, ADAPTERS = "requirements/run.txt", "requirements/dev.txt", "requirements/adapters.txt"
 PLUGIN = "tests/support/device_plugin/requirements.txt"
+PROJECTS = [".", *DISTRIBUTIONS]
 FILES = [RUN, DEV, ADAPTERS, PLUGIN]
 PIN = re.compile(r"^([a-z0-9][a-z0-9.-]*)==([^ ;:/\\]+)( ;[^:/\\]+)?( \\)?$")
 HASH = re.compile(r"^    --hash=sha256:[0-9a-f]{64}( \\)?$")
@@ -19,6 +22,11 @@ HASH = re.compile(r"^    --hash=sha256:[0-9a-f]{64}( \\)?$")
 
 def project(folder: str) -> dict:
     return tomllib.loads((ROOT / folder / "pyproject.toml").read_text(encoding="utf-8"))
+
+
+def metadata(folder: str):
+    """Return the metadata of a folder's wheel."""
+    return WheelBuilder(str(ROOT / folder)).metadata.core
 
 
 def pins(name: str) -> dict[str, set[str]]:
@@ -59,10 +67,46 @@ def test_runtime_and_test_versions_match():
     assert {name: versions for name, versions in run.items() if name in dev and dev[name] != versions} == {}
 
 
-@pytest.mark.parametrize("folder", DISTRIBUTIONS)
+@pytest.mark.parametrize("folder", PROJECTS)
 def test_every_direct_dependency_is_pinned(folder):
-    names = required(project(folder)["project"]["dependencies"])
-    assert {name for name in names if not name.startswith("fedjob")} <= set(pins(RUN)) & set(pins(ADAPTERS))
+    names = required(metadata(folder).dependencies)
+    assert "pydantic" in names
+    assert names <= set(pins(RUN)) & set(pins(ADAPTERS))
+
+
+@pytest.mark.parametrize("folder", [*PROJECTS, "examples/12-own-strategy", "examples/52-flower"])
+def test_no_project_requires_one_of_our_names_or_a_path(folder):
+    core = metadata(folder)
+    requirements = chain(core.dependencies, *core.optional_dependencies.values())
+    assert [each for each in requirements if "fedjob" in each or "/" in each] == []
+
+
+def test_nothing_advises_to_install_one_of_our_names_from_an_index():
+    advice = re.compile(r"""(?:pip|pipx|tool) install (?:-\S+ )*['"]?fedjob[\w\[\],-]*+(?! ?@|\.\d)""")
+    texts = {path: (ROOT / path).read_text("utf-8", "replace") for path in files() if path.parts[0] != "tests"}
+    assert [f"{path}: {found}" for path, text in texts.items() for found in advice.findall(text)] == []
+
+
+def test_the_root_and_cli_are_the_same_distribution_with_all_programs():
+    root, cli = metadata("."), metadata("cli")
+    programs = {name: target for folder in DISTRIBUTIONS for name, target in metadata(folder).scripts.items()}
+    assert root.scripts == cli.scripts == programs
+    assert (root.name, root.dependencies) == (cli.name, cli.dependencies)
+    assert root.optional_dependencies == cli.optional_dependencies
+
+
+@pytest.mark.parametrize(
+    ("extra", "names"),
+    [
+        ("cuda", {"numba-cuda"}),
+        ("images", {"pillow"}),
+        ("kubernetes", {"kopf", "kubernetes"}),
+        ("plot", {"matplotlib"}),
+        ("tensorboard", {"tensorboardx"}),
+    ],
+)
+def test_an_extra_adds_its_libraries(extra, names):
+    assert required(metadata(".").optional_dependencies[extra]) == names
 
 
 def test_the_developers_packages_are_pinned():
@@ -77,7 +121,7 @@ def test_our_own_distributions_are_not_pinned():
         assert [package for package in pins(name) if package.startswith("fedjob")] == []
 
 
-@pytest.mark.parametrize("folder", DISTRIBUTIONS)
+@pytest.mark.parametrize("folder", PROJECTS)
 def test_the_version_is_written_once(folder):
     document = project(folder)
     assert "version" not in document["project"]
@@ -86,13 +130,13 @@ def test_the_version_is_written_once(folder):
     assert source.resolve() == ROOT / "VERSION"
 
 
-@pytest.mark.parametrize("folder", DISTRIBUTIONS)
+@pytest.mark.parametrize("folder", PROJECTS)
 def test_every_distribution_has_that_version(folder):
     written = (ROOT / "VERSION").read_text(encoding="utf-8").strip()
     assert version(project(folder)["project"]["name"]) == written == __version__
 
 
-@pytest.mark.parametrize("folder", DISTRIBUTIONS)
+@pytest.mark.parametrize("folder", PROJECTS)
 def test_every_distribution_supports_the_same_pythons_and_has_the_same_licence(folder):
     described = project(folder)["project"]
     assert (described["requires-python"], described["license"]) == (">=3.11", "Apache-2.0")

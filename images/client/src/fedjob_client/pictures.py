@@ -49,7 +49,8 @@ def read_pictures(
     try:
         from PIL import Image, ImageOps, UnidentifiedImageError  # noqa: PLC0415 - optional
     except ImportError:
-        raise ValueError("pictures need Pillow: pip install pillow, or pass the pixels as inputs") from None
+        message = "pictures need Pillow, from the extra [images]: pip install pillow, or pass the pixels as inputs"
+        raise ValueError(message) from None
     height, width, channels = size
     rows = []
     for name, raw in files.items():

@@ -44,7 +44,8 @@ def check_gpu() -> None:
     ask_driver()
     if importlib.util.find_spec(PACKAGE) is None:
         raise GpuUnavailableError(
-            "there is a GPU, but numba-cuda is not installed: install fedjob-client[cuda], or use the image client-cuda"
+            "there is a GPU, but numba-cuda is not installed: add the extra [cuda] "
+            "(pip install 'numba-cuda[cu12]'), or use the image client-cuda"
         )
 
 

@@ -1,0 +1,1 @@
+"""Installations into empty environments. They download the pinned libraries first."""
