@@ -1,4 +1,4 @@
-"""Measures the first table of docs/performance.md side by side in one run: ``make bench`` or ``python bench/bench.py``.
+"""Measures rounds, uploads, memory and more for docs/performance.md: ``make bench`` or ``python bench/bench.py``.
 
 Each result is shown next to a baseline from the same run and clock. The benchmarks use only loopback and terminate only
 the processes that they started.

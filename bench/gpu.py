@@ -1,4 +1,4 @@
-"""Measures the GPU results in docs/performance.md: ``make test-gpu && .venv/bin/python bench/gpu.py``.
+"""Measures training on a GPU: ``make test-gpu && .venv/bin/python bench/gpu.py``.
 
 Regressions: seconds per epoch for the client's kernels, CuPy and PyTorch (if installed), a kernel with one atomic
 addition per element, and the client's CPU code; also the share of memory bandwidth used, relative to an on-device copy
