@@ -11,10 +11,9 @@ import requests
 from mlflow import MlflowClient
 
 from tests.integration.test_run import SMALL
-from tests.support.runs import Folder, fedjob, wait_until, write_manifest
+from tests.support.runs import Folder, fedjob, write_manifest
 from tests.support.tcp_ports import free_ports
-
-START_SECONDS = 90.0
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +36,7 @@ def server(tmp_path_factory):
             except requests.RequestException:
                 return False
 
-        wait_until(answers, "the tracking server", START_SECONDS)
+        wait_until(answers, "the tracking server")
         yield url
         os.killpg(program.pid, signal.SIGTERM)  # it has workers
 

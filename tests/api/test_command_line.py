@@ -4,9 +4,9 @@ import json
 import re
 import shlex
 
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release
 from tests.support.runs import PROGRAMS
+from tests.support.waiting import wait_until
 
 
 def a_viewer(cluster, namespace):
@@ -56,18 +56,18 @@ def test_a_job_from_its_submission_to_its_model(cluster, home, call, tmp_path):
     (curves,) = (tmp_path / "curves" / "j").iterdir()
     assert b"metrics/loss" in curves.read_bytes()
 
-    eventually(lambda: cluster.pods(home, "j", "server"), "a server")
+    wait_until(lambda: cluster.pods(home, "j", "server"), "a server")
     (tmp_path / "rows.csv").write_text("1,0,0\n0,1,0\n")
 
     def asked():
         predicted = call("predict", "j", "--inputs", "rows.csv", "-o", "json", program=str(PROGRAMS / "kubectl-fedjob"))
         return predicted if predicted.returncode == 0 else None
 
-    answer = json.loads(eventually(asked, "a server that is ready").stdout)
+    answer = json.loads(wait_until(asked, "a server that is ready").stdout)
     assert (len(answer["outputs"]), answer["round"]) == (2, status["best"]["round"])
     for replicas in (2, 0):
         cluster.change(home, "j", serve={"replicas": replicas})
-        eventually(lambda count=replicas: len(cluster.pods(home, "j", "server")) == count, f"{replicas} servers")
+        wait_until(lambda count=replicas: len(cluster.pods(home, "j", "server")) == count, f"{replicas} servers")
 
 
 def test_a_job_is_suspended_and_resumed(cluster, home, call, folder, tmp_path):
@@ -87,10 +87,10 @@ def test_a_clients_error_is_readable_after_its_job_has_failed(cluster, home, cal
     expected_error = "client 1: TrainerError: ValueError: the sensor of this client is broken (steady.py, line"
     assert expected_error in status["message"]
 
-    eventually(
+    wait_until(
         lambda: set(cluster.pod_names(home, "j")) == {"j-aggregator-0-0", "j-client-1-0"}, "the end of client 0's pod"
     )
-    eventually(lambda: cluster.api.get("pods", home, "j-client-1-0")["status"]["phase"] == "Failed", "client 1's exit")
+    wait_until(lambda: cluster.api.get("pods", home, "j-client-1-0")["status"]["phase"] == "Failed", "client 1's exit")
     (ended,) = cluster.api.get("pods", home, "j-client-1-0")["status"]["containerStatuses"]
     assert ended["state"]["terminated"]["exitCode"] == 1
 
@@ -112,7 +112,7 @@ def test_a_finished_job_restarts_its_released_aggregator_for_authorized_users(cl
     assert f"you need permission to get secrets in namespace {home}" in refused.stderr
 
     assert call("stop", "j").returncode == 0
-    eventually(lambda: not cluster.pods(home, "j"), "the end of all pods")
+    wait_until(lambda: not cluster.pods(home, "j"), "the end of all pods")
     refused = call("rounds", "j", "-n", home, token=viewer)
     assert f"you need permission to patch federatedjobs in namespace {home}" in refused.stderr
     assert cluster.pods(home, "j") == []
@@ -128,10 +128,10 @@ def test_a_finished_job_reports_its_deleted_volume(cluster, home, call):
     cluster.submit(home, a_job("j", rounds=1))
     cluster.until_phase(home, "j", "Complete")
     assert call("stop", "j").returncode == 0
-    eventually(lambda: not cluster.pods(home, "j"), "the end of all pods")
+    wait_until(lambda: not cluster.pods(home, "j"), "the end of all pods")
     (claim,) = cluster.leftovers(home, ["persistentvolumeclaims"])
     cluster.api.delete("persistentvolumeclaims", home, claim.partition("/")[2])
-    eventually(lambda: not cluster.leftovers(home, ["persistentvolumeclaims"]), "the end of the volume")
+    wait_until(lambda: not cluster.leftovers(home, ["persistentvolumeclaims"]), "the end of the volume")
 
     result = call("rounds", "j", "-n", home)
     assert (result.returncode, "VolumeUnavailable" in result.stderr) == (1, True), result.stderr

@@ -7,10 +7,11 @@ import yaml
 
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import dump
+from tests.released.releases import RELEASES, kept
 from tests.support.cluster.access import MERGE
 from tests.support.cluster.apiserver import ApiServer, find_assets
 from tests.support.repository import ROOT
-from tests.support.runs import wait_until
+from tests.support.waiting import wait_until
 from tests.unit.controller.api_samples import document
 
 CRDS = ROOT / "crds"
@@ -141,6 +142,16 @@ def test_every_field_of_a_status_is_kept_as_it_was_written(api_server, job):
     assert dump(FederatedJobStatus.model_validate(written)) == written
     answer = api_server.request("PATCH", f"{job}/status", {"status": written}, content_type=MERGE)
     assert answer.ok()["status"] == written
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_the_job_of_a_release_is_stored_whole(api_server, namespace, release):
+    old = release.read("cluster.json")["job"]
+    jobs = f"/apis/{old['apiVersion']}/namespaces/{namespace}/federatedjobs"
+    api_server.request("POST", jobs, old | {"metadata": {"name": "old"}}).ok()
+    stored = api_server.request("PATCH", f"{jobs}/old/status", {"status": old["status"]}, content_type=MERGE).ok()
+    for part in ("spec", "status"):
+        assert kept(stored[part], old[part]) == old[part]
 
 
 def sample(schema):

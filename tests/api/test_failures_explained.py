@@ -10,10 +10,8 @@ from typing import NamedTuple
 import requests
 
 from tests.api.test_operator_reasons import in_template
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import Document, a_job, a_steered_job, hold
-
-SHOWN_SECONDS = 60.0
+from tests.support.waiting import wait_until
 
 
 class Failure(NamedTuple):
@@ -62,7 +60,7 @@ def test_every_view_shows_the_cause_and_the_next_step(cluster, home, call, folde
             def described(name: str = name) -> Document:
                 return json.loads(call("describe", name, "-n", home, "-o", "json").stdout)
 
-            eventually(lambda: explained(described()), f"an explanation of {name}: {described()}", SHOWN_SECONDS)
+            wait_until(lambda: explained(described()), lambda name=name: f"an explanation of {name}: {described()}")
             shown = requests.get(f"{url}jobs/{number}", timeout=60).json()
             assert "error" not in shown, shown
             assert explained(shown), shown

@@ -10,10 +10,10 @@ import requests
 import yaml
 
 from fedjob_operator.api.types import Phase
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_job
 from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_ports
+from tests.support.waiting import wait_until
 
 CHART = ROOT / "charts/fedjob"
 PROMETHEUS = shutil.which("prometheus")
@@ -75,11 +75,11 @@ def test_every_dashboard_and_alert_query_returns_data(cluster, home, shared_oper
             except (requests.ConnectionError, requests.JSONDecodeError):  # it is starting
                 return False
 
-        eventually(is_up, "Prometheus to scrape everything")
+        wait_until(is_up, "Prometheus to scrape everything")
         queries = dict([*alerts(), *panels(home, "j")])
-        eventually(lambda: found(queries["Duration of rounds and trainings: round"]), "a rate")
+        wait_until(lambda: found(queries["Duration of rounds and trainings: round"]), "a rate")
         for name, expression in queries.items():
-            eventually(lambda wanted=expression: found(wanted), f"data for: {name}")
+            wait_until(lambda wanted=expression: found(wanted), f"data for: {name}")
     finally:
         server.terminate()
         server.wait()

@@ -1,16 +1,15 @@
 """The write budget and permissions of one operator. A second operator changes nothing."""
 
-import time
 from collections import Counter
 
 import pytest
 import yaml
 
 from tests.support.cluster.access import Api, ApiError, path
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.operators import tracebacks
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 MAX_WRITES = 50
 """Creates, patches and Events for a job of 10 rounds with 3 clients."""
@@ -21,14 +20,19 @@ def writes_of(proxy, namespace):
     return Counter(call for call in proxy.writes(namespace).elements() if LEASES not in call)
 
 
+def renewals(proxy):
+    return sum(call.is_write and call.resource == LEASES for call in proxy.calls)
+
+
 def test_the_writes_of_a_job_keep_to_a_budget_and_events_come_after_their_status(cluster, operators, namespace):
     with cluster.proxy() as proxy:
         operators.start(namespace, proxy=proxy)
         cluster.submit(namespace, a_job("j", clients=3, rounds=10, evaluation={"modes": ["Evaluator"]}))
         cluster.until_phase(namespace, "j", "Complete")
-        eventually(lambda: len(cluster.pods(namespace, "j")) == 1, "the release of the clients")
-        settled = writes_of(proxy, namespace)
-        time.sleep(5)  # nothing more is written, however long one waits
+        wait_until(lambda: len(cluster.pods(namespace, "j")) == 1, "the release of the clients")
+        wait_until(lambda: any("Complete" in event["message"] for event in cluster.events(namespace)), "the last Event")
+        settled, before = writes_of(proxy, namespace), renewals(proxy)
+        wait_until(lambda: renewals(proxy) >= before + 2, "two renewals of the Lease by the idle operator")
         written = writes_of(proxy, namespace)
 
     assert written.total() <= MAX_WRITES, written
@@ -48,13 +52,13 @@ def test_no_event_is_emitted_for_an_unwritten_status(cluster, operators, namespa
         operators.start(namespace, proxy=proxy)
         proxy.spoil = lambda call: 500 if call.resource == "federatedjobs/status" else None
         cluster.submit(namespace, a_job("j", rounds=1))
-        eventually(lambda: proxy.refused >= 3, "three tries to write the status")
+        wait_until(lambda: proxy.refused >= 3, "three tries to write the status")
         assert cluster.events(namespace) == []
         assert cluster.pods(namespace, "j") == []
         proxy.spoil = lambda _: None
         cluster.until_phase(namespace, "j", "Complete")
         # Keep the proxy open: the last Event follows the status that it reports.
-        eventually(lambda: [event for event in cluster.events(namespace) if "Complete" in event["message"]], "an Event")
+        wait_until(lambda: [event for event in cluster.events(namespace) if "Complete" in event["message"]], "an Event")
 
 
 @pytest.fixture
@@ -85,7 +89,7 @@ def test_an_operator_of_one_namespace_needs_rights_in_that_namespace_only(cluste
         for where in (namespace, other):
             cluster.submit(where, a_job("j", ttlSecondsAfterFinished=1, evaluation={"modes": ["Evaluator"]}))
 
-        eventually(lambda: cluster.api.find("federatedjobs", namespace, "j") is None, "the whole life of the job")
+        wait_until(lambda: cluster.api.find("federatedjobs", namespace, "j") is None, "the whole life of the job")
 
         assert "status" not in cluster.job(other, "j")
         assert [call for call in proxy.calls if call.code == 403] == []

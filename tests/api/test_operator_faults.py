@@ -5,9 +5,9 @@ from contextlib import suppress
 import pytest
 
 from tests.support.cluster.access import ApiError
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release
 from tests.support.cluster.operators import tracebacks
+from tests.support.waiting import wait_until
 
 CRD = "federatedjobs.fedjob.dev"
 
@@ -30,7 +30,7 @@ def test_a_job_completes_despite_constant_concurrent_writes(cluster, operator, n
         status = cluster.status(namespace, "j")
         return status if status.get("phase") == "Complete" else None
 
-    status = eventually(meddle, "the end of the job")
+    status = wait_until(meddle, "the end of the job", pause=0.05)
     undisturbed = cluster.until_phase(namespace, "baseline", "Complete")
     assert rounds(status) == list(range(7))
     assert status["term"] == 1
@@ -62,10 +62,10 @@ def lax_crd(cluster):
     (version,) = crd["spec"]["versions"]
     anything = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     replace_version(cluster, {**version, "schema": {"openAPIV3Schema": anything}})
-    eventually(lambda: takes_anything(cluster), "a CRD that takes anything")
+    wait_until(lambda: takes_anything(cluster), "a CRD that takes anything")
     yield
     replace_version(cluster, version)
-    eventually(lambda: not takes_anything(cluster), "the CRD as it was")
+    wait_until(lambda: not takes_anything(cluster), "the CRD as it was")
 
 
 def replace_version(cluster, version):
@@ -111,7 +111,7 @@ def test_an_invalid_edit_during_operator_downtime_blocks_only_that_job(cluster, 
 
     cluster.until_phase(namespace, "sane", "Complete")
     for name in NONSENSE:
-        eventually(lambda name=name: refusal(cluster, namespace, name), f"what is wrong with {name}")
+        wait_until(lambda name=name: refusal(cluster, namespace, name), f"what is wrong with {name}")
     assert refusal(cluster, namespace, "strange")
     assert tracebacks(operator) == []
     assert operator.is_running

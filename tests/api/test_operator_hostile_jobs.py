@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from fedjob_protocol.routes import CLIENT_PORT
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.pod import START_DELAY
 from tests.support.cluster.podstatus import now
+from tests.support.waiting import wait_until
 
 NEVER = "86400"
 
@@ -37,7 +37,7 @@ def test_a_job_nested_thousands_of_levels_deep_harms_only_itself(cluster, operat
         cluster.until_phase(namespace, "other", "Complete")
         # The API server needs seconds to write this status, so the other job may finish first.
         get = partial(kubectl, "get", "federatedjob", "deep", "-o", "jsonpath={.status.reason}")
-        reason = eventually(lambda: get().stdout, "status of deep")
+        reason = wait_until(lambda: get().stdout, "status of deep")
     finally:
         kubectl("delete", "federatedjob", "deep")  # the test's own programs cannot read it
     assert reason == "InvalidSpec"

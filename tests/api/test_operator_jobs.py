@@ -2,9 +2,9 @@
 
 import requests
 
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_job, a_steered_job, hold
 from tests.support.cluster.operators import tracebacks
+from tests.support.waiting import wait_until
 
 
 def test_all_three_programs_export_metrics_without_a_token(cluster, home, folder, shared_operator):
@@ -21,7 +21,7 @@ def test_all_three_programs_export_metrics_without_a_token(cluster, home, folder
 
     assert "fedjob_aggregator" in texts["aggregator"]
     assert "fedjob_client" in texts["client"]
-    eventually(lambda: 'phase="Running"} 1.0' in shared_operator.metrics(), "one running job")
+    wait_until(lambda: 'phase="Running"} 1.0' in shared_operator.metrics(), "one running job")
 
 
 def test_the_volume_of_a_job_that_never_trained_is_deleted_with_it(cluster, home):
@@ -31,7 +31,7 @@ def test_the_volume_of_a_job_that_never_trained_is_deleted_with_it(cluster, home
 
     cluster.delete(home, "j")
 
-    eventually(lambda: not cluster.leftovers(home, ["persistentvolumeclaims"]), "the end of the volume")
+    wait_until(lambda: not cluster.leftovers(home, ["persistentvolumeclaims"]), "the end of the volume")
 
 
 def test_a_namespace_that_holds_a_running_job_can_be_deleted(cluster, shared_operator, namespace, folder):
@@ -41,6 +41,6 @@ def test_a_namespace_that_holds_a_running_job_can_be_deleted(cluster, shared_ope
 
     cluster.api.delete("namespaces", None, namespace)
 
-    eventually(lambda: cluster.api.find("namespaces", None, namespace) is None, "the end of the namespace")
+    wait_until(lambda: cluster.api.find("namespaces", None, namespace) is None, "the end of the namespace")
     assert [pod for pod in cluster.programs() if pod[0] == namespace] == []
     assert tracebacks(shared_operator) == []

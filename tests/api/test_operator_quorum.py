@@ -2,8 +2,8 @@
 
 import json
 
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_steered_job, has_trained, hold, release
+from tests.support.waiting import wait_until
 
 CLAIMS = [
     {
@@ -28,7 +28,7 @@ def test_a_client_on_a_lost_node_is_replaced_although_its_pod_never_terminates(c
     cluster.until_reason(home, "j", "NodeUnreachable")
     ask_to_end(cluster, home, "j-client-0-0")
 
-    eventually(lambda: "j-client-0-1" in cluster.pod_names(home, "j"), "the client's successor")
+    wait_until(lambda: "j-client-0-1" in cluster.pod_names(home, "j"), "the client's successor")
     release(folder, 2)
     status = cluster.until_phase(home, "j", "Complete")
     assert status["model"]["digest"] == cluster.until_phase(home, "baseline", "Complete")["model"]["digest"]
@@ -45,7 +45,7 @@ def test_a_client_with_a_volume_of_its_own_waits_for_the_lost_node(cluster, home
     def reports_waiting():
         return "must not have two writers" in cluster.condition(home, "j", "ClientsReady").get("message", "")
 
-    eventually(reports_waiting, "that the volume is waited for")
+    wait_until(reports_waiting, "that the volume is waited for")
     assert "j-client-0-1" not in cluster.pod_names(home, "j")
     cluster.collect((home, "j-client-0-0"))
     release(folder, 2)
@@ -55,7 +55,7 @@ def test_a_client_with_a_volume_of_its_own_waits_for_the_lost_node(cluster, home
 def lose(cluster, namespace, index=1):
     """Crash a client of a job that allows no replacement."""
     cluster.crash((namespace, f"j-client-{index}-0"))
-    eventually(lambda: cluster.status(namespace, "j")["clients"].get("lostIndices") == [index], "a lost client")
+    wait_until(lambda: cluster.status(namespace, "j")["clients"].get("lostIndices") == [index], "a lost client")
 
 
 def test_a_lost_client_is_replaced_with_its_index_and_its_data_when_its_pod_is_deleted(cluster, home, folder, tmp_path):
@@ -81,12 +81,12 @@ def test_added_replicas_join_the_next_round_without_moving_other_clients(cluster
     cluster.submit(home, job)
     cluster.until_committed(home, "j", 0)
     # Until the aggregator has opened the round, it is drawn again if a change of the job requires more reports.
-    eventually(lambda: has_trained(folder, 1), "training in round 1")
+    wait_until(lambda: has_trained(folder, 1), "training in round 1")
     layout = cluster.status(home, "j")["layout"]
     assert layout == [{"group": "clients", "first": 0, "count": 3}]
 
     cluster.change(home, "j", clientGroups=[{**job["spec"]["clientGroups"][0], "replicas": 3}])
-    eventually(lambda: cluster.status(home, "j")["clients"]["ready"] == 3, "the third client")
+    wait_until(lambda: cluster.status(home, "j")["clients"]["ready"] == 3, "the third client")
     release(folder, 1)
 
     status = cluster.until_phase(home, "j", "Complete")

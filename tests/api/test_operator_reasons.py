@@ -7,8 +7,9 @@ import re
 
 import pytest
 
-from tests.support.cluster.cluster import OWNED, eventually
+from tests.support.cluster.cluster import OWNED
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release, steered_template
+from tests.support.waiting import wait_until
 
 
 def in_template(**spec):
@@ -116,7 +117,7 @@ def test_the_volume_of_another_job(cluster, home):
     cluster.until_phase(home, "first", "Complete")
     (claim,) = cluster.api.list("persistentvolumeclaims", home)
     cluster.delete(home, "first")
-    eventually(lambda: not cluster.pods(home, "first"), "the end of the first job's pods")
+    wait_until(lambda: not cluster.pods(home, "first"), "the end of the first job's pods")
 
     name = claim["metadata"]["name"]
     cluster.submit(home, a_job("j", aggregator={"storage": {"claimName": name}}))
@@ -130,7 +131,7 @@ def test_a_job_that_does_not_start_releases_its_pods(cluster, home):
     cluster.submit(home, a_job("j", startupDeadlineSeconds=3, group={"image": "missing/client:1"}))
     cluster.until_reason(home, "j", "StartupDeadlineExceeded")
     assert "not started within 3 s" in cluster.condition(home, "j", "Progressing")["message"]
-    eventually(lambda: not cluster.pods(home, "j"), "the release of all pods")
+    wait_until(lambda: not cluster.pods(home, "j"), "the release of all pods")
 
 
 def test_a_client_of_another_release(cluster, home, tmp_path):

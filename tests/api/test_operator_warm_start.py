@@ -1,7 +1,7 @@
 """Warm start from another job's model on a real API server: waiting for the source, and access to it."""
 
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release
+from tests.support.waiting import wait_until
 
 
 def begun_with(name, checkpoint="Final", **rest):
@@ -10,7 +10,7 @@ def begun_with(name, checkpoint="Final", **rest):
 
 def test_a_job_waits_without_pods_for_another_one_and_then_begins_with_its_model(cluster, home):
     cluster.submit(home, a_job("second", rounds=1, seed=8, model=begun_with("first")))
-    status = eventually(
+    status = wait_until(
         lambda: (found := cluster.status(home, "second")).get("reason") == "InitialModelPending" and found,
         "waiting for the first job",
     )
@@ -37,7 +37,7 @@ def test_a_released_job_serves_its_model_again_to_another_job_and_to_servers(clu
     cluster.submit(home, a_job("first", rounds=1))
     cluster.until_phase(home, "first", "Complete")
     cluster.change(home, "first", suspend=True)
-    eventually(lambda: not cluster.pods(home, "first"), "the end of all pods")
+    wait_until(lambda: not cluster.pods(home, "first"), "the end of all pods")
 
     cluster.submit(home, a_job("second", rounds=1, model=begun_with("first")))
     cluster.until_phase(home, "second", "Complete")
@@ -45,9 +45,9 @@ def test_a_released_job_serves_its_model_again_to_another_job_and_to_servers(clu
     cluster.submit(home, a_job("third", rounds=1))
     cluster.until_phase(home, "third", "Complete")
     cluster.change(home, "third", suspend=True)
-    eventually(lambda: not cluster.pods(home, "third"), "the end of all pods")
+    wait_until(lambda: not cluster.pods(home, "third"), "the end of all pods")
     cluster.change(home, "third", serve={"replicas": 1})
-    eventually(lambda: cluster.condition(home, "third", "AggregatorReady").get("status") == "True", "its aggregator")
+    wait_until(lambda: cluster.condition(home, "third", "AggregatorReady").get("status") == "True", "its aggregator")
 
 
 def test_valid_and_invalid_warm_start_sources(cluster, home):

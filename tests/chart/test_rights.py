@@ -8,10 +8,11 @@ import pytest
 from tests.chart.helm import NAMESPACE, RELEASE, Helm, Rendered
 from tests.support.cluster.access import JSON, MERGE, Api, ApiError, path
 from tests.support.cluster.apiserver import ApiServer
-from tests.support.cluster.cluster import Cluster, eventually
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.operators import Operators
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 GOLDEN = ROOT / "tests/chart/golden"
 ACCOUNT = "fedjob-operator"
@@ -128,7 +129,7 @@ def test_a_job_needs_exactly_the_granted_permissions(cluster, helm, tmp_path: Pa
         try:
             operators.start("jobs", proxy=proxy, access=cluster.access.who(token), own_namespace=NAMESPACE)
             cluster.submit("jobs", a_job("small", ttlSecondsAfterFinished=5, serve={"replicas": 1}))
-            eventually(lambda: not cluster.api.list("federatedjobs", "jobs"), "the finished job is deleted")
+            wait_until(lambda: not cluster.api.list("federatedjobs", "jobs"), "the finished job is deleted")
             refused = [call for call in proxy.calls if call.code == 403]
         finally:
             operators.close()
@@ -164,7 +165,7 @@ def as_admin(cluster) -> Iterator[Api]:
         "clusterrolebindings", None, {"metadata": {"name": "all"}, "roleRef": role, "subjects": [subject]}
     )
     api = Api(cluster.access.who(cluster.server.service_account_token(NAMESPACE, ACCOUNT)))
-    eventually(lambda: refusal(api, "POST", path("configmaps", "jobs"), {"metadata": {"name": "x"}}), "the policy")
+    wait_until(lambda: refusal(api, "POST", path("configmaps", "jobs"), {"metadata": {"name": "x"}}), "the policy")
     yield api
     api.close()
     cluster.api.delete("clusterrolebindings", None, "all")

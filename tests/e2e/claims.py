@@ -4,7 +4,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from tests.e2e.gpus import FOLDER_OF_KUBELET, NAMESPACE, NODE_LABEL, SECONDS, daemon_set
-from tests.support.kubectl import Kubectl, wait_until
+from tests.support.kubectl import Kubectl
+from tests.support.waiting import wait_until
 
 DRIVER: Final = "gpu.fedjob.dev"
 NAME: Final = "fake-claims"

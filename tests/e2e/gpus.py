@@ -7,8 +7,9 @@ from typing import Final
 
 from tests.e2e.installation import build_and_load
 from tests.support.device_plugin.fake_gpus.devices import Devices
-from tests.support.kubectl import Kubectl, wait_until
+from tests.support.kubectl import Kubectl
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 GPU: Final = "nvidia.com/gpu"
 NODE_LABEL: Final = "fedjob.dev/fake-gpus"

@@ -4,11 +4,12 @@ from typing import Any
 
 from tests.support.kubectl import RESOURCE, Document, Kubectl
 from tests.support.runs import manifest
+from tests.support.waiting import WAIT_SECONDS
 
 JOB_SECONDS = 180.0
 """Timeout of a small job, generous because the machine may be busy."""
-REASON_SECONDS = 60.0
-"""Time within which a job must report why it is waiting."""
+REASON_SECONDS = WAIT_SECONDS
+"""Timeout for a job to report why it is waiting."""
 
 
 LONG_TRAINING = {"epochs": 60, "batchSize": 16, "learningRate": 0.05}

@@ -18,8 +18,9 @@ from tests.integration.test_docs_lab import (
     printed,
     run_as_printed,
 )
-from tests.support.kubectl import command, wait_until
+from tests.support.kubectl import command
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 from tests.unit.repo.test_compose import compose_is_installed
 
 COMPOSE = ("docker", "compose", "--project-name", "fedjob-e2e")
@@ -60,5 +61,5 @@ def test_clients_train_for_curl_and_for_a_session() -> None:
     assert json.loads(post(f"{SERVER}/training", {"rounds": 2}))["clients"] == len(CLIENTS)
     finished = "session 1 has finished"
     wait_until(lambda: finished in command(*COMPOSE, "logs", "server", cwd=ROOT), finished, JOB_SECONDS)
-    wait_until(lambda: "Status: IDLE" in get("/"), "an idle server", 60)
+    wait_until(lambda: "Status: IDLE" in get("/"), "an idle server")
     assert json.loads(post(f"{SERVER}/predict", {"inputs": [[0.0] * 64]}))["round"] == 2

@@ -10,9 +10,10 @@ import pytest
 import yaml
 
 from tests.e2e.jobs import JOB_SECONDS, MANY_ROUNDS, is_complete, job_selector
-from tests.support.kubectl import RESOURCE, Kubectl, command, committed, condition, wait_until
+from tests.support.kubectl import RESOURCE, Kubectl, command, committed, condition
 from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_ports
+from tests.support.waiting import wait_until
 
 EXAMPLE = ROOT / "examples" / "30-external.yaml"
 NETWORK = "kind"
@@ -84,7 +85,7 @@ def test_two_external_clients_train_with_two_pods_then_disappear_and_one_returns
         kubectl.patch(RESOURCE, "external", {"spec": {"rounds": back + 3}})
         kubectl.wait_for_job("external", is_complete, "Complete", JOB_SECONDS)
     assert condition(kubectl.status("external"), "Complete")["status"] == "True"
-    wait_until(lambda: len(kubectl.names("pods", job_selector("external"))) == 1, "the release of the clients", 60)
+    wait_until(lambda: len(kubectl.names("pods", job_selector("external"))) == 1, "the release of the clients")
 
 
 def test_a_server_in_a_container_trains_with_clients_in_others(loaded_images):
@@ -97,12 +98,14 @@ def test_a_server_in_a_container_trains_with_clients_in_others(loaded_images):
         inside = f"http://{command('docker', 'inspect', '--format', address, server).strip()}:5000"
         for each in urls:
             name = stack.enter_context(external_client(client, inside, "--env", f"CLIENT_URL={each}", *published(each)))
-            wait_until(lambda name=name: "201: registered" in log(name), f"its registration: {log(name)}", 60)
+            wait_until(
+                lambda name=name: "201: registered" in log(name), lambda name=name: f"its registration: {log(name)}"
+            )
         with urllib.request.urlopen(f"{url}/clients", timeout=60) as answer:
             assert [listed["client_url"] for listed in json.load(answer)["clients"]] == urls
         assert json.loads(post(f"{url}/training", {"rounds": 2}))["clients"] == 2
         wait_until(lambda: "session 1 has finished" in log(server), "the end of the session", JOB_SECONDS)
-        wait_until(lambda: b"Status: IDLE" in urllib.request.urlopen(url, timeout=60).read(), "an idle server", 60)
+        wait_until(lambda: b"Status: IDLE" in urllib.request.urlopen(url, timeout=60).read(), "an idle server")
         for each in (url, *urls):
             assert json.loads(post(f"{each}/predict", {"inputs": [[0.0] * 64]}))["round"] == 2
 

@@ -20,7 +20,8 @@ from tests.e2e.jobs import (
     running,
 )
 from tests.e2e.scheduler import second_scheduler
-from tests.support.kubectl import Document, Kubectl, committed, condition, wait_until
+from tests.support.kubectl import Document, Kubectl, committed, condition
+from tests.support.waiting import wait_until
 
 TAINT = "fedjob.dev/reserved"
 TOLERATION = {"key": TAINT, "operator": "Exists", "effect": "NoSchedule"}

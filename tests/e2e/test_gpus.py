@@ -23,7 +23,8 @@ from tests.e2e.jobs import (
     running,
     uids_of,
 )
-from tests.support.kubectl import RESOURCE, Kubectl, committed, condition, wait_until
+from tests.support.kubectl import RESOURCE, Kubectl, committed, condition
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -131,7 +132,7 @@ def test_requesting_more_gpus_than_a_node_has_is_reported_and_fixable(kubectl, g
     assert status["gpus"] == {"requested": 6, "held": 0, "waiting": 6}
     fix_group(kubectl, "greedy", {"gpus": 1})
     kubectl.wait_for_job("greedy", is_complete, "Complete", JOB_SECONDS)
-    wait_until(lambda: not running(kubectl, client_selector("greedy")), "the return of the GPUs", 30)
+    wait_until(lambda: not running(kubectl, client_selector("greedy")), "the return of the GPUs")
 
 
 @contextmanager

@@ -3,7 +3,8 @@
 import re
 
 from tests.e2e.jobs import JOB_SECONDS, client_selector, digits, is_complete, job_selector
-from tests.support.kubectl import RESOURCE, committed, condition, wait_until
+from tests.support.kubectl import RESOURCE, committed, condition
+from tests.support.waiting import wait_until
 
 
 def test_five_clients_learn_to_read_digits(kubectl):
@@ -24,7 +25,7 @@ def test_five_clients_learn_to_read_digits(kubectl):
 def test_a_finished_job_releases_its_pods_and_still_serves_its_model(kubectl):
     kubectl.apply(digits("served", rounds=2))
     status = kubectl.wait_for_job("served", is_complete, "Complete", JOB_SECONDS)
-    wait_until(lambda: not kubectl.names("pods", client_selector("served")), "the end of the client pods", 10)
+    wait_until(lambda: not kubectl.names("pods", client_selector("served")), "the end of the client pods")
     (pod,) = kubectl.list("pods", f"{job_selector('served')},fedjob.dev/role=aggregator")
     state = kubectl(
         "exec",
@@ -44,7 +45,7 @@ def test_deleting_a_running_job_leaves_nothing_behind(kubectl):
     kubectl.wait_for_job("gone", lambda status: committed(status) >= 1, "a first round", JOB_SECONDS)
     kubectl("delete", RESOURCE, "gone", seconds=30)
     for kind in ("pods", "services", "secrets", "networkpolicies", "persistentvolumeclaims"):
-        wait_until(lambda kind=kind: not kubectl.names(kind, job_selector("gone")), f"the end of its {kind}", 60)
+        wait_until(lambda kind=kind: not kubectl.names(kind, job_selector("gone")), f"the end of its {kind}")
 
 
 def test_a_volume_is_kept_by_default_and_a_new_job_with_the_same_name_starts_fresh(kubectl):

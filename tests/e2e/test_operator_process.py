@@ -11,8 +11,9 @@ import pytest
 
 from tests.e2e.installation import OPERATOR_SELECTOR, Installation
 from tests.e2e.jobs import JOB_SECONDS, digits, is_complete
-from tests.support.kubectl import committed, wait_until
+from tests.support.kubectl import committed
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 DEPLOYMENT = "deployment/fedjob-operator"
 RESTART_SECONDS = 120.0
@@ -80,7 +81,7 @@ def test_an_operator_that_hangs_in_a_reconcile_is_restarted_and_continues(kubect
 def no_installed_operator(installation: Installation) -> Iterator[None]:
     """Stop the installed operator."""
     installation.kubectl("scale", DEPLOYMENT, "--replicas=0")
-    wait_until(lambda: not installation.kubectl.names("pods", OPERATOR_SELECTOR), "the end of the operator", 60)
+    wait_until(lambda: not installation.kubectl.names("pods", OPERATOR_SELECTOR), "the end of the operator")
     yield
     installation.kubectl("scale", DEPLOYMENT, "--replicas=1")
     installation.kubectl("rollout", "status", DEPLOYMENT, "--timeout=120s", seconds=150)

@@ -6,8 +6,9 @@ import subprocess
 from pathlib import Path
 
 from tests.e2e.installation import Installation
-from tests.support.kubectl import Kubectl, wait_until
+from tests.support.kubectl import Kubectl
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 SECTION = "## On Kubernetes"
 SECONDS = 1200
@@ -52,7 +53,7 @@ def test_the_quick_start_works_verbatim(cluster, installation, tmp_path):
         assert f"digest: {digest}\n" in run(fetch, tmp_path)
         assert f"sha256:{hashlib.sha256(model.read_bytes()).hexdigest()}" == digest
         run(delete, tmp_path)
-        wait_until(lambda: not left.names("pods", "fedjob.dev/job=digits"), "the end of the job's pods", 60)
+        wait_until(lambda: not left.names("pods", "fedjob.dev/job=digits"), "the end of the job's pods")
     finally:
         for file in (model, model.with_name(f"{model.name}.json")):
             file.unlink(missing_ok=True)

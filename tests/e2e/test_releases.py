@@ -7,9 +7,8 @@ from tests.chart.helm import older_chart, spec_of
 from tests.e2e.conftest import make_namespace
 from tests.e2e.installation import Installation
 from tests.e2e.jobs import JOB_SECONDS, digits, is_complete
-from tests.support.kubectl import RESOURCE, Kubectl, committed, wait_until
-
-DELETE_SECONDS = 30
+from tests.support.kubectl import RESOURCE, Kubectl, committed
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
 def test_an_upgrade_from_the_previous_chart_leaves_a_running_job_alone(kubectl, installation, tmp_path):
@@ -33,8 +32,8 @@ def test_jobs_can_be_deleted_after_the_release_is_gone(kubectl, installation):
     kubectl.wait_for_job("orphan", lambda status: committed(status) >= 1, "a first round", JOB_SECONDS)
     installation.uninstall()
     try:
-        kubectl("delete", RESOURCE, "orphan", seconds=DELETE_SECONDS)
-        wait_until(lambda: not kubectl.names("pods"), "the end of its pods", 60)
+        kubectl("delete", RESOURCE, "orphan")
+        wait_until(lambda: not kubectl.names("pods"), "the end of its pods")
     finally:
         installation.install()
 
@@ -48,7 +47,7 @@ def test_a_namespace_that_holds_the_operator_and_a_running_job_can_be_deleted(in
         there.install()
         own.apply(digits("inside", rounds=10_000))
         own.wait_for_job("inside", lambda status: committed(status) >= 1, "a first round", JOB_SECONDS)
-        own("delete", "namespace", own.namespace, f"--timeout={DELETE_SECONDS}s", seconds=DELETE_SECONDS + 5)
+        own("delete", "namespace", own.namespace, f"--timeout={WAIT_SECONDS:g}s", seconds=WAIT_SECONDS + 5)
     finally:
         there.remove_leftovers()
         installation.install()

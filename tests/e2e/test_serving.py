@@ -10,9 +10,9 @@ import yaml
 from sklearn.datasets import load_digits
 
 from tests.e2e.jobs import JOB_SECONDS, is_complete, job_selector
-from tests.support.kubectl import wait_until
 from tests.support.repository import ROOT
 from tests.support.runs import fedjob
+from tests.support.waiting import wait_until
 
 EXAMPLE = ROOT / "examples" / "42-serve-and-predict.yaml"
 ROWS = 200
@@ -59,4 +59,4 @@ def test_a_job_is_submitted_and_its_model_is_queried_and_downloaded(kubectl, cal
     logs = call("logs", name, "--role", "server")
     assert f"[pod/{name}-serve-" in logs
     kubectl("delete", "federatedjobs.fedjob.dev", name)
-    wait_until(lambda: not kubectl.names("pods", job_selector(name)), "the end of the servers", 60)
+    wait_until(lambda: not kubectl.names("pods", job_selector(name)), "the end of the servers")

@@ -23,7 +23,8 @@ from typing import Final
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME
 from tests.support.faults.local import ALL_OF_THREE, prepare
 from tests.support.faults.points import FOLDER_VARIABLE
-from tests.support.runs import LiveRun, wait_until
+from tests.support.runs import LiveRun
+from tests.support.waiting import wait_until
 
 Goals = Mapping[str, float | None]
 """Target seconds by measurement, or `None` for no target."""
@@ -105,7 +106,7 @@ class Endless:
 
     def until(self, began: float, condition: Callable[[], object]) -> float:
         """Wait for a condition and return the seconds elapsed since the start time."""
-        wait_until(condition, "the next write or round")
+        wait_until(condition, "the next write or round", pause=0.002)
         return time.monotonic() - began
 
 

@@ -33,7 +33,8 @@ import psutil
 
 from tests.support.faults.local import ALL_OF_THREE, THREE_OF_SIX, Job, prepare, stray_files
 from tests.support.faults.points import FOLDER_VARIABLE
-from tests.support.runs import LiveRun, is_gone, wait_until
+from tests.support.runs import LiveRun, is_gone
+from tests.support.waiting import wait_until
 from tests.unit.controller.kube.test_simulation import play
 
 JOBS: Final = 10

@@ -17,7 +17,7 @@ PHASES = {
 }
 """Point, side and call by phase. All but the first are in round 2."""
 SHARES = (0.0, 0.1, 0.3, 0.5)
-SECONDS_TO_WAIT = 2
+SECONDS_TO_WAIT = 5
 """Deadline of rounds that close without one of the clients."""
 IMPATIENT = ALL_OF_THREE.policy(deadlineSeconds=SECONDS_TO_WAIT, minReports=2)
 """A job that continues without its third client at the deadline."""

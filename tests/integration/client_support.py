@@ -1,6 +1,5 @@
 """A real client process and a small fake aggregator that tests control."""
 
-import asyncio
 import json
 import os
 import subprocess
@@ -19,13 +18,12 @@ from aiohttp import web
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.tensors import decode, encode, sha256_of
 from tests.integration.client_trainers import FOLDER
+from tests.support.waiting import async_wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 TOKEN = "a token"
 SHOWN = "what it shows"
 """The token that the client sends to aggregators."""
-SECONDS = 20.0
-"""Timeout for events that should happen immediately."""
 
 
 @dataclass
@@ -133,7 +131,6 @@ class FakeAggregator:
     on_fetch: deque[Behaviour] = field(default_factory=deque)
     on_upload: deque[Behaviour] = field(default_factory=deque)
     on_expect: deque[Behaviour] = field(default_factory=deque)
-    changed: asyncio.Condition = field(default_factory=asyncio.Condition)
 
     @property
     def digest(self) -> str:
@@ -144,36 +141,20 @@ class FakeAggregator:
         """Set the model to serve."""
         self.model = encode(arrays)
 
-    async def until(self, condition: Callable[[], Any]) -> None:
-        """Wait until a condition is met."""
-        async with asyncio.timeout(SECONDS), self.changed:
-            await self.changed.wait_for(condition)
-
-    async def note(self) -> None:
-        """Notify waiters of a change."""
-        async with self.changed:
-            self.changed.notify_all()
-
     async def get_model(self, request: web.Request) -> web.StreamResponse:
         self.fetches += 1
         self.tokens.append(request.headers.get("Fedjob-Token"))
         behaviour = self.on_fetch.popleft() if self.on_fetch else None
-        await self.note()
         return web.Response(body=self.model) if behaviour is None else await behaviour(request)
 
     async def put_update(self, request: web.Request) -> web.StreamResponse:
         if self.on_upload:
-            try:
-                return await self.on_upload.popleft()(request)
-            finally:
-                await self.note()
+            return await self.on_upload.popleft()(request)
         self.uploads.append(Received(request.match_info["label"], dict(request.headers), await request.read()))
-        await self.note()
         return web.Response(status=201)
 
     async def put_failure(self, request: web.Request) -> web.StreamResponse:
         self.failures.append(Received(request.match_info["label"], dict(request.headers), await request.read()))
-        await self.note()
         return web.json_response({})
 
     async def expect(self, request: web.Request) -> web.StreamResponse | None:
@@ -252,10 +233,12 @@ class Api:
 
     async def until(self, round_number: int, *states: str) -> dict[str, Any]:
         """Wait for a state of a task."""
-        async with asyncio.timeout(SECONDS):
-            while (view := await self.view(round_number))["state"] not in states:  # noqa: ASYNC110 - across processes
-                await asyncio.sleep(0.01)
-        return view
+
+        async def reached() -> dict[str, Any]:
+            view = await self.view(round_number)
+            return view if view["state"] in states else {}
+
+        return await async_wait_until(reached, f"the task of round {round_number} is {' or '.join(states)}")
 
 
 @asynccontextmanager

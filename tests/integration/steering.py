@@ -71,6 +71,32 @@ def running_first(folder: Path, code: str) -> dict[str, str]:
     return {"PYTHONPATH": str(folder)}
 
 
+GATE = """
+import logging
+import pathlib
+import time
+
+def hold(record):
+    if "training begins" in record.msg:
+        while pathlib.Path(__file__).with_name(f"hold-{record.args[0]}").exists():
+            time.sleep(0.01)
+    return True
+
+logging.getLogger("fedjob_client.training").addFilter(hold)
+"""
+"""A log filter, because importing the trainers would load NumPy before the client has set its number of threads."""
+
+
+def holding(folder: Path, *rounds: int, code: str = "") -> dict[str, str]:
+    """Return the environment in which any trainer waits before these rounds, until ``hold-ROUND`` is removed.
+
+    This keeps a job from ending before the test has disturbed it. The programs also run `code` first.
+    """
+    for number in rounds:
+        (folder / f"hold-{number}").touch()
+    return running_first(folder, GATE + code)
+
+
 def invoke(*arguments: str | Path, cwd: Path) -> Result:
     """Run a command that starts no program in this process, which has imported its modules already."""
     with chdir(cwd):

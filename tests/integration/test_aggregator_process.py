@@ -4,7 +4,7 @@ import resource
 import signal
 import socket
 import threading
-import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import numpy as np
@@ -12,7 +12,9 @@ import numpy as np
 from fedjob_protocol.config import Termination
 from fedjob_protocol.lifeline import EXIT_LIFELINE
 from fedjob_protocol.process import EXIT_FATAL, EXIT_USAGE
+from tests.integration.steering import running_first
 from tests.support.aggregators import JOB, Aggregator, aggregator, delta, model
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 SIZE = 100_000  # large enough to be staged, small enough that nothing is compiled
 MODEL = model(SIZE)
@@ -41,10 +43,8 @@ def test_a_full_disk_error_delays_the_commit(tmp_path):
         program.open(1, clients=1)
         limits = resource.prlimit(program.process.pid, resource.RLIMIT_FSIZE, (100_000, resource.RLIM_INFINITY))
         assert program.upload(1, 0, delta(1, SIZE))[0] == 200
+        wait_until(lambda: program.get("/v1/rounds/1")["storage"], "the storage error")
         view = program.get("/v1/rounds/1")
-        until = time.monotonic() + 20
-        while view["storage"] is None and time.monotonic() < until:
-            view = program.get("/v1/rounds/1")
         assert (view["state"], "File too large" in view["storage"]["message"]) == ("Committing", True)
         assert program.get("/v1/state")["committed"]["digest"] == first["digest"]
         assert not list(tmp_path.glob("**/*.tmp"))
@@ -53,10 +53,10 @@ def test_a_full_disk_error_delays_the_commit(tmp_path):
 
 
 def test_sigterm_stops_the_aggregator_cleanly_during_a_poll_and_an_upload(tmp_path):
-    with aggregator(tmp_path) as program:
+    with aggregator(tmp_path, FEDJOB_IDLE_SECONDS="3600") as program:
         program.initialise(MODEL)
         program.open(1)
-        connection = program.half_upload(1, 0, delta(1, SIZE))
+        connection = program.half_upload(1, 0, delta(1, SIZE))  # never ends, so the exit cannot have waited for it
 
         def wait() -> None:
             with suppress(ConnectionError):  # it may arrive after the signal
@@ -64,10 +64,8 @@ def test_sigterm_stops_the_aggregator_cleanly_during_a_poll_and_an_upload(tmp_pa
 
         poll = threading.Thread(target=wait)
         poll.start()
-        started = time.monotonic()
         program.process.send_signal(signal.SIGTERM)
-        assert program.process.wait(timeout=10) == 0
-        assert time.monotonic() - started < 2
+        assert program.process.wait(timeout=WAIT_SECONDS) == 0
         poll.join()
         connection.close()
 
@@ -76,7 +74,7 @@ def test_the_aggregator_dies_with_its_parent_even_while_compiling(tmp_path):
     with aggregator(tmp_path) as program:
         program.initialise({"a": np.zeros(300_000, np.float32)})
         program.process.stdin.close()
-        assert program.process.wait(timeout=5) == EXIT_LIFELINE
+        assert program.process.wait(timeout=WAIT_SECONDS) == EXIT_LIFELINE
 
 
 def test_a_port_in_use_gives_a_one_line_error(tmp_path):
@@ -85,7 +83,7 @@ def test_a_port_in_use_gives_a_one_line_error(tmp_path):
         taken.listen()
         port = taken.getsockname()[1]
         program = Aggregator(tmp_path, "--port", str(port))
-        assert program.process.wait(timeout=20) == EXIT_USAGE
+        assert program.process.wait(timeout=WAIT_SECONDS) == EXIT_USAGE
         program.kill()
     assert len(program.errors) == 1
     assert f"cannot listen on 127.0.0.1:{port}" in program.errors[0]
@@ -96,20 +94,33 @@ def test_another_jobs_folder_is_refused_with_its_reason(tmp_path):
         program.initialise(MODEL)
     log = tmp_path / "termination"
     program = Aggregator(tmp_path / "data", "--job-uid", "other", FEDJOB_TERMINATION_LOG=str(log))
-    assert program.process.wait(timeout=20) == EXIT_FATAL
+    assert program.process.wait(timeout=WAIT_SECONDS) == EXIT_FATAL
     program.kill()
     termination = Termination.model_validate_json(log.read_text())
     assert (termination.reason, JOB in termination.message) == ("ForeignVolume", True)
 
 
+LOGS_LOCKS = """
+import logging
+
+logging.getLogger("filelock").setLevel(logging.DEBUG)
+logging.getLogger("filelock").addHandler(logging.FileHandler(__file__ + ".log"))
+"""
+
+
 def test_a_successor_waits_until_its_predecessor_has_released_the_folder(tmp_path):
-    with aggregator(tmp_path) as first:
+    folder, log = tmp_path / "data", tmp_path / "sitecustomize.py.log"
+
+    def succeed():
+        with aggregator(folder, **running_first(tmp_path, LOGS_LOCKS)) as second:
+            return second.get("/v1/state")
+
+    with ThreadPoolExecutor(1) as thread, aggregator(folder) as first:
         first.initialise(MODEL)
-        killer = threading.Timer(1.0, first.process.kill)
-        killer.start()
-        with aggregator(tmp_path) as second:
-            assert second.get("/v1/state")["committed"]["round"] == 0
-        killer.join()
+        state = thread.submit(succeed)
+        wait_until(lambda: log.exists() and "not acquired" in log.read_text(), "the successor finds the folder locked")
+        first.process.kill()
+        assert state.result()["committed"]["round"] == 0
 
 
 def test_settings_come_from_the_environment_and_the_token_is_required(tmp_path):
@@ -119,5 +130,5 @@ def test_settings_come_from_the_environment_and_the_token_is_required(tmp_path):
         assert program.call("GET", "/v1/state", headers={"Fedjob-Token": "secret"})[0] == 200
         assert program.get("/health")["status"] == "ok"
         program.process.send_signal(signal.SIGTERM)
-        assert program.process.wait(timeout=10) == 0
+        assert program.process.wait(timeout=WAIT_SECONDS) == 0
     assert program.errors == []

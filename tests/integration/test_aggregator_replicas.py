@@ -9,7 +9,7 @@ import pytest
 
 from fedjob_protocol.tensors import encode
 from tests.support.aggregators import base_of, delta, model, replicas
-from tests.support.runs import wait_until
+from tests.support.waiting import wait_until
 
 DURABLE = ("Committed", "Evaluated")
 """A record that waits for no evaluation is closed a moment after the commit."""

@@ -25,7 +25,7 @@ def test_a_job_shows_why_it_waits_for_its_disk_and_continues(tmp_path):
         tmp_path,
         manifest(
             "full",
-            rounds=200,
+            rounds=100_000,
             model={"name": "mlp", "parameters": {"hiddenSizes": [128]}},
             data={"name": "digits", "maxTrainSamples": 64},
             clientGroups=[{"name": "clients", "replicas": 1}],

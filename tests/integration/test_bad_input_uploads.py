@@ -10,7 +10,7 @@ import pytest
 
 from fedjob_protocol.tensors import encode
 from tests.support.aggregators import JOB, Aggregator, aggregator
-from tests.support.runs import wait_until
+from tests.support.waiting import wait_until
 
 SMALL, LARGE = 40, 700_000
 """Elements of the model's second tensor: an upload that is read in one piece, and one that is staged."""
@@ -159,7 +159,7 @@ def test_an_upload_by_a_non_participant_is_refused(pair):
 
 
 def test_a_client_that_hangs_past_the_deadline_is_left_out(pair):
-    number = pair.open(deadlineSeconds=2)
+    number = pair.open(deadlineSeconds=5)
     for side in (pair.tried, pair.reference):
         for client in GOOD:
             assert side.upload(number, client, delta(pair.elements, client))[0] == 200

@@ -8,7 +8,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 import urllib.request
 from pathlib import Path
 
@@ -22,13 +21,14 @@ from fedjob_client.gpu import cuda_available
 from fedjob_protocol.process import EXIT_FATAL, EXIT_USAGE
 from tests.integration.client_support import COMMAND, a_client, a_config, an_aggregator, an_api, environment
 from tests.integration.client_trainers import FOLDER
-from tests.support.runs import wait_until
+from tests.support.runs import assert_gone
+from tests.support.waiting import WAIT_SECONDS, async_wait_until, wait_until
 
 
 def test_sigterm_ends_a_client_with_the_configured_code(tmp_path: Path):
     with a_client(tmp_path, None, "--stopped-exit-code", "143") as client:
         client.process.send_signal(signal.SIGTERM)
-        assert client.process.wait(2) == 143
+        assert client.process.wait(WAIT_SECONDS) == 143
 
 
 async def test_sigterm_ends_a_client_in_the_middle_of_an_uninterruptible_training(tmp_path: Path):
@@ -37,16 +37,14 @@ async def test_sigterm_ends_a_client_in_the_middle_of_an_uninterruptible_trainin
         async with an_aggregator() as aggregator, an_api(client.url) as api:
             await api.train(1, aggregator.task(1, deaf=True))
             await api.until(1, "Training")
-            began = time.monotonic()
             client.process.send_signal(signal.SIGTERM)
-            code = await asyncio.to_thread(client.process.wait, 5)
-        assert code == 0
-        assert time.monotonic() - began < 2
+            code = await asyncio.to_thread(client.process.wait, WAIT_SECONDS)
+        assert code == 0, "the training is still held, so the client did not wait for it"
 
 
 async def test_pending_requests_get_a_response_when_the_client_stops(tmp_path: Path):
     async def never(_request: web.Request) -> web.Response:
-        await asyncio.sleep(60)
+        await asyncio.Event().wait()
         return web.Response()
 
     with a_client(tmp_path, a_config(role="Evaluator")) as client:
@@ -55,10 +53,10 @@ async def test_pending_requests_get_a_response_when_the_client_stops(tmp_path: P
             base = {"round": 1, "digest": aggregator.digest}
             task = {"jobUid": "job-1", "base": base, "modelUrl": f"{aggregator.url}/model"}
             waiting = asyncio.create_task(api.call("POST", "/v1/evaluate?wait=30", task))
-            await aggregator.until(lambda: not aggregator.on_fetch)
+            await async_wait_until(lambda: not aggregator.on_fetch, "the download")
             client.process.send_signal(signal.SIGTERM)
-            status, view = await asyncio.wait_for(waiting, 5)
-            code = await asyncio.to_thread(client.process.wait, 5)
+            status, view = await asyncio.wait_for(waiting, WAIT_SECONDS)
+            code = await asyncio.to_thread(client.process.wait, WAIT_SECONDS)
     assert (status, view["state"], code) == (200, "Running", 0)
     assert "Traceback" not in (tmp_path / "log").read_text()
 
@@ -69,7 +67,7 @@ async def test_a_client_notified_of_job_failure_exits_as_failed(tmp_path):
         async with an_api(client.url) as api:
             notice = {"jobUid": "job-1", "reason": "Failed", "message": "TrainerError: client 2"}
             status, _ = await api.call("POST", "/v1/dismissal", notice)
-        code = await asyncio.to_thread(client.process.wait, 20)
+        code = await asyncio.to_thread(client.process.wait, WAIT_SECONDS)
     assert (status, code) == (200, 1)
     assert "TrainerError: client 2" in (tmp_path / "log").read_text()
 
@@ -91,14 +89,16 @@ def test_a_client_dies_with_its_parent(tmp_path: Path):
         child = psutil.Process(json.loads(parent.stdout.readline())["pid"])
         parent.kill()
         parent.wait()
-        child.wait(5)  # raises if it still runs
+        assert_gone([child])
 
 
 def ended(tmp_path: Path, *arguments: str, **variables: str) -> tuple[int, str, dict[str, str] | None]:
     """Exit code, standard error and termination log of a client that cannot start."""
     log = tmp_path / "termination"
     environ = {**os.environ, FOLDER: str(tmp_path), "FEDJOB_TERMINATION_LOG": str(log), **variables}
-    done = subprocess.run([*COMMAND, *arguments], env=environ, capture_output=True, text=True, timeout=20, check=False)
+    done = subprocess.run(
+        [*COMMAND, *arguments], env=environ, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
+    )
     assert done.stdout == ""
     return done.returncode, done.stderr, json.loads(log.read_text()) if log.exists() else None
 
@@ -222,7 +222,7 @@ def test_requests_that_never_end_do_not_keep_the_port_busy(tmp_path: Path, monke
         for _ in range(80):
             half = opened.enter_context(socket.create_connection((host, int(port)), timeout=5))
             half.sendall(b"POST /predict HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n{")
-        wait_until(lambda: answers(client.url), "an answer although 80 requests never end", 30)
+        wait_until(lambda: answers(client.url), "an answer although 80 requests never end")
 
 
 def test_a_request_with_endless_headers_is_cut_off(tmp_path: Path):

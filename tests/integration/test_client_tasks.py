@@ -24,6 +24,7 @@ from tests.integration.client_support import (
     an_aggregator,
     an_api,
 )
+from tests.support.waiting import async_wait_until
 
 rounds = itertools.count(1)
 terms = itertools.count(1, step=2)
@@ -97,7 +98,7 @@ async def hang_up(request: web.Request) -> web.StreamResponse:
 async def test_a_task_is_trained_and_its_delta_uploaded(api, aggregator, number):
     view = await api.train(number, aggregator.task(number))
     assert view["state"] in {"Fetching", "Training", "Uploading"}
-    await aggregator.until(lambda: aggregator.uploads)
+    await async_wait_until(lambda: aggregator.uploads, "the upload")
     view = await api.until(number, "Reported")
     (upload,) = aggregator.uploads
     assert upload.arrays()["w"].tolist() == [1, 1, 1, 1]
@@ -139,7 +140,7 @@ async def test_the_same_work_is_trained_once_although_its_destination_changes(cl
     client.release()
     await api.until(number, "Reported")
     await send("fourth", term=later, attempt=2)
-    await aggregator.until(lambda: len(aggregator.uploads) == 2)
+    await async_wait_until(lambda: len(aggregator.uploads) == 2, "the second upload")
     view = await api.until(number, "Reported")
     # Terms that are over do not count any more.
     late = aggregator.task(number, aggregator.destination("fifth", attempt=9))
@@ -188,19 +189,23 @@ async def test_the_update_is_sent_again_until_it_arrives(client, api, aggregator
 async def test_an_answer_that_is_final_ends_the_task(api, aggregator, number, status, code, state, reports):
     aggregator.on_upload.append(refusing(status, code))
     view = await ended(api, aggregator, number)
-    await aggregator.until(lambda: len(aggregator.failures) == reports)
+    await async_wait_until(lambda: len(aggregator.failures) == reports, "the failure report")
     assert (view["state"], view["transfersRepeated"]) == (state, 0)
     if state == "Failed":
         assert (view["reason"], view["message"]) == ("UpdateRefused", f"{code}: the explanation")
 
 
 async def test_an_unreachable_destination_fails_the_task_at_the_deadline(api, aggregator, number):
-    destination = aggregator.destination(seconds=0.6) | {"uploadUrl": "http://127.0.0.1:1/up"}
-    await api.train(number, aggregator.task(number, destination))
+    async def was_repeated():
+        return (await api.view(number))["transfersRepeated"] >= 2
+
+    nowhere = {"uploadUrl": "http://127.0.0.1:1/up"}
+    await api.train(number, aggregator.task(number, aggregator.destination(seconds=3600) | nowhere))
+    await async_wait_until(was_repeated, "two retries")
+    await api.train(number, aggregator.task(number, aggregator.destination(attempt=2, seconds=0.1) | nowhere))
     view = await api.until(number, "Failed")
     assert view["reason"] == "TransferFailed"
     assert "could not be delivered before the deadline" in view["message"]
-    assert view["transfersRepeated"] >= 2
 
 
 @pytest.mark.parametrize(
@@ -214,11 +219,11 @@ async def test_a_trainer_that_fails_is_reported_in_one_line(
     client, api, aggregator, number, parameters, reason, message, trainings
 ):
     await api.train(number, aggregator.task(number, **parameters))
-    await aggregator.until(lambda: aggregator.failures)
+    await async_wait_until(lambda: aggregator.failures, "the failure report")
     view = await api.view(number)
     # Another attempt trains again after an exception: it may be transient.
     await api.train(number, aggregator.task(number, aggregator.destination("b", attempt=2), **parameters))
-    await aggregator.until(lambda: len(aggregator.failures) == 2)
+    await async_wait_until(lambda: len(aggregator.failures) == 2, "the second failure report")
     report = json.loads(aggregator.failures[0].body)
     assert report["reason"] == view["reason"] == reason
     assert report["message"] == view["message"]
@@ -233,11 +238,11 @@ async def test_a_trainer_that_fails_is_reported_in_one_line(
 async def test_a_failed_download_is_reported_without_the_traceback_of_an_earlier_failure(api, aggregator):
     first, second = next(rounds), next(rounds)
     await api.train(first, aggregator.task(first, fail=True))
-    await aggregator.until(lambda: aggregator.failures)
+    await async_wait_until(lambda: aggregator.failures, "the failure report")
     aggregator.serve(w=np.full(4, 10, dtype=np.float32))
     aggregator.on_fetch.append(refusing(404, "not-found"))
     await api.train(second, aggregator.task(second))
-    await aggregator.until(lambda: len(aggregator.failures) == 2)
+    await async_wait_until(lambda: len(aggregator.failures) == 2, "the second failure report")
     raised, refused = (json.loads(failure.body) for failure in aggregator.failures)
     assert "the sensor" in raised["traceback"]
     assert (refused["reason"], refused["traceback"]) == ("TransferFailed", "")
@@ -287,7 +292,7 @@ async def test_a_server_without_expect_support_still_gets_the_update(api, aggreg
 async def test_a_model_that_is_too_large_is_not_read(api, aggregator, number):
     aggregator.serve(w=np.full(50, 3.0))
     await api.train(number, aggregator.task(number) | {"maxModelBytes": 100})
-    await aggregator.until(lambda: aggregator.failures)
+    await async_wait_until(lambda: aggregator.failures, "the failure report")
     view = await api.view(number)
     assert view["reason"] == "TransferFailed"
     assert "the limit is 100" in view["message"]

@@ -11,6 +11,7 @@ from tests.integration.steering import held_job, running_first
 from tests.support.outside import hand_started
 from tests.support.runs import live_run
 from tests.support.tcp_ports import free_port
+from tests.support.waiting import WAIT_SECONDS
 
 TRAINS = ("--trainer", "held:Held")
 SHORT_TIMEOUTS = """
@@ -51,12 +52,14 @@ def started(folder: Path, server: str, count: int, *arguments: str, **variables:
 def test_external_clients_take_part_alongside_managed_ones(tmp_path: Path, server: str):
     file = a_job(tmp_path, replicas=1)
     settings = {"FEDJOB_REGISTRATION_TOKEN": "let-me-in"}
+    (tmp_path / "hold-1").touch()
     with (
         live_run(file, tmp_path / "run", *listen(server), settings=settings) as run,
         started(tmp_path, server, 1) as (refused,),
         started(tmp_path, server, 2, FEDJOB_REGISTRATION_TOKEN="let-me-in") as clients,
     ):
         refused.wait_for_log("the registration token is missing or wrong")
+        (tmp_path / "hold-1").unlink()
         assert run.finish() == 0, run.output
         for client in clients:
             client.wait_for_log("201: registered with the aggregator at")
@@ -97,6 +100,7 @@ def test_a_client_that_never_answers_gets_no_round_and_delays_no_other(tmp_path:
     """It registers first and then goes silent. Its token gives no access to other clients."""
     file = a_job(tmp_path, outside=2, minClients=1, joinWaitSeconds=0, roundPolicy={"minReports": 1})
     settings = running_first(tmp_path, SHORT_TIMEOUTS)
+    (tmp_path / "hold-1").touch()
     with live_run(file, tmp_path / "run", *listen(server), settings=settings) as run:
         run.wait_until((run.folder.path / "run" / "aggregator.json").exists, "the aggregator")
         access = json.loads((run.folder.path / "run" / "aggregator.json").read_bytes())
@@ -110,6 +114,7 @@ def test_a_client_that_never_answers_gets_no_round_and_delays_no_other(tmp_path:
             for path in ("/v1/state", "/v1/members/1/v1/info"):
                 assert call(server + path, **token)[0] == 403
             assert call(f"{server}/v1/rounds/1/updates/1", "x", method="PUT", **token)[0] == 403
+            (tmp_path / "hold-1").unlink()
             assert run.finish() == 0, run.output
             assert access["token"] not in honest.log()
     assert all(record.participants == [1] or record.round == 0 for record in run.folder.rounds())
@@ -125,7 +130,7 @@ def test_a_second_program_with_the_same_secret_takes_over_and_the_first_stops(tm
         first.wait_for_log("round 1: training begins")
         with started(tmp_path, server, 1, *shared) as (second,):
             first.wait_for_log("another program with the same secret has registered in its place; this client stops")
-            assert first.process.wait(10) == 1
+            assert first.process.wait(WAIT_SECONDS) == 1
             (tmp_path / "hold-1-0").unlink()
             second.wait_for_log("round 1: training begins")
             assert run.finish() == 0, run.output

@@ -10,12 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.steering import holding
 from tests.support.certificates import make_certificate
 from tests.support.outside import hand_started
 from tests.support.repository import ROOT
 from tests.support.runs import live_run, manifest, write_manifest
 from tests.support.slow_proxy import slow_proxy
 from tests.support.tcp_ports import free_port
+from tests.support.waiting import WAIT_SECONDS
 
 NOWHERE = "http://192.0.2.1:9"
 """An address that is reserved for documentation."""
@@ -67,16 +69,17 @@ def test_members_work_through_a_proxy_with_a_2_s_timeout(tmp_path: Path):
 def test_members_continue_when_the_aggregator_is_killed_in_the_middle_of_a_round(tmp_path: Path):
     server = f"127.0.0.1:{free_port()}"
     with (
-        live_run(a_job(tmp_path, rounds=40), tmp_path / "run", "--listen", server) as run,
+        live_run(a_job(tmp_path, rounds=12), tmp_path / "run", "--listen", server) as run,
         proxy(f"http://{server}") as url,
-        hand_started(tmp_path, url, 2),
+        hand_started(tmp_path, url, 2, **holding(tmp_path, 6, 11)),
     ):
         for committed in (3, 8):
             run.wait_until(lambda committed=committed: run.folder.committed() >= committed, f"round {committed}")
             run.programs()["aggregator"].kill()
+            (tmp_path / f"hold-{committed + 3}").unlink()
         assert run.finish() == 0, run.output
     records = run.folder.rounds()
-    assert [record.round for record in records] == list(range(41))
+    assert [record.round for record in records] == list(range(13))
     assert all(len(record.contributors) == 2 for record in records[1:])
 
 
@@ -84,22 +87,23 @@ def test_a_standby_forwards_members_to_the_leader(tmp_path: Path):
     """They know the address of the first aggregator, and another one leads, if need be because the first is killed."""
     server = f"127.0.0.1:{free_port()}"
     large = {"name": "mlp", "parameters": {"hiddenSizes": [4096]}}  # updates of more than a megabyte are streamed
-    file = a_job(tmp_path, rounds=20, aggregator={"replicas": 3}, model=large, training={"epochs": 1, "batchSize": 500})
+    file = a_job(tmp_path, rounds=8, aggregator={"replicas": 3}, model=large, training={"epochs": 1, "batchSize": 500})
     with (
         live_run(file, tmp_path / "run", "--listen", server) as run,
-        hand_started(tmp_path, f"http://{server}", 2) as clients,
+        hand_started(tmp_path, f"http://{server}", 2, **holding(tmp_path, 6)) as clients,
     ):
         run.wait_until(lambda: run.folder.committed() >= 3, "round 3")
         if (leader := run.folder.status().aggregator.leader).startswith("members-aggregator-0-"):
             run.programs()["aggregator"].kill()
             run.wait_until(lambda: run.folder.status().aggregator.leader not in (None, leader), "another leader")
+        (tmp_path / "hold-6").unlink()
         assert run.finish() == 0, run.output
         assert all(client.process.poll() is None for client in clients)
     logs = [path.read_text(encoding="utf-8") for path in (tmp_path / "run").rglob("aggregator*.log")]
     assert len(logs) >= 3
     assert not any("response already completed" in log for log in logs), "this closes the member's connection"
     records = run.folder.rounds()
-    assert [record.round for record in records] == list(range(21))
+    assert [record.round for record in records] == list(range(9))
     assert all([item.client for item in record.contributors] == [0, 1] for record in records[1:])
 
 
@@ -109,7 +113,7 @@ def test_named_members_have_fixed_slots_and_lose_them_with_their_tokens(tmp_path
     for name in ("north-hospital", "lab-7"):
         (tokens / name).write_text(f"token of {name}\n", encoding="utf-8")
     groups = [{"name": "sites", "external": {"members": ["north-hospital", "lab-7"]}}]
-    spec = {"model": {"name": "softmax"}, "data": {"name": "digits"}, "clientGroups": groups, "rounds": 500}
+    spec = {"model": {"name": "softmax"}, "data": {"name": "digits"}, "clientGroups": groups, "rounds": 100_000}
     file = write_manifest(tmp_path, manifest("named", minClients=1, roundPolicy={"minReports": 1}, **spec))
     server = f"127.0.0.1:{free_port()}"
 
@@ -132,7 +136,7 @@ def test_named_members_have_fixed_slots_and_lose_them_with_their_tokens(tmp_path
         with started("lab-7") as (second,):
             second.wait_for_log("as client 1;")
             lab.wait_for_log("another program with the same")
-            assert lab.process.wait(20) != 0, "one member, one program"
+            assert lab.process.wait(WAIT_SECONDS) != 0, "one member, one program"
             run.wait_until(lambda: "used the token of lab-7" in run.folder.status().message, "a warning")
             (tokens / "lab-7").unlink()
             second.wait_for_log("requires a new registration")

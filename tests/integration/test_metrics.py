@@ -16,20 +16,18 @@ from fedjob_protocol.tensors import encode
 from fedjob_protocol.threaded_server import MAX_CONNECTIONS, MAX_HEAD_BYTES
 from tests.integration.client_support import a_client, a_config, an_aggregator, an_api
 from tests.support.aggregators import Aggregator, aggregator, delta, model
-from tests.support.runs import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 URL = re.compile(r"metrics at (\S+)")
-SECONDS = 20.0
 
 
 def announced(lines):
     """Return the address from the log, which may lag behind the program's announcement."""
-    wait_until(lambda: URL.search("".join(lines())), "the address in the log", SECONDS)
-    return URL.search("".join(lines()))[1]
+    return wait_until(lambda: URL.search("".join(lines())), "the address in the log")[1]
 
 
 def scrape(url):
-    with urllib.request.urlopen(url, timeout=SECONDS) as response:
+    with urllib.request.urlopen(url, timeout=WAIT_SECONDS) as response:
         assert response.headers["Content-Type"].startswith("text/plain")
         families = list(text_string_to_metric_families(response.read().decode()))
     return {
@@ -77,8 +75,8 @@ def test_an_aggregator_reports_its_resumed_round_and_open_uploads(tmp_path):
         assert scrape(url)["fedjob_aggregator_committed_round",] == 0
         program.open(1)
         with program.half_upload(1, 0, delta(1)):
-            wait_until(lambda: scrape(url)["fedjob_aggregator_open_uploads",] == 1, "an open upload", SECONDS)
-        wait_until(lambda: scrape(url)["fedjob_aggregator_open_uploads",] == 0, "its end", SECONDS)
+            wait_until(lambda: scrape(url)["fedjob_aggregator_open_uploads",] == 1, "an open upload")
+        wait_until(lambda: scrape(url)["fedjob_aggregator_open_uploads",] == 0, "its end")
 
 
 def test_a_disconnected_scraper_does_not_block_the_next_one(tmp_path):
@@ -88,7 +86,7 @@ def test_a_disconnected_scraper_does_not_block_the_next_one(tmp_path):
         for request in (b"", b"GET /metr", b"\x00" * 100 + b"\r\n\r\n", b"GET /metrics HTTP/1.1\r\n\r\n"):
             with socket.create_connection((host, int(port))) as connection:
                 connection.sendall(request)
-        with socket.create_connection((host, int(port)), SECONDS) as connection:  # a head that does not end
+        with socket.create_connection((host, int(port)), WAIT_SECONDS) as connection:  # a head that does not end
             head = b"Accept: application/openmetrics-text;version=abc\r\nLong: ".ljust(MAX_HEAD_BYTES, b"x")
             connection.sendall(b"GET /metrics HTTP/1.1\r\n" + head)
             assert connection.recv(5) == b"HTTP/"
@@ -100,7 +98,9 @@ def test_silent_connections_take_a_limited_number_of_threads_for_a_limited_time(
     with aggregator(tmp_path, "--metrics-port", "0") as program, ExitStack() as stack:
         url, process = announced(lambda: program.errors), psutil.Process(program.process.pid)
         address, before = ("127.0.0.1", urlsplit(url).port), process.num_threads()
-        silent = [stack.enter_context(socket.create_connection(address, SECONDS)) for _ in range(4 * MAX_CONNECTIONS)]
+        silent = [
+            stack.enter_context(socket.create_connection(address, WAIT_SECONDS)) for _ in range(4 * MAX_CONNECTIONS)
+        ]
         assert scrape(url)["fedjob_aggregator_committed_round",] == -1
         assert process.num_threads() < before + 2 * MAX_CONNECTIONS
         assert {connection.recv(1) for connection in silent} == {b""}
@@ -113,7 +113,7 @@ def test_without_a_metrics_port_nothing_listens_and_a_taken_one_is_reported(tmp_
     with socket.create_server(("127.0.0.1", 0)) as taken:
         program = Aggregator(tmp_path / "taken", FEDJOB_METRICS_PORT=str(taken.getsockname()[1]))
         try:
-            assert program.process.wait(SECONDS) == EXIT_USAGE
+            assert program.process.wait(WAIT_SECONDS) == EXIT_USAGE
         finally:
             program.kill()
     assert "--metrics-port" in program.errors[-1]

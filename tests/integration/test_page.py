@@ -8,9 +8,10 @@ import subprocess
 
 import pytest
 
-from tests.integration.steering import invoke
+from tests.integration.steering import holding, invoke
 from tests.integration.test_run import SMALL, with_trainer
-from tests.support.runs import FEDJOB, fedjob, live_run, wait_until, write_manifest
+from tests.support.runs import FEDJOB, fedjob, live_run, write_manifest
+from tests.support.waiting import wait_until
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 MANY = {**SMALL, "spec": {**SMALL["spec"], "rounds": 100_000}}
@@ -72,8 +73,8 @@ def test_markup_in_an_error_of_a_client_is_only_text(tmp_path):
 
 
 def test_a_run_is_described_watched_stopped_verified_and_deleted(tmp_path):
-    with live_run(write_manifest(tmp_path, MANY), tmp_path / "run") as run:
-        run.wait_until(lambda: run.folder.committed() >= 2, "round 2")
+    with live_run(write_manifest(tmp_path, MANY), tmp_path / "run", settings=holding(tmp_path, 3)) as run:
+        run.wait_until(lambda: run.folder.committed() >= 2 and len(run.folder.rounds()) >= 3, "round 2 in the log")
         description = json.loads(invoke("describe", "./run", "-o", "json", cwd=tmp_path).stdout)
         assert description["state"] == "Running"
         assert "is running; stop it first" in invoke("delete", "./run", "--yes", cwd=tmp_path).stderr
@@ -84,7 +85,7 @@ def test_a_run_is_described_watched_stopped_verified_and_deleted(tmp_path):
     assert "Interrupted" in invoke("describe", "./run", cwd=tmp_path).stdout
     watched = invoke("watch", "./run", cwd=tmp_path)
     assert (watched.exit_code, "nothing runs it" in watched.stderr) == (1, True)
-    digest = run.folder.digests()[-1]
+    _, _, digest = run.folder.digests()
     verified = invoke("verify", "./run", cwd=tmp_path)
     assert (verified.exit_code, digest in verified.stdout) == (0, True), verified.stderr
     log = tmp_path / "run" / "aggregator" / "rounds.jsonl"
@@ -102,7 +103,7 @@ def test_a_run_is_described_watched_stopped_verified_and_deleted(tmp_path):
 def test_a_client_that_hangs_is_named_with_how_long_the_others_took(tmp_path):
     file = with_trainer(tmp_path, training={"parameters": {"1": "hangs", "since": 3}}, rounds=5)
     with live_run(file, tmp_path / "run") as run:
-        wait_until(lambda: "where the last rounds took" in run.output, "the notice", 60)
+        wait_until(lambda: "where the last rounds took" in run.output, "the notice")
         assert re.search(r"round 3 .*1 reported, waiting for client 1 since .* s so far, where the last", run.output)
         description = json.loads(invoke("describe", "./run", "-o", "json", cwd=tmp_path).stdout)
         assert "waiting for client 1" in description["cause"]

@@ -70,7 +70,7 @@ def test_an_absent_client_delays_only_the_start_and_joins_when_it_arrives(tmp_pa
 
 def test_exhausted_attempts_end_a_job_configured_to_fail(tmp_path: Path):
     (tmp_path / "hold-1").touch()
-    policy = {"maxAttempts": 2, "onQuorumLoss": "Fail", "deadlineSeconds": 1}
+    policy = {"maxAttempts": 2, "onQuorumLoss": "Fail", "deadlineSeconds": 4}  # round 0 has to meet it too
     with live_run(held_job(tmp_path, {"replicas": 2}, roundPolicy=policy), tmp_path / "run") as run:
         assert run.finish() == 1, run.output
     status = run.folder.status()

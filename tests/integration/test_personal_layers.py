@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from fedjob_protocol.tensors import decode
-from tests.integration.steering import invoke
+from tests.integration.steering import holding, invoke
 from tests.support.repository import ROOT
 from tests.support.runs import fedjob, live_run
 
@@ -58,9 +58,10 @@ def test_every_client_has_an_output_layer_of_its_own(undisturbed):
 def test_a_client_that_was_killed_keeps_its_layers(undisturbed, tmp_path):
     status, folder = undisturbed
     manifest = shutil.copy(EXAMPLE, tmp_path)
-    with live_run(Path(manifest), tmp_path / "run") as run:
+    with live_run(Path(manifest), tmp_path / "run", settings=holding(tmp_path, 5)) as run:
         run.wait_until(lambda: run.folder.committed() >= 3, "round 3")
         run.programs()["client-1"].kill()
+        (tmp_path / "hold-5").unlink()
         assert run.finish() == 0, run.output
     final = run.folder.status()
     assert final.model is not None

@@ -91,7 +91,7 @@ def test_no_client_is_replaced_twice_although_aggregator_and_operator_are_killed
         (tmp_path / "hold-1").touch()
         (tmp_path / "broken-1").unlink()
         call(run, "DELETE", "/v1/clients/1")
-        run.wait_until(lambda: run.folder.committed() >= 0, "the initial model")
+        run.wait_until(lambda: "round 1: training begins" in run.folder.log("client-0"), "an open round 1")
         run.programs()["aggregator"].kill()
         run.wait_until(lambda: run.folder.status().current_round.attempt == 2, "the round's second attempt")
         assert call(run, "DELETE", "/v1/clients/1") == {"client": 1, "generation": 1}

@@ -6,6 +6,7 @@ import signal
 import subprocess
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -14,11 +15,12 @@ from typing import Any
 import psutil
 import pytest
 
+from tests.integration.steering import holding
 from tests.integration.test_run import assert_runs_as_printed
 from tests.support.runs import Folder, LiveRun, assert_gone, fedjob, live_run, manifest, write_manifest
 
 CHAINS_PER_JOB = int(os.environ.get("FEDJOB_KILL_CHAINS", "2"))
-"""Each has five kills; those after the first one are for `make test-slow`."""
+"""Each has five kills; those after the first one are slow tests."""
 ROUNDS = 10
 SECONDS_PER_ROUND = 0.1
 """Approximate. A kill happens up to this long after its trigger."""
@@ -105,7 +107,11 @@ def await_trigger(run: LiveRun, kill: Kill, writes_before: int) -> None:
     """Wait until a kill is due and a target exists."""
     folder = run.folder
     if kill.event == "write":
-        run.wait_until(lambda: folder.writes() >= writes_before + kill.count, f"status write {kill.count}")
+        # The last round is held, so the writes stop there.
+        run.wait_until(
+            lambda: folder.writes() >= writes_before + kill.count or folder.committed() >= ROUNDS - 1,
+            f"status write {kill.count}",
+        )
     else:
         run.wait_until(lambda: folder.committed() >= kill.count, f"the commit of round {kill.count}")
     if kill.target != "parent":
@@ -128,7 +134,8 @@ def kill_victims(run: LiveRun, kill: Kill) -> list[psutil.Process]:
         return children
     most = 3 if kill.target == "several" else 1
     for program in random.Random(kill.draw).sample(programs, k=min(len(programs), most)):
-        program.kill()
+        with suppress(psutil.NoSuchProcess):  # the previous kill may have hit it too
+            program.kill()
     return children
 
 
@@ -153,10 +160,13 @@ def test_a_killed_job_ends_in_the_model_of_an_undisturbed_one(
     arguments: tuple[str, ...] = ()
     while orphans is not None:
         writes_before = Folder(folder).writes()
-        with live_run(file, folder, *arguments) as run:  # at once, while the orphans may still be there
+        with live_run(
+            file, folder, *arguments, settings=holding(tmp_path, ROUNDS)
+        ) as run:  # at once, while the orphans may still be there
             assert_gone(orphans)
             orphans = disturb(run, kills, writes_before)
             if orphans is None:
+                (tmp_path / f"hold-{ROUNDS}").unlink()
                 assert run.finish() == 0, run.output
         arguments = ("--resume",)
     assert [record.round for record in Folder(folder).rounds()] == list(range(ROUNDS + 1))
@@ -168,7 +178,7 @@ def test_an_interrupted_job_leaves_no_process_and_resumes_with_the_printed_comma
     number: signal.Signals, tmp_path: Path, undisturbed: Callable[[str], list[str]]
 ) -> None:
     file, folder = write_manifest(tmp_path, JOBS["all-of-four"]), tmp_path / "run"
-    with live_run(file, folder) as run:
+    with live_run(file, folder, settings=holding(tmp_path, ROUNDS)) as run:
         run.wait_until(lambda: run.folder.committed() >= 2, "two committed rounds")
         children = run.children()
         run.signal(number)

@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from fedjob.__main__ import cli
+from tests.integration.steering import holding
 from tests.support.runs import (
     REPOSITORY,
     RUN_SECONDS,
@@ -179,9 +180,10 @@ def test_the_manifest_that_init_writes_is_valid_and_runs(tmp_path):
 
 
 def test_nothing_is_left_when_a_job_is_over(tmp_path):
-    with live_run(write_manifest(tmp_path, SMALL), tmp_path / "run") as run:
+    with live_run(write_manifest(tmp_path, SMALL), tmp_path / "run", settings=holding(tmp_path, 1)) as run:
         programs = {"aggregator", "client-0", "client-1", "evaluator"}
         run.wait_until(lambda: set(run.programs()) == programs, "all programs")
         children = run.children()
+        (tmp_path / "hold-1").unlink()
         assert run.finish() == 0, run.output
         assert_gone(children)

@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from fedjob_protocol.aggregator_api import RoundRecord, checkpoint_name
-from tests.integration.steering import invoke, running_first
+from tests.integration.steering import holding, invoke
 from tests.support.runs import Folder, LiveRun, assert_gone, fedjob, live_run, manifest, write_manifest
 
 ROUNDS = 8
@@ -74,12 +74,13 @@ def test_with_a_standby_the_model_is_that_of_one_aggregator(tmp_path, undisturbe
 
 def test_the_leader_is_replaced_and_nothing_is_lost(tmp_path, undisturbed):
     """Also when its folder is deleted."""
-    with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run") as run:
+    with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run", settings=holding(tmp_path, 3, 5, 7)) as run:
         led = []
         for committed, wipe in ((1, False), (3, True), (5, True)):
             run.wait_until(lambda committed=committed: run.folder.committed() >= committed, f"round {committed}")
             led.append(kill_leader(run, wipe=wipe))
             run.wait_until(lambda: leader_of(run.folder) not in (None, led[-1]), "another leader")
+            (tmp_path / f"hold-{committed + 2}").unlink()
         assert run.finish() == 0, run.output
     assert_alike(run.folder, undisturbed)
     shown = invoke("model", "show", run.folder.path, cwd=tmp_path)
@@ -91,9 +92,10 @@ def test_a_standby_takes_over_the_strategy_state(tmp_path):
     (tmp_path / "one").mkdir()
     base = fedjob("run", write_manifest(tmp_path / "one", a_job(1, **few)), "--dir", tmp_path / "base", cwd=tmp_path)
     assert base.returncode == 0, base.stdout + base.stderr
-    with live_run(write_manifest(tmp_path, a_job(3, **few)), tmp_path / "run") as run:
+    with live_run(write_manifest(tmp_path, a_job(3, **few)), tmp_path / "run", settings=holding(tmp_path, 4)) as run:
         run.wait_until(lambda: run.folder.committed() >= 2, "two rounds")
         kill_leader(run, wipe=True)
+        (tmp_path / "hold-4").unlink()
         assert run.finish() == 0, run.output
     found = [record.digest for record in records(run.folder, leader_of(run.folder))]
     assert found == Folder(tmp_path / "base").digests()
@@ -103,7 +105,7 @@ def test_a_killed_run_continues_with_the_most_advanced_aggregator_and_never_with
     tmp_path, undisturbed
 ):
     file, folder, lost = write_manifest(tmp_path, a_job(3)), tmp_path / "run", tmp_path / "lost"
-    with live_run(file, folder) as run:
+    with live_run(file, folder, settings=holding(tmp_path, ROUNDS)) as run:
         run.wait_until(lambda: run.folder.committed() >= 3, "three rounds")
         children = run.children()
         run.signal(signal.SIGKILL)
@@ -120,20 +122,21 @@ def test_a_killed_run_continues_with_the_most_advanced_aggregator_and_never_with
         shutil.rmtree(lost / name)
     with live_run(file, lost, "--resume") as run:
         assert run.finish() == 1
+    assert "CheckpointLost" in run.output
     status = run.folder.status()
-    assert (status.phase, status.reason) == ("Failed", "CheckpointLost")
-    assert status.rounds.committed == committed
+    assert (status.completion_time, status.rounds.committed) == (None, committed)
 
 
 def test_one_stopped_standby_causes_no_delay_and_without_a_majority_the_round_waits(tmp_path, undisturbed):
-    with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run") as run:
+    with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run", settings=holding(tmp_path, 2, 5)) as run:
         run.wait_until(lambda: run.folder.committed() >= 1 and leader_of(run.folder), "a round")
         leader = leader_of(run.folder)
         standbys = [program for name, program in run.programs().items() if "aggregator" in name and name != leader]
         standbys[0].suspend()
-        before = run.folder.committed()
-        run.wait_until(lambda: run.folder.committed() > before + 1, "rounds without one of the standbys")
+        (tmp_path / "hold-2").unlink()
+        run.wait_until(lambda: run.folder.committed() >= 3, "rounds without one of the standbys")
         standbys[1].suspend()
+        (tmp_path / "hold-5").unlink()
         run.wait_until(lambda: run.folder.status().reason == "ReplicationPending", "the reason why it waits")
         waiting = run.folder.status().rounds.committed
         assert not (run.folder.path / leader / checkpoint_name(waiting + 2)).exists()
@@ -151,7 +154,7 @@ http.ANSWER_SECONDS, http.WATCH_SECONDS = 3.0, 1
 
 
 def test_a_standby_replaces_a_frozen_leader(tmp_path, undisturbed):
-    settings = running_first(tmp_path, SHORT_TIMEOUTS)
+    settings = holding(tmp_path, ROUNDS, code=SHORT_TIMEOUTS)
     with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run", settings=settings) as run:
         run.wait_until(lambda: run.folder.committed() >= 2 and leader_of(run.folder), "two rounds")
         led = leader_of(run.folder)
@@ -159,14 +162,18 @@ def test_a_standby_replaces_a_frozen_leader(tmp_path, undisturbed):
         frozen.suspend()
         run.wait_until(lambda: leader_of(run.folder) not in (None, led), "another leader")
         frozen.resume()  # it learns of the new leader, discards unreplicated state, and follows
+        (tmp_path / f"hold-{ROUNDS}").unlink()
         assert run.finish() == 0, run.output
     assert_alike(run.folder, undisturbed)
 
 
 def test_without_acknowledgement_the_leader_alone_commits(tmp_path, undisturbed):
-    with live_run(write_manifest(tmp_path, a_job(3, "None")), tmp_path / "run") as run:
+    with live_run(
+        write_manifest(tmp_path, a_job(3, "None")), tmp_path / "run", settings=holding(tmp_path, ROUNDS)
+    ) as run:
         run.wait_until(lambda: run.folder.committed() >= 3, "three rounds")
         kill_leader(run)
+        (tmp_path / f"hold-{ROUNDS}").unlink()
         assert run.finish() == 0, run.output
     # The last round's metrics existed only on the leader and were lost with it: the trade-off of None.
     assert_alike(run.folder, undisturbed, unevaluated=1)

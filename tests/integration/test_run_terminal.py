@@ -15,7 +15,8 @@ from select import select
 import psutil
 
 from tests.integration.test_run import SMALL
-from tests.support.runs import FEDJOB, RUN_SECONDS, Folder, assert_gone, environment, wait_until, write_manifest
+from tests.support.runs import FEDJOB, RUN_SECONDS, Folder, assert_gone, environment, write_manifest
+from tests.support.waiting import wait_until
 
 CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 CTRL_C = b"\x03"

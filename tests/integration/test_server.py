@@ -21,15 +21,16 @@ from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import checkpoint_name
 from fedjob_protocol.registration import SessionSummary
-from tests.integration.steering import invoke, running_first
+from tests.integration.steering import holding, invoke, running_first
 from tests.integration.test_external_clients import TRAINS
 from tests.integration.test_external_clients import a_job as a_held_job
 from tests.integration.test_run_standbys import leader_of, records
 from tests.support.builders import a_job
 from tests.support.certificates import make_certificate
 from tests.support.outside import HandStarted, hand_started
-from tests.support.runs import FEDJOB, Folder, assert_gone, environment, fedjob, manifest, wait_until, write_manifest
+from tests.support.runs import FEDJOB, Folder, assert_gone, environment, fedjob, manifest, write_manifest
 from tests.support.tcp_ports import free_port
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
 class Server:
@@ -60,7 +61,7 @@ class Server:
                 start_new_session=True,
             )
         try:
-            wait_until(self.is_up, f"that it serves:\n{self.output()}")
+            wait_until(self.is_up, lambda: f"that it serves:\n{self.output()}")
         except BaseException:
             self.kill()
             raise
@@ -115,7 +116,7 @@ class Server:
             assert self.process.poll() is None, self.output()
             return f"session {number} has finished" in self.output() and self.status().endswith("IDLE")
 
-        wait_until(is_over, f"the end of session {number}; it printed:\n{self.output()}", 90)
+        wait_until(is_over, lambda: f"the end of session {number}; it printed:\n{self.output()}")
         summaries: list[SessionSummary] = []
         for before in range(1, number + 1):
             job = FederatedJob.from_document(self.session(before).document())
@@ -173,13 +174,14 @@ def test_sessions_continue_from_the_last_model_and_history_shows_it(tmp_path: Pa
         status, refused = server.train()
         assert (status, refused["code"]) == (503, "unavailable")
         assert "0 clients are registered" in refused["detail"]
-        with registered(tmp_path, server.url, 2) as clients:
+        with registered(tmp_path, server.url, 2, **holding(tmp_path, 1)) as clients:
             status, answer = server.train(rounds=2, epochs=3, learning_rate=0.05, num_train_samples=200,
                                           num_validation_samples=50)  # fmt: skip
             assert (status, answer) == (202, {"session": 1, "status": "CLIENTS_TRAINING", "clients": 2})
             assert server.status().endswith("Status: CLIENTS_TRAINING")
             status, refused = server.train()
             assert (status, refused["code"]) == (409, "training-in-progress")
+            (tmp_path / "hold-1").unlink()
             first = server.wait_for_session(1)
             assert (first.rounds, first.state) == (2, "Complete")
             assert first.after * 50 == pytest.approx(round(first.after * 50)), "a share of 50 examples"
@@ -293,8 +295,8 @@ def test_a_folder_of_another_model_is_not_served(tmp_path: Path):
 
 def test_a_session_continues_after_the_server_was_killed_and_the_next_continues_from_its_model(tmp_path: Path):
     port = free_port()
-    with serving(tmp_path / "served", port=port) as server, registered(tmp_path, server.url, 2):
-        assert server.train(rounds=60, epochs=5)[0] == 202
+    with serving(tmp_path / "served", port=port) as server, registered(tmp_path, server.url, 2, **holding(tmp_path, 6)):
+        assert server.train(rounds=8, epochs=5)[0] == 202
         folder = server.session(1)
         wait_until(lambda: folder.committed() >= 2, "round 2")
         server.kill()
@@ -302,11 +304,12 @@ def test_a_session_continues_after_the_server_was_killed_and_the_next_continues_
         with serving(tmp_path / "served", port=port) as again:
             wait_until(lambda: again.status().endswith("CLIENTS_TRAINING"), "that the session goes on")
             assert again.train()[1]["code"] == "training-in-progress"
-            assert again.wait_for_session(1).rounds == 60
+            (tmp_path / "hold-6").unlink()
+            assert again.wait_for_session(1).rounds == 8
             assert again.train(rounds=1)[0] == 202
             assert again.wait_for_session(2).before == again.wait_for_session(1).after
     records = folder.rounds()
-    assert [record.round for record in records] == list(range(61))
+    assert [record.round for record in records] == list(range(9))
     assert [record.digest for record in records[: len(before)]] == [record.digest for record in before]
 
 
@@ -382,26 +385,27 @@ def test_a_session_needs_enough_clients_and_may_start_fresh(tmp_path: Path):
                 assert server.train(new_model=is_new)[0] == 202
                 assert (server.wait_for_session(number).before is not None) is continues
             second.process.terminate()
-            assert second.process.wait(20) == 0
+            assert second.process.wait(WAIT_SECONDS) == 0
         listed = json.loads(server.get("/clients")[1])["clients"]
         assert sorted(client["state"] for client in listed) == ["connected", "lost"], "the client reported its shutdown"
 
 
 def test_three_servers_start_by_themselves_and_continue_when_one_or_two_are_killed(tmp_path: Path):
     options = ("--replicas", "3", "--start-when-ready", "--min-clients", "2", "--join-wait-seconds", "1")
-    with serving(tmp_path / "served", *options, "--rounds", "60") as server:
+    with serving(tmp_path / "served", *options, "--rounds", "12") as server:
         urls = ",".join(f"http://127.0.0.1:{server.port + number}" for number in (1, 0, 2))
-        with hand_started(tmp_path, urls, 2) as (client, _):
+        with hand_started(tmp_path, urls, 2, **holding(tmp_path, 5, 10)) as (client, _):
             session = server.session(1)
-            for committed, killed in ((2, 1), (20, 2)):
+            for committed, killed in ((2, 1), (7, 2)):
                 wait_until(lambda committed=committed: session.committed() >= committed, f"round {committed}")
                 children = psutil.Process(server.process.pid).children(recursive=True)
                 servers = [child for child in children if child.name().startswith("aggregator")]
                 servers.sort(key=lambda child: child.name() != leader_of(session))
                 for each in servers[:killed]:
                     each.kill()
-            assert server.wait_for_session(1).rounds == 60
-            assert [record.round for record in records(session, leader_of(session))] == list(range(61))
+                (tmp_path / f"hold-{committed + 3}").unlink()
+            assert server.wait_for_session(1).rounds == 12
+            assert [record.round for record in records(session, leader_of(session))] == list(range(13))
             assert re.search(r"round \d+, 2 clients are connected", client.log())
 
 

@@ -3,7 +3,10 @@
 import asyncio
 import threading
 from collections.abc import Coroutine
+from contextlib import suppress
 from typing import Any, TypeVar
+
+from tests.support.waiting import async_wait_until
 
 T = TypeVar("T")
 
@@ -43,10 +46,10 @@ class Background:
 
     async def _until_closed(self) -> None:
         """Wait for closing connections: a TLS connection waits for its peer's acknowledgement."""
-        deadline = self._loop.time() + CLOSE_SECONDS
         sockets = self._loop._selector.get_map()  # type: ignore[attr-defined] - there is no public API for them
-        while len(sockets) > 1 and self._loop.time() < deadline:  # noqa: ASYNC110 - one of them wakes the loop itself
-            await asyncio.sleep(0.01)
+        with suppress(AssertionError):  # a peer may never answer
+            # One socket always stays: it wakes the loop itself.
+            await async_wait_until(lambda: len(sockets) <= 1, "closed connections", CLOSE_SECONDS)
 
 
 async def _cancel_all() -> None:

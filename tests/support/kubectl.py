@@ -2,14 +2,14 @@
 
 import json
 import subprocess
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
+from tests.support.waiting import wait_until
+
 RESOURCE = "federatedjobs.fedjob.dev"
 """Fully qualified, because other projects use the same kind name."""
-LOOK_SECONDS = 0.25
 COMMAND_SECONDS = 120.0
 
 Document = dict[str, Any]
@@ -90,19 +90,6 @@ class Kubectl:
         wait_until(look, lambda: f"{what} of {name}; last seen: {json.dumps(last)[:3000]}", seconds)
         assert holds(last), f"{name} failed before {what}: {last.get('reason')}: {last.get('message')}"
         return last
-
-
-def wait_until(holds: Callable[[], bool], what: Callable[[], str] | str, seconds: float) -> None:
-    """Wait until a condition is met.
-
-    Raises:
-        AssertionError: The condition was not met within `seconds`.
-    """
-    deadline = time.monotonic() + seconds
-    while not holds():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {seconds} s: {what if isinstance(what, str) else what()}")
-        time.sleep(LOOK_SECONDS)
 
 
 def committed(status: Mapping[str, Any]) -> int:

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.runs import environment, wait_until
+from tests.support.runs import environment
 from tests.support.tcp_ports import free_port
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
 class HandStarted:
@@ -34,9 +35,9 @@ class HandStarted:
         """Return the output so far."""
         return self.log_file.read_text(encoding="utf-8", errors="replace")
 
-    def wait_for_log(self, text: str, seconds: float = 60.0) -> None:
+    def wait_for_log(self, text: str, seconds: float = WAIT_SECONDS) -> None:
         """Wait until its output contains a text."""
-        wait_until(lambda: text in self.log(), f"{text!r} in the log of {self.url}:\n{self.log()}", seconds)
+        wait_until(lambda: text in self.log(), lambda: f"{text!r} in the log of {self.url}:\n{self.log()}", seconds)
 
     def pause(self) -> None:
         """Pause the process, as if its machine were asleep."""

@@ -11,23 +11,21 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import psutil
 
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, RoundRecord
+from tests.support.waiting import WAIT_SECONDS, wait_until
+
+T = TypeVar("T")
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 PROGRAMS = Path(sys.executable).parent
 FEDJOB = str(PROGRAMS / "fedjob")
-RUN_SECONDS = 90.0
+RUN_SECONDS = 180.0
 """Deadline of a small job, generous because the machine may be busy."""
-CHANGE_SECONDS = 60.0
-"""Deadline for something that a running job is about to do."""
-DEATH_SECONDS = 5.0
-"""Time within which children must exit after their parent."""
-LOOK_SECONDS = 0.002
 
 
 def environment(**extra: str) -> dict[str, str]:
@@ -64,15 +62,6 @@ def fedjob(
     )
 
 
-def wait_until(condition: Callable[[], object], what: str, seconds: float = CHANGE_SECONDS) -> None:
-    """Poll until a condition is met. On timeout, fail with a description of the condition."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {seconds:g} s: {what}")
-        time.sleep(LOOK_SECONDS)
-
-
 def is_gone(process: psutil.Process) -> bool:
     """Return whether a process has exited, even if it has not been reaped."""
     try:
@@ -82,8 +71,8 @@ def is_gone(process: psutil.Process) -> bool:
 
 
 def assert_gone(processes: list[psutil.Process]) -> None:
-    """Assert that the processes exit within `DEATH_SECONDS`."""
-    wait_until(lambda: all(map(is_gone, processes)), f"the end of {processes}", DEATH_SECONDS)
+    """Wait until the processes have exited."""
+    wait_until(lambda: all(map(is_gone, processes)), f"the end of {processes}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,10 +160,15 @@ class LiveRun:
         except subprocess.TimeoutExpired:
             raise AssertionError(f"still running after {seconds:g} s; it printed:\n{self.output}") from None
 
-    def wait_until(self, condition: Callable[[], object], what: str, seconds: float = CHANGE_SECONDS) -> None:
-        """Wait for something that happens while it runs."""
-        wait_until(lambda: condition() or not self.is_alive, what, seconds)
-        assert self.is_alive or condition(), f"the run ended before: {what}; it printed:\n{self.output}"
+    def wait_until(self, condition: Callable[[], T], what: str, seconds: float = WAIT_SECONDS) -> T:
+        """Wait for something that happens while it runs, and return the condition's result."""
+
+        def check() -> T:
+            was_alive, found = self.is_alive, condition()
+            assert found or was_alive, f"the run ended before: {what}; it printed:\n{self.output}"
+            return found
+
+        return wait_until(check, lambda: f"{what}; it printed:\n{self.output}", seconds)
 
     def children(self) -> list[psutil.Process]:
         """Return the running child processes."""

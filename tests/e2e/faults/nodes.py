@@ -6,7 +6,8 @@ import subprocess
 from dataclasses import dataclass
 from typing import Any, Final
 
-from tests.support.kubectl import Kubectl, command, wait_until
+from tests.support.kubectl import Kubectl, command
+from tests.support.waiting import wait_until
 
 NODE_SECONDS: Final = 180.0
 """Timeout for a node to become ready or not ready."""

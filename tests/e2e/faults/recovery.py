@@ -17,7 +17,7 @@ from tests.e2e.faults.nodes import Nodes
 from tests.e2e.faults.run import Run, running
 from tests.faults.recovery import Goals, measure_and_report
 from tests.support.kubectl import Kubectl, committed
-from tests.support.runs import wait_until
+from tests.support.waiting import wait_until
 
 WHERE: Final = "on a kind cluster, "
 AGGREGATORS: Final = {

@@ -16,7 +16,8 @@ from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, RoundRecord
 from tests.e2e.faults.logs import JobLogs
 from tests.e2e.jobs import digits, is_complete, job_selector
 from tests.faults.evidence import Evidence, StatusSeen
-from tests.support.kubectl import RESOURCE, Document, Kubectl, committed, condition, wait_until
+from tests.support.kubectl import RESOURCE, Document, Kubectl, committed, condition
+from tests.support.waiting import wait_until
 
 END_SECONDS: Final = 420.0
 """Timeout of a job with a fault. Detecting a lost node takes almost a minute."""
@@ -59,7 +60,7 @@ class Run:
     def until_complete(self) -> None:
         """Wait until the job is Complete, its clients are gone, and its model is served."""
         self.kubectl.wait_for_job(self.name, is_complete, "Complete", END_SECONDS)
-        wait_until(lambda: len(self.pods()) == 1, "the release of the clients", 60)
+        wait_until(lambda: len(self.pods()) == 1, "the release of the clients")
         # a restarted kubelet briefly reports every pod as not ready, even if its job has finished
         self.kubectl.wait_for_job(self.name, _is_served, "its model's aggregator", 60)
 
@@ -127,7 +128,7 @@ class Run:
             return [f"{kind}/{name}" for kind in KINDS for name in self.kubectl.names(kind, job_selector(self.name))]
 
         try:
-            wait_until(lambda: not there(), "the end of everything", 60)
+            wait_until(lambda: not there(), "the end of everything")
         except AssertionError:
             return there()
         return []

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from tests.e2e.faults.run import CLIENTS, ROUNDS, running
-from tests.support.kubectl import wait_until
+from tests.support.waiting import wait_until
 
 SEEDS = range(3)
 """Number of kills per program, each in a separate run."""
@@ -36,7 +36,6 @@ def test_the_operator_is_killed(kubectl, installation, nodes, judge, seed):
     wait_until(
         lambda: installation.kubectl.get("pod", name)["status"]["containerStatuses"][0]["restartCount"] > before,
         "the restart of the operator",
-        60,
     )
 
 
@@ -47,7 +46,7 @@ def test_the_aggregator_is_killed(kubectl, nodes, judge, seed):
         run.until_committed(moment("aggregator", seed).randrange(ROUNDS - 1))
         (pod,) = run.pods("aggregator")
         nodes.kill(pod, "fedjob-aggregator")
-        wait_until(lambda: was_restarted(kubectl, pod["metadata"]["name"]), "the aggregator's restart", 60)
+        wait_until(lambda: was_restarted(kubectl, pod["metadata"]["name"]), "the aggregator's restart")
         judge("aggregator killed", run)
 
 

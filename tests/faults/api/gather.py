@@ -14,7 +14,8 @@ from fedjob_protocol.aggregator_api import ROUND_LOG_NAME
 from tests.faults.api.run import NAME, Run
 from tests.faults.evidence import Evidence, interrupted, lines_of, logged_rounds, printed_weights
 from tests.support.cluster.access import Document
-from tests.support.cluster.cluster import OWNED, eventually
+from tests.support.cluster.cluster import OWNED
+from tests.support.waiting import wait_until
 
 GONE_SECONDS: Final = 30.0
 """Timeout for the garbage collection of a deleted job's objects."""
@@ -59,7 +60,7 @@ def volume_of(run: Run) -> Path:
 
 def _leftovers(run: Run) -> list[str]:
     with suppress(AssertionError):
-        eventually(lambda: not _owned(run), "the end of what belongs to the job", GONE_SECONDS)
+        wait_until(lambda: not _owned(run), "the end of what belongs to the job", GONE_SECONDS)
     return _owned(run)
 
 

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any, Final, Literal
 
 from tests.faults.api.stage import Stage
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import Document, a_steered_job, has_trained
 from tests.support.cluster.operators import OperatorProcess, Operators
 from tests.support.cluster.proxy import CALL, Call, Proxy
+from tests.support.waiting import wait_until
 
 END_SECONDS: Final = 120.0
 """Timeout of a job, generous because the machine may be busy and some faults stall the run."""
@@ -207,7 +207,7 @@ class Run:
 
     def until_training(self, round_number: int) -> None:
         """Wait until a client is training in a round."""
-        eventually(lambda: has_trained(self.folder, round_number), f"training in round {round_number}")
+        wait_until(lambda: has_trained(self.folder, round_number), f"training in round {round_number}")
 
     def _remaining(self) -> list[Document]:
         """Return the job's pods, except failed ones, which are kept for their logs."""
@@ -220,8 +220,8 @@ class Run:
     def settle(self) -> Document:
         """Wait until the job is over, its clients are gone, and nothing more is written; return the resource."""
         self.cluster.until_phase(self.namespace, NAME, "Complete", "Failed", seconds=END_SECONDS)
-        eventually(lambda: len(self._remaining()) <= 1, "the release of the clients", END_SECONDS)
-        eventually(self._is_quiet, "the end of all writes", END_SECONDS)
+        wait_until(lambda: len(self._remaining()) <= 1, "the release of the clients", END_SECONDS)
+        wait_until(self._is_quiet, "the end of all writes", END_SECONDS)
         return self.cluster.job(self.namespace, NAME)
 
     def _is_quiet(self) -> bool:

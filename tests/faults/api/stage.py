@@ -14,8 +14,9 @@ import aiohttp
 from tests.faults.evidence import StatusSeen
 from tests.support.cluster.access import Document, path
 from tests.support.cluster.apiserver import ApiServer
-from tests.support.cluster.cluster import Cluster, eventually
+from tests.support.cluster.cluster import Cluster
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 BUFFER_BYTES = 1 << 22
 MAX_WORKERS = 64
@@ -42,7 +43,7 @@ class Recorder:
             namespace: A namespace with one job.
             until: The ``resourceVersion`` that must have been seen.
         """
-        eventually(lambda: self._versions.get(namespace, 0) >= int(until), f"version {until} on the recorder's watch")
+        wait_until(lambda: self._versions.get(namespace, 0) >= int(until), f"version {until} on the recorder's watch")
         return tuple(self._histories[namespace])
 
     async def _begin(self) -> "asyncio.Task[None]":

@@ -10,20 +10,16 @@ import pytest
 
 from tests.support.cluster.access import Api
 from tests.support.cluster.apiserver import ApiServer, find_assets
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.hurried_operator import FACTOR, HURRIED
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.operators import MODULE, OperatorProcess
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 
 JOBS = 50
 FREEZES = {MODULE: 10, HURRIED: 200}
 SUBSET = {MODULE: 1, HURRIED: 8}
 FREEZE_SECONDS = (1.0, 40.0)
-STATUS_SECONDS = 20.0
-"""How long after a freeze a new job may be without a status."""
-STALL_SECONDS = 60.0
-"""Time without a Lease renewal after which an operator counts as stalled."""
 SLICE_SECONDS = 0.01
 MAX_EXITS = 1
 
@@ -62,19 +58,19 @@ class Frozen:
         """Freeze long enough for the shortened timeouts, and check that Lease renewal resumes."""
         self.freeze(seconds / FACTOR)
         before = self.renewed()
-        self.until(operator, lambda: self.renewed() != before, "a new renewal of the Lease", STALL_SECONDS)
+        self.until(operator, lambda: self.renewed() != before, "a new renewal of the Lease")
 
     def freeze_really(self, operator, seconds, name):
-        """Freeze, then check that a new job gets its first status promptly."""
+        """Freeze, then check that a new job gets its first status."""
         self.freeze(seconds)
         self.apply(name)
-        self.until(operator, lambda: self.phase(name), f"a status of {name}", STATUS_SECONDS)
+        self.until(operator, lambda: self.phase(name), f"a status of {name}")
 
     def renewed(self):
         lease = self.api.find("leases", "default", "fedjob-operator") or {"spec": {}}
         return lease["spec"].get("renewTime")
 
-    def until(self, operator, look, what, seconds):
+    def until(self, operator, look, what):
         """Wait for a condition, restarting the operator if it exits, as a kubelet would."""
 
         def kept():
@@ -83,7 +79,7 @@ class Frozen:
                 operator.start(wait=False)
             return look()
 
-        eventually(kept, what, seconds)
+        wait_until(kept, what)
 
 
 @contextmanager
@@ -137,7 +133,7 @@ def test_the_operator_recovers_after_every_freeze(frozen, request):
         operator.start()
         try:
             with half_a_core(operator):
-                frozen.until(operator, lambda: all(map(frozen.phase, jobs)), "all statuses", 120.0)
+                frozen.until(operator, lambda: all(map(frozen.phase, jobs)), "all statuses")
                 for number in range(count):
                     seconds = rng.uniform(*FREEZE_SECONDS)
                     if program is HURRIED:

@@ -7,12 +7,9 @@ import pytest
 
 from tests.faults.api.campaign import Case, moments
 from tests.faults.api.run import ALL, SOME
-from tests.support.cluster.cluster import eventually
 from tests.support.cluster.jobs import hold, release
 from tests.support.cluster.proxy import CALL
-
-TAKEN_SECONDS = 60.0
-"""Deadline for an operator to take a job over from one that is silent; a Lease expires after 15 s."""
+from tests.support.waiting import wait_until
 
 
 def patches(proxy, *, since=0.0):
@@ -85,7 +82,7 @@ def pause_at(moment):
             run.operator.process.suspend()
             run.happened.append("the operator stood still, and woke up when another had taken over")
             second = run.start_operator(beside=run.operator)
-            eventually(lambda: patches(run.proxies[1]), f"a status of {second}", TAKEN_SECONDS)
+            wait_until(lambda: patches(run.proxies[1]), f"a status of {second}")
             woken = time.monotonic()
             run.operator.process.resume()
             run.at_end(lambda: no_effect(run, woken))

@@ -18,6 +18,7 @@ from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import CallError
 from tests.integration.operator.http_api import kubeconfig
 from tests.support.builders import callee
+from tests.support.waiting import WAIT_SECONDS
 
 LIMIT = 0.2
 """Seconds that a request may take in these tests."""
@@ -76,7 +77,7 @@ async def test_a_cancel_at_the_time_limit_is_not_lost(requests_to, cancelled_aft
         await asked.wait()
         asyncio.get_running_loop().call_later(cancelled_after, task.cancel)
         time.sleep(2 * LIMIT)  # noqa: ASYNC251 - holds the loop up, so that both are due in its next turn
-        done, _ = await asyncio.wait({task}, timeout=10 * LIMIT)
+        done, _ = await asyncio.wait({task}, timeout=WAIT_SECONDS)
         while not task.done():
             task.cancel()
             await asyncio.wait({task}, timeout=LIMIT / 3)

@@ -3,7 +3,6 @@
 import asyncio
 import gc
 import json
-import time
 import weakref
 from contextlib import asynccontextmanager, suppress
 
@@ -15,6 +14,8 @@ from fedjob_operator.adapters.kube.client import KubeClient, LoginError, log_in
 from fedjob_operator.adapters.kube.documents import JOBS, LEASES, PODS, SERVICES, ApiRefusedError, ApiUnavailableError
 from fedjob_operator.adapters.metrics import REQUESTS
 from tests.integration.operator.http_api import HttpApi, kubeconfig, serving
+from tests.support import virtual_time
+from tests.support.waiting import WAIT_SECONDS
 
 POD = "/api/v1/namespaces/lab/pods/p"
 FINE = (200, {"metadata": {"name": "p"}}, {})
@@ -45,7 +46,36 @@ async def connected(tmp_path, **options):
 def _fast(monkeypatch):
     monkeypatch.setattr(clients, "FIRST_PAUSE_SECONDS", 0.01)
     monkeypatch.setattr(clients, "MAX_PAUSE_SECONDS", 0.02)
+    for limit in ("DEADLINE_SECONDS", "TRY_SECONDS", "CONNECT_SECONDS"):
+        monkeypatch.setattr(clients, limit, WAIT_SECONDS)
+
+
+@pytest.fixture
+def simulate(tmp_path, monkeypatch):
+    """Get pods in virtual time, with a deadline of 2 s; return the results, and the name and time of each request.
+
+    Each response takes 0.1 s, and the last one is repeated.
+    """
     monkeypatch.setattr(clients, "DEADLINE_SECONDS", 2.0)
+
+    async def scenario(names, *responses, **options):
+        sent = []
+
+        async def send(_client, _verb, url, _body):
+            code, body, headers = responses[min(len(sent), len(responses) - 1)]
+            sent.append((url.rpartition("/")[2], round(asyncio.get_running_loop().time(), 3)))
+            return await asyncio.sleep(0.1, (code, headers, body))
+
+        monkeypatch.setattr(KubeClient, "_send", send)
+        client = KubeClient(login, **options)
+        try:
+            return await asyncio.gather(*(client.get(PODS, "lab", name) for name in names)), sent
+        finally:
+            await client.close()
+
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        login = runner.run(log_in(kubeconfig(tmp_path, "http://127.0.0.1:1"), None))
+    return lambda *arguments, **options: virtual_time.run(scenario(*arguments, **options))
 
 
 async def test_an_object_is_read_with_our_token(tmp_path):
@@ -151,20 +181,21 @@ async def test_transient_errors_are_retried(tmp_path, code):
         assert counted() == {("get", str(code)): 2, ("get", "200"): 1}
 
 
-async def test_retry_after_is_honoured(tmp_path):
-    async with connected(tmp_path) as (api, client):
-        api.answer("GET", POD, (429, {}, {"Retry-After": "1"}), FINE)
-        began = time.monotonic()
-        await client.get(PODS, "lab", "p")
-        assert time.monotonic() - began >= 1
+def test_retry_after_is_honoured(simulate):
+    assert simulate(["p"], (429, {}, {"Retry-After": "1"}), FINE) == ([FINE[1]], [("p", 0), ("p", 1.1)])
 
 
-async def test_an_unanswered_request_eventually_fails(tmp_path):
+async def test_a_retry_after_beyond_the_deadline_ends_the_request(tmp_path, monkeypatch):
+    monkeypatch.setattr(clients, "DEADLINE_SECONDS", 60.0)
     async with connected(tmp_path) as (api, client):
-        api.answer("GET", POD, status(503, message="the server is shutting down"))
-        with pytest.raises(ApiUnavailableError, match=f"GET {POD}: the server is shutting down"):
+        api.answer("GET", POD, (429, {}, {"Retry-After": "60"}), FINE)
+        with pytest.raises(ApiUnavailableError, match="status 429"):
             await client.get(PODS, "lab", "p")
-        assert len(api.requests) > 3
+
+
+def test_an_unanswered_request_eventually_fails(simulate):
+    with pytest.raises(ApiUnavailableError, match=f"GET {POD}: the server is shutting down"):
+        simulate(["p"], *[status(503)] * 3, status(503, message="the server is shutting down"))
 
 
 @pytest.mark.parametrize("seconds", [0.05, 10], ids=["cancelled", "given up"])
@@ -197,7 +228,7 @@ async def test_a_hanging_server_times_out(tmp_path, monkeypatch):
     monkeypatch.setattr(clients, "DEADLINE_SECONDS", 0.2)
 
     async def hang(_):
-        await asyncio.sleep(30)
+        await asyncio.Event().wait()
 
     async with connected(tmp_path) as (api, client):
         api.answer("GET", POD, hang)
@@ -206,7 +237,8 @@ async def test_a_hanging_server_times_out(tmp_path, monkeypatch):
 
 
 async def test_a_refused_connection_counts_as_no_response(tmp_path, monkeypatch):
-    monkeypatch.setattr(clients, "DEADLINE_SECONDS", 0.2)
+    for pause in ("FIRST_PAUSE_SECONDS", "MAX_PAUSE_SECONDS"):  # no second try fits before the deadline
+        monkeypatch.setattr(clients, pause, 2 * clients.DEADLINE_SECONDS)
     login = await log_in(kubeconfig(tmp_path, "http://127.0.0.1:1"), None)
     client = KubeClient(login)
     with pytest.raises(ApiUnavailableError, match="Cannot connect"):
@@ -274,40 +306,19 @@ async def test_a_token_that_is_never_accepted_is_reported(tmp_path):
         assert len(api.requests) == 2
 
 
-async def test_concurrent_requests_are_limited(tmp_path):
-    under_way, most = 0, 0
-
-    async def slow(_):
-        nonlocal under_way, most
-        under_way += 1
-        most = max(most, under_way)
-        await asyncio.sleep(0.02)
-        under_way -= 1
-        return web.json_response({})
-
-    async with connected(tmp_path, at_once=3) as (api, client):
-        api.answer("GET", POD, slow)
-        await asyncio.gather(*(client.get(PODS, "lab", "p") for _ in range(12)))
-        assert most == 3
+def test_concurrent_requests_are_limited(simulate):
+    _, sent = simulate(["p"] * 7, FINE, at_once=3)
+    assert [at for _, at in sent] == [0, 0, 0, 0.1, 0.1, 0.1, 0.2]
 
 
-async def test_waiting_for_other_requests_does_not_count_towards_the_time_limit(tmp_path):
-    async def slow(_):
-        await asyncio.sleep(clients.DEADLINE_SECONDS / 20)
-        return web.json_response(FINE[1])
-
-    async with connected(tmp_path, at_once=1) as (api, client):
-        api.answer("GET", POD, slow)
-        answers = await asyncio.gather(*(client.get(PODS, "lab", "p") for _ in range(25)), return_exceptions=True)
-        assert answers == [FINE[1]] * 25
-        assert len(api.requests) == 25
+def test_waiting_for_other_requests_does_not_count_towards_the_time_limit(simulate):
+    answers, sent = simulate(["p"] * 25, FINE, at_once=1)
+    assert (answers, len(sent)) == ([FINE[1]] * 25, 25)
 
 
-async def test_a_request_lets_others_pass_while_it_pauses(tmp_path):
-    async with connected(tmp_path, at_once=1) as (api, client):
-        api.answer("GET", POD, (429, {}, {"Retry-After": "1"}), FINE)
-        await asyncio.gather(client.get(PODS, "lab", "p"), client.get(PODS, "lab", "other"))
-        assert [path.rpartition("/")[2] for _, path, *_ in api.requests] == ["p", "other", "p"]
+def test_a_request_lets_others_pass_while_it_pauses(simulate):
+    _, sent = simulate(["p", "other"], (429, {}, {"Retry-After": "1"}), FINE, at_once=1)
+    assert sent == [("p", 0), ("other", 0.1), ("p", 1.1)]
 
 
 async def test_hanging_requests_do_not_block_other_namespaces_kinds_or_verbs(tmp_path):

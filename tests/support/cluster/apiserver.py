@@ -15,7 +15,6 @@ it. Calls in plain JSON for other identities are in `tests.support.cluster.acces
 import os
 import secrets
 import subprocess
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -28,6 +27,7 @@ import urllib3
 from tests.support.cluster.access import JSON, Access, Answer, Api
 from tests.support.cluster.daemons import Daemon
 from tests.support.tcp_ports import free_ports
+from tests.support.waiting import wait_until
 
 ASSETS_VARIABLE: Final = "KUBEBUILDER_ASSETS"
 REQUIRE_VARIABLE: Final = "FEDJOB_REQUIRE_CLUSTER"
@@ -42,8 +42,6 @@ pods of a Deployment."""
 
 _START_TRIES: Final = 3
 """A free port may be taken before it is used; then others are tried."""
-_READY_SECONDS: Final = 60.0
-_LOOK_SECONDS: Final = 0.05
 
 
 def find_assets() -> Path:
@@ -180,19 +178,19 @@ class ApiServer:
         self.programs[name] = Daemon.start([self.assets / name, *flags], self.folder / f"{name}.log")
 
     def _wait_until_ready(self) -> None:
-        deadline = time.monotonic() + _READY_SECONDS
-        while True:
+        def is_ready() -> bool:
             for name, program in self.programs.items():
                 if not program.is_running:
                     raise StartError(f"{name} ended by itself:\n{program.tail()}")
             try:
-                if self.ca.exists() and self.request("GET", "/readyz").status == 200:
-                    return
+                return self.ca.exists() and self.request("GET", "/readyz").status == 200
             except (OSError, urllib3.exceptions.HTTPError):
-                pass  # it does not listen yet
-            if time.monotonic() > deadline:
-                raise StartError(f"not ready after {_READY_SECONDS:g} s:\n{self.logs()}")
-            time.sleep(_LOOK_SECONDS)
+                return False  # it does not listen yet
+
+        try:
+            wait_until(is_ready, lambda: f"a ready API server:\n{self.logs()}", pause=0.05)
+        except AssertionError as error:
+            raise StartError(str(error)) from None
 
     def stop(self) -> None:
         """Stop all programs, the last one first."""
@@ -248,11 +246,10 @@ class ApiServer:
 
     def _until_kubectl(self, *arguments: str) -> None:
         """Run kubectl repeatedly until it succeeds."""
-        deadline = time.monotonic() + _READY_SECONDS
-        while (done := self.kubectl(*arguments)).returncode:
-            if time.monotonic() > deadline:
-                raise StartError(f"kubectl {' '.join(arguments)} fails after {_READY_SECONDS:g} s: {done.stderr}")
-            time.sleep(_LOOK_SECONDS)
+        wait_until(
+            lambda: self.kubectl(*arguments).returncode == 0,
+            lambda: f"kubectl {' '.join(arguments)}: {self.kubectl(*arguments).stderr}",
+        )
 
     def create_namespace(self, name: str, labels: Mapping[str, str] | None = None) -> None:
         """Create a namespace."""

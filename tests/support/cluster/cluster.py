@@ -1,7 +1,6 @@
 """An API server with a fake node, and common helpers for operator tests."""
 
 import json
-import time
 from base64 import b64decode
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -16,26 +15,16 @@ from tests.support.cluster.programs import forked, start
 from tests.support.cluster.proxy import Proxy
 from tests.support.faults.forks import Forks
 from tests.support.kubectl import committed, condition
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 T = TypeVar("T")
 
 Document = dict[str, Any]
 
-CHANGE_SECONDS = 120.0
-"""Timeout for an imminent event, generous because the machine may be busy."""
-LOOK_SECONDS = 0.05
 OWNED = ("pods", "services", "secrets", "networkpolicies")
 """Kinds that are deleted with their job."""
-
-
-def eventually(look: Callable[[], T], what: str, seconds: float = CHANGE_SECONDS) -> T:
-    """Poll until the result is truthy, and return it."""
-    deadline = time.monotonic() + seconds
-    while not (found := look()):
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {seconds:g} s: {what}")
-        time.sleep(LOOK_SECONDS)
-    return found
+eventually = wait_until
+"""The name under which the benchmarks import it."""
 
 
 class Cluster:
@@ -109,25 +98,25 @@ class Cluster:
         return committed(self.status(namespace, name))
 
     def until(
-        self, namespace: str, name: str, look: Callable[[Document], T], what: str, seconds: float = CHANGE_SECONDS
+        self, namespace: str, name: str, look: Callable[[Document], T], what: str, seconds: float = WAIT_SECONDS
     ) -> T:
         """Poll a job's status until the result is truthy, and return it."""
         try:
-            return eventually(lambda: look(self.status(namespace, name)), f"{what} of {name}", seconds)
+            return wait_until(lambda: look(self.status(namespace, name)), f"{what} of {name}", seconds)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.describe(namespace, name)}") from None
 
-    def until_committed(self, namespace: str, name: str, round_number: int, seconds: float = CHANGE_SECONDS) -> None:
+    def until_committed(self, namespace: str, name: str, round_number: int, seconds: float = WAIT_SECONDS) -> None:
         """Wait for the commit of a round."""
         what = f"commit of round {round_number}"
         self.until(namespace, name, lambda status: committed(status) >= round_number, what, seconds)
 
-    def until_phase(self, namespace: str, name: str, *phases: str, seconds: float = CHANGE_SECONDS) -> Document:
+    def until_phase(self, namespace: str, name: str, *phases: str, seconds: float = WAIT_SECONDS) -> Document:
         """Wait for a phase; return the status then."""
         what = f"phase {' or '.join(phases)}"
         return self.until(namespace, name, lambda status: status.get("phase") in phases and status, what, seconds)
 
-    def until_reason(self, namespace: str, name: str, reason: str, seconds: float = CHANGE_SECONDS) -> Document:
+    def until_reason(self, namespace: str, name: str, reason: str, seconds: float = WAIT_SECONDS) -> Document:
         """Wait for a reason, of the phase or of a condition; return the condition, or the status."""
 
         def look(status: Document) -> Document | None:
@@ -153,7 +142,7 @@ class Cluster:
         """Delete the jobs of all namespaces, and wait until they are gone."""
         for job in self.api.list("federatedjobs"):
             self.delete(job["metadata"]["namespace"], job["metadata"]["name"])
-        eventually(lambda: not self.api.list("federatedjobs"), "the end of all jobs")
+        wait_until(lambda: not self.api.list("federatedjobs"), "the end of all jobs")
 
     def describe(self, namespace: str, name: str) -> str:
         """Describe a job for a failure message."""

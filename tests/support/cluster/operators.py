@@ -15,14 +15,14 @@ import psutil
 import yaml
 
 from tests.support.cluster.access import Access
-from tests.support.cluster.cluster import Cluster, eventually
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.daemons import Daemon
 from tests.support.cluster.proxy import Proxy
 from tests.support.faults.forks import Forks
 from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_ports
+from tests.support.waiting import wait_until
 
-READY_SECONDS = 60.0
 LOG_CHARACTERS = 8000
 CALL_SECONDS = 10.0
 MODULE = ("-P", "-m", "fedjob_operator")
@@ -129,7 +129,7 @@ class OperatorProcess:
             return self.probe("/readyz")[0] == 200
 
         try:
-            eventually(look, "readiness of the operator", READY_SECONDS)
+            wait_until(look, "readiness of the operator")
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.log()}") from None
 

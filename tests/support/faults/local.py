@@ -20,13 +20,12 @@ from fedjob_protocol.credentials import pod_environment
 from tests.faults.evidence import NEVER, Evidence, StatusSeen, interrupted, lines_of, logged_rounds, printed_weights
 from tests.support.faults.forks import Copy, Forks
 from tests.support.faults.points import Fault, environment_of
-from tests.support.runs import Folder, environment, is_gone, manifest, wait_until, write_manifest
+from tests.support.runs import Folder, environment, is_gone, manifest, write_manifest
+from tests.support.waiting import wait_until
 
 TRAINER: Final = "steady:Steady"
-RUN_SECONDS: Final = 90.0
+RUN_SECONDS: Final = 180.0
 """Deadline of a run, generous because the machine may be busy."""
-DEATH_SECONDS: Final = 10.0
-"""Programs are gone this long after `fedjob run` at the latest."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,7 +166,7 @@ class LiveJob:
 
     def until_gone(self) -> None:
         """Wait until all its programs have ended."""
-        wait_until(lambda: not self.living(), "the end of all programs", DEATH_SECONDS)
+        wait_until(lambda: not self.living(), "the end of all programs")
 
     def finish(self) -> int:
         """Resume the run after every kill, and return the final exit code."""

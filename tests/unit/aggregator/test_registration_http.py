@@ -9,6 +9,7 @@ from fedjob_aggregator.command import _groups
 from fedjob_aggregator.registrations import REGISTERED_FILE, open_group
 from fedjob_protocol.credentials import credential, member_holder
 from fedjob_protocol.registration import MAX_REQUEST_CHARACTERS
+from tests.support.waiting import async_wait_until
 from tests.unit.aggregator.harness import KEY, SECRETS, running
 
 URL = "http://client:8001"
@@ -32,6 +33,13 @@ async def poll(api, boot="boot-1", *, received=(), wait=0, token=None, is_leavin
     headers = {"Fedjob-Token": token} if token else {}
     body = {"bootId": boot, "received": list(received), "isLeaving": is_leaving}
     return (await api.call("PUT", f"/v1/clients?wait={wait}", json=body, headers=headers))[:2]
+
+
+async def waiting_poll(api):
+    """Start a long poll, and return its task once the server holds it."""
+    task = asyncio.create_task(poll(api, wait=20))
+    await async_wait_until(lambda: api.service.registrations.relay._polls, "the poll's arrival")
+    return task
 
 
 async def test_a_poll_returns_the_round_and_the_number_of_connected_clients(api):
@@ -63,7 +71,8 @@ async def test_a_request_waits_for_the_members_poll_and_for_its_answer(api):
 async def test_the_newest_poll_gets_the_request(api):
     """The connection of the first may be broken, without either side knowing."""
     await register(api)
-    first, second = (asyncio.create_task(poll(api, wait=20)) for _ in range(2))
+    first = await waiting_poll(api)
+    second = asyncio.create_task(poll(api, wait=20))
     assert (await first)[1]["requests"] == []
     asking = asyncio.create_task(api.call("GET", "/v1/members/0/v1/info"))
     assert [request["path"] for request in (await second)[1]["requests"]] == ["/v1/info"]
@@ -72,12 +81,14 @@ async def test_the_newest_poll_gets_the_request(api):
 
 async def test_a_cancelled_request_is_not_forwarded(api):
     await register(api)
-    with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0.2):
-            await api.call("GET", "/v1/members/0/v1/info")
-    async with asyncio.timeout(10):
-        while (await poll(api))[1]["requests"]:  # noqa: ASYNC110 - the server notices it a little later
-            await asyncio.sleep(0.01)
+    asking = asyncio.create_task(api.call("GET", "/v1/members/0/v1/info"))
+    assert (await poll(api, wait=20))[1]["requests"]
+    asking.cancel()
+
+    async def is_withdrawn():
+        return not (await poll(api))[1]["requests"]
+
+    await async_wait_until(is_withdrawn, "the server notices the cancellation")
 
 
 async def test_an_absent_member_cannot_be_called(api, monkeypatch):
@@ -98,8 +109,7 @@ async def test_a_request_that_no_member_takes_is_refused(api):
 
 async def test_a_leaving_member_is_absent_at_once_even_if_its_last_poll_ends_later(api):
     await register(api)
-    last = asyncio.create_task(poll(api, wait=1))
-    await asyncio.sleep(0.2)
+    last = await waiting_poll(api)
     assert (await poll(api, is_leaving=True))[0] == 200
     assert (await last)[0] == 200
     assert [client["state"] for client in (await api.get("/clients"))["clients"]] == ["lost"]

@@ -13,6 +13,7 @@ from fedjob_aggregator.http.status_page import MAX_ENTRIES, plain_mean
 from fedjob_aggregator.storage.checkpoints import RoundLogFile
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.routes import MAX_JSON_BODY_BYTES
+from tests.support.waiting import async_wait_until
 from tests.unit.aggregator.harness import running
 
 NUMBERS = st.floats(allow_nan=False, allow_infinity=False)
@@ -120,8 +121,11 @@ async def test_the_page_shows_rounds_and_escapes_text_from_peers(server):
 
 async def logged(api, number):
     """Wait until the record of a committed round is in the log."""
-    while (await api.wait(number))["state"] != "Evaluated":
-        pass
+
+    async def is_logged():
+        return (await api.wait(number))["state"] == "Evaluated"
+
+    await async_wait_until(is_logged, f"the record of round {number}")
 
 
 async def test_no_round_is_missing_from_the_page_while_it_is_appended_to_the_log(server, monkeypatch):

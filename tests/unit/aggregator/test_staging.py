@@ -32,6 +32,7 @@ from fedjob_aggregator.uploads import (
 )
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.tensors import encode, read_header
+from tests.support.waiting import WAIT_SECONDS, async_wait_until
 from tests.unit.aggregator.harness import full
 
 MIB = 1 << 20
@@ -192,7 +193,7 @@ async def receive(sink, verifier, body):
             space[:count] = body[position : position + count]
             reception.advance(count)
             position += count
-        await asyncio.wait_for(reception.room(), 10)
+        await asyncio.wait_for(reception.room(), WAIT_SECONDS)
     return reception
 
 
@@ -221,13 +222,12 @@ async def test_fast_senders_share_a_worker_in_turns_of_several_blocks(tmp_path):
             self.sink.advance(len(self.sink.space()))
 
     with ThreadPoolExecutor(1) as worker:
-        worker.submit(both_wait.wait, 10)
+        worker.submit(both_wait.wait, WAIT_SECONDS)
         receptions = [Reception(sink, Refilling(sink), worker) for sink in (first, second)]
         for reception in receptions:
             reception.advance(DISK_BLOCK_BYTES)
         both_wait.set()
-        while len(order) < 4 * BLOCKS_PER_TURN:  # noqa: ASYNC110 - nothing announces it
-            await asyncio.sleep(0.01)
+        await async_wait_until(lambda: len(order) >= 4 * BLOCKS_PER_TURN, "all blocks")
     first.close()
     second.close()
     assert order == 2 * ([first] * BLOCKS_PER_TURN + [second] * BLOCKS_PER_TURN)
@@ -257,7 +257,7 @@ async def test_a_discarded_upload_frees_its_memory_without_the_garbage_collector
     memory = weakref.ref(sink.space().obj)
     with ThreadPoolExecutor(1) as worker:
         if cause == "busy worker":
-            worker.submit(is_free.wait, 10)
+            worker.submit(is_free.wait, WAIT_SECONDS)
         reception = Reception(sink, Verifier(InitialCheck(), 8 * MIB) if cause == "bad content" else Recorder(), worker)
         reception.advance(2 * DISK_BLOCK_BYTES)
         if cause != "busy worker":
@@ -276,7 +276,7 @@ def gate(monkeypatch):
     """Hold the only worker at its first block until ``gate.open`` is set."""
     gate = SimpleNamespace(reached=threading.Event(), open=threading.Event())
     monkeypatch.setattr("os.cpu_count", lambda: 1)
-    monkeypatch.setattr("fedjob_aggregator.uploads.Verifier.feed", lambda *_: (gate.reached.set(), gate.open.wait(30)))
+    monkeypatch.setattr("fedjob_aggregator.uploads.Verifier.feed", lambda *_: (gate.reached.set(), gate.open.wait()))
     yield gate
     gate.open.set()
 
@@ -301,34 +301,32 @@ def has_memory(area):
 
 async def test_a_broken_upload_that_is_also_interrupted_frees_its_memory_after_the_worker(tmp_path, gate):
     area = StagingArea(tmp_path, 8 * MIB)
-    receiver = UploadReceiver(area, None, max_uploads=1, idle_seconds=30)
+    receiver = UploadReceiver(area, None, max_uploads=1, idle_seconds=3600)
 
     async def breaks(reception, _length):
         reception.advance(MEMORY_BLOCK_BYTES)
-        await asyncio.to_thread(gate.reached.wait, 30)
+        await asyncio.to_thread(gate.reached.wait, WAIT_SECONDS)
         asyncio.get_running_loop().call_soon(receiver.stop_all, Refusal(ErrorCode.ROUND_CLOSED, "closed"))
         raise Refusal(ErrorCode.TRUNCATED, "ended")
 
     await asyncio.create_task(refusal_of(receiver, 0, breaks))
     assert not has_memory(area)
     gate.open.set()
-    async with asyncio.timeout(10):
-        while not has_memory(area):  # noqa: ASYNC110 - nothing announces it
-            await asyncio.sleep(0.01)
+    await async_wait_until(lambda: has_memory(area), "free memory")
 
 
 async def test_an_upload_that_waits_for_a_worker_is_dropped_at_once(tmp_path, gate, caplog):
     area = StagingArea(tmp_path, 16 * MIB)
-    receiver = UploadReceiver(area, None, max_uploads=2, idle_seconds=30)
+    receiver = UploadReceiver(area, None, max_uploads=2, idle_seconds=3600)
 
     async def stalls(reception, _length):
         reception.advance(MEMORY_BLOCK_BYTES)
         await asyncio.Event().wait()
 
     uploads = asyncio.gather(*[refusal_of(receiver, client, stalls) for client in range(2)])
-    await asyncio.to_thread(gate.reached.wait, 30)
+    await asyncio.to_thread(gate.reached.wait, WAIT_SECONDS)
     receiver.stop_all(Refusal(ErrorCode.UNAVAILABLE, "stopping"))
-    assert await asyncio.wait_for(uploads, 10) == ["stopping"] * 2
+    assert await asyncio.wait_for(uploads, WAIT_SECONDS) == ["stopping"] * 2
     assert has_memory(area)
     assert not caplog.records
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from fedjob_aggregator.http import server
 from fedjob_aggregator.http.server import Encrypted
 from tests.support.certificates import make_certificate
+from tests.support.waiting import WAIT_SECONDS, async_wait_until
 
 
 async def test_a_new_certificate_is_used_without_a_restart_and_a_wrong_one_is_not(tmp_path, monkeypatch, caplog):
@@ -22,12 +23,10 @@ async def test_a_new_certificate_is_used_without_a_restart_and_a_wrong_one_is_no
         context = encrypted.context()
 
         async def shown() -> str:
-            return await asyncio.to_thread(ssl.get_server_certificate, listening.getsockname(), timeout=5)
+            return await asyncio.to_thread(ssl.get_server_certificate, listening.getsockname(), timeout=WAIT_SECONDS)
 
         async def wait_for(name: str) -> None:
-            async with asyncio.timeout(10):
-                while name not in caplog.text:  # noqa: ASYNC110 - the log has no event
-                    await asyncio.sleep(0.01)
+            await async_wait_until(lambda: name in caplog.text, f"{name!r} in the log")
             caplog.clear()
 
         caplog.set_level("INFO")

@@ -3,7 +3,6 @@
 import asyncio
 import http.client
 import json
-import time
 
 import pytest
 
@@ -81,11 +80,7 @@ async def test_a_probe_detects_a_blocked_loop():
     server = HealthServer("127.0.0.1", 0, alive=beating.verdict, ready=beating.verdict)
     try:
         clock.seconds += LOOP_SECONDS + 1
-        answer = asyncio.to_thread(ask, server.server_port, "/healthz")
-        asking = asyncio.ensure_future(answer)
-        await asyncio.sleep(0)
-        time.sleep(0.2)  # noqa: ASYNC251 - the loop is blocked here, and the answer comes all the same
-        status, body = await asking
+        status, body = ask(server.server_port, "/healthz")  # blocks the loop until the answer is there
         assert (status, body["ok"]) == (500, False)
     finally:
         server.close()

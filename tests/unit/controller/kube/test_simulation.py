@@ -18,6 +18,7 @@ import pytest
 
 from tests.support.builders import a_job
 from tests.support.memory_network import MemoryLoop, NetworkFaults
+from tests.support.waiting import async_wait_until
 from tests.support.world.cluster import SimulatedCluster
 
 DISTURBANCES = 8
@@ -92,11 +93,13 @@ async def recovered(cluster, new):
 
 async def reached(cluster, seconds, missing):
     """Wait until nothing is missing."""
-    end = cluster.loop.time() + seconds
-    while missing() or cluster.problems:
+
+    def is_reached():
+        is_missing = missing()
         assert not cluster.problems, cluster.problems
-        assert cluster.loop.time() < end, f"no {missing()} after {seconds:g} s; {cluster.health.ready()}"
-        await asyncio.sleep(1.0)
+        return not is_missing
+
+    await async_wait_until(is_reached, lambda: f"{missing()}; {cluster.health.ready()}", seconds, pause=1.0)
 
 
 def committed(status):
