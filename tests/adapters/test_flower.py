@@ -174,7 +174,7 @@ def test_a_numpy_client_creates_the_model_and_a_custom_strategy_is_reported(smal
 
 
 def test_the_documented_commands_work(small):
-    written = section(ROOT / "docs/from-other-systems.md", "Flower")
+    written = section(ROOT / "docs/flower.md", "Flower")
     commands = [line for line in written.splitlines() if line.startswith("fedjob ")]
     assert len(commands) == 4
     for command in commands:

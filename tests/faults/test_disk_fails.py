@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 
+import psutil
 import pytest
 
 from tests.support.cluster.jobs import hold, release
@@ -128,6 +129,17 @@ class Change:
         self._change(live.folder.path)
         release(live.root, 3)
 
+    def behind_the_aggregator(self, live):
+        """Make the change while the job runs, and kill the aggregator: `--resume` would refuse the folder."""
+        hold(live.root, 3)
+        live.until(lambda: live.folder.committed() >= 2, "the commit of round 2")
+        (aggregator,) = live.living("aggregator")
+        aggregator.suspend()
+        live.until(lambda: aggregator.status() == psutil.STATUS_STOPPED, "the pause of the aggregator")
+        self.rounds = tuple(live.folder.rounds())
+        self._change(live.folder.path)
+        aggregator.kill()
+
 
 def contents(folder):
     """Return all files in a folder except the lock."""
@@ -139,7 +151,7 @@ def contents(folder):
 def test_damaged_committed_data_fails_the_job_without_repeating_work(disturbed, name, damage):
     change = Change(lambda folder: DAMAGE[damage](folder / name))
     # The loss is reported, not silent, so the oracles check the log from before the damage.
-    how = {"log": lambda: change.rounds, "meanwhile": hold_round_three, "between": change}
+    how = {"log": lambda: change.rounds, "meanwhile": change.behind_the_aggregator}
     outcome = disturbed("disk loses what is committed", ALL_OF_THREE, **how)
     assert name.rpartition("/")[2] in outcome.evidence.status.message
 
@@ -160,6 +172,6 @@ def test_the_folder_of_another_job_is_refused_and_left_as_it_is(disturbed, undis
         shutil.copytree(other, folder / "aggregator")
 
     change = Change(exchange)
-    how = {"log": lambda: change.rounds, "meanwhile": hold_round_three, "between": change}
+    how = {"log": lambda: change.rounds, "meanwhile": change.behind_the_aggregator}
     disturbed("disk of another job", ALL_OF_THREE, **how)
     assert contents(tmp_path / "run" / "aggregator") == contents(other)

@@ -11,7 +11,6 @@ import numpy as np
 import yaml
 
 from tests.released.serving import started
-from tests.support.cifar import write_folder
 from tests.support.kubectl import command
 from tests.support.runs import fedjob
 from tests.support.tcp_ports import free_port
@@ -32,8 +31,9 @@ def run_example(release, name, folder, *, python=sys.executable, python_path="")
     file, options = folder / name, []
     spec = yaml.safe_load(file.read_bytes())["spec"]
     path = {"PYTHONPATH": os.pathsep.join(filter(None, [python_path, str(folder / "site")]))}
-    if write := {"mnist": _mnist, "cifar10": lambda to: write_folder(to, 20)}.get(spec.get("data", {}).get("name")):
+    if write := {"mnist": _mnist, "cifar10": _cifar10}.get(spec.get("data", {}).get("name")):
         options += ["--set", f"spec.data.path={write(folder / 'generated')}", "--set", "spec.rounds=2"]
+        options += ["--set", "spec.data.maxTrainSamples=400", "--set", "spec.data.maxTestSamples=50"]
     if (script := file.with_name("make_data.py")).exists():
         command(python, script)
     if file.with_name("src").is_dir():
@@ -69,4 +69,14 @@ def _mnist(folder):
             ("labels-idx1", struct.pack(">2i", 2049, count), labels),
         ):
             (folder / f"{part}-{name}-ubyte").write_bytes(head + values.astype(np.uint8).tobytes())
+    return folder
+
+
+def _cifar10(folder):
+    folder.mkdir()
+    records = (np.arange(3073) * np.arange(1, 101)[:, None] % 251).astype(np.uint8)
+    records[:, 0] = np.arange(100) % 10
+    (folder / "test_batch.bin").write_bytes(records.tobytes() * 100)
+    for number in range(1, 6):
+        (folder / f"data_batch_{number}.bin").hardlink_to(folder / "test_batch.bin")
     return folder

@@ -12,7 +12,11 @@ from fedjob import EXIT_FAILED, CommandError, answer
 from fedjob.kubectl import RESOURCE, Kubectl
 from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_protocol.errors import shortened
 from fedjob_protocol.process import utc_now
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.routes import PROTOCOL_VERSION, __version__
+from fedjob_protocol.stored import FORMAT
 
 LEASE: Final = "fedjob-operator"
 OLD_LEASE: Final = timedelta(seconds=30)
@@ -63,7 +67,7 @@ def examine(kubectl: Kubectl) -> int:
     version = kubectl.read("version").get("serverVersion")
     if not version:
         raise CommandError("kubectl has no cluster: see kubectl config view")
-    checks = (_resource, _operator, _images, _rights, _storage, _gpus)
+    checks = (_resource, _operator, _images, _rights, _storage, _gpus, _versions)
     findings = [Finding(check="cluster", found=f"Kubernetes {version['gitVersion']}")]
     findings += [_checked(check, kubectl) for check in checks]
     answer(findings, *map(str, findings))
@@ -176,3 +180,24 @@ def _gpus(kubectl: Kubectl) -> Finding:
     total = sum(int(node["status"].get("allocatable", {}).get(GPU, 0)) for node in nodes)
     found = f"{total} on {len(nodes)} nodes" if total else "none: jobs that request gpus wait"
     return Finding(check="GPUs", found=found)
+
+
+def _versions(kubectl: Kubectl) -> Finding:
+    return version_finding(kubectl.read("get", RESOURCE)["items"])
+
+
+def version_finding(jobs: list[Document]) -> Finding:
+    """Return the unfinished jobs that report a program or volume of another version; their messages name both."""
+    found = {
+        job["metadata"]["name"]: (reason, condition["message"])
+        for job in jobs
+        if not (status := job.get("status", {})).get("completionTime")
+        for condition in status.get("conditions", ())
+        for reason in (Reason.PROTOCOL_MISMATCH, Reason.UNSUPPORTED_FORMAT)
+        if condition["reason"] == reason or f"{reason}: " in condition.get("message", "")
+    }
+    if not found:
+        own = f"fedjob {__version__} (protocol {PROTOCOL_VERSION}, format {FORMAT})"
+        return Finding(check="versions", found=f"this is {own}; no job in this namespace reports a mismatch")
+    named = shortened([f"job {name}: {message}" for name, (_, message) in found.items()], 3, "; ")
+    return Finding(check="versions", found=named, remedy=" ".join(sorted({item.remedy for item, _ in found.values()})))

@@ -3,7 +3,8 @@
 import re
 import shlex
 import shutil
-from contextlib import suppress
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -12,6 +13,7 @@ from pydantic import BaseModel, ValidationError
 
 from fedjob import EXIT_USAGE, CommandError, file_errors
 from fedjob_operator.adapters.local import JOB_FILE, JobFile, leader_folder
+from fedjob_operator.api.problems import path_of
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import (
     FAILURE_LOG_NAME,
@@ -20,6 +22,7 @@ from fedjob_protocol.aggregator_api import (
     RoundRecord,
     checkpoint_name,
 )
+from fedjob_protocol.stored import MANIFEST_FILE, FolderError, check_format
 
 RUNS = Path("runs")
 """Parent of all runs without ``--dir``, below the current folder."""
@@ -52,28 +55,51 @@ class RunFolder:
         """The command that continues the job, once it is interrupted or has failed."""
         self._ends: dict[Path, tuple[int, int]] = {}
         """Lines and bytes of each log that were read, so that only new ones are read again."""
+        self._has_known_format = False
 
-    def prepare(self) -> FileLock:
+    def check_format(self) -> None:
+        """Refuse a folder that another version of fedjob wrote in a format that this one does not read.
+
+        Raises:
+            CommandError: With both formats.
+        """
+        try:
+            for file in (self.job_file, *sorted(self.path.glob(f"aggregator*/{MANIFEST_FILE}"))):
+                check_format(file)
+        except FolderError as error:
+            raise CommandError(str(error), exit_code=EXIT_USAGE) from error
+        self._has_known_format = True
+
+    def prepare(self, check: Callable[[], object] = lambda: None) -> FileLock:
         """Create the folder and its subfolders, lock it, and remove the run-time files of an earlier run.
+
+        Args:
+            check: Called before anything is written; it raises to leave the folder as it is.
 
         Returns:
             The lock. The operating system releases it when this process ends.
 
         Raises:
-            CommandError: If another process holds the lock, or the operating system refuses.
+            CommandError: If it has another format, another process holds the lock, or the operating system refuses.
         """
         lock = FileLock(self.path / "lock")
-        with file_errors(self.path, exit_code=EXIT_USAGE):
+        with file_errors(self.path, exit_code=EXIT_USAGE), ExitStack() as failing:
+            self.check_format()
+            if not (self.path / "lock").exists():  # taking the lock would create it
+                check()
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)  # models may reveal their training data
-            for name in ("logs", "run", "aggregator"):
-                (self.path / name).mkdir(exist_ok=True)
             try:
                 lock.acquire(timeout=LOCK_SECONDS)
             except Timeout:
                 message = "is in use by another `fedjob run` or `server`; wait for it, or use --dir for another folder"
                 raise CommandError(f"{self.path} {message}", exit_code=EXIT_USAGE) from None
+            failing.callback(lock.release)
+            check()
+            for name in ("logs", "run", "aggregator"):
+                (self.path / name).mkdir(exist_ok=True)
             for stale in (self.path / "run").iterdir():
                 stale.unlink()
+            failing.pop_all()
         return lock
 
     def is_running(self) -> bool:
@@ -129,6 +155,8 @@ class RunFolder:
         Raises:
             CommandError: If there is none, or it cannot be read.
         """
+        if not self._has_known_format:
+            self.check_format()
         try:
             return JobFile(self.job_file).load()
         except FileNotFoundError:
@@ -136,6 +164,11 @@ class RunFolder:
             if sessions := sorted(self.path.glob(SESSIONS), key=lambda file: len(file.parts[-2])):
                 message = f"is the folder of a server; use that of a session, such as {sessions[-1].parent}"
             raise CommandError(f"{self.path} {message}", exit_code=EXIT_USAGE) from None
+        except ValidationError as error:
+            first = error.errors()[0]
+            found = f"{path_of(first['loc'])}: {first['msg']}"
+            remedy = "if a newer fedjob wrote it, upgrade; otherwise restore it"
+            raise CommandError(f"{self.job_file} cannot be read: {found}; {remedy}", exit_code=EXIT_USAGE) from error
         except (OSError, RecursionError, ValueError) as error:
             reason = str(error).splitlines()[0]
             raise CommandError(f"{self.job_file} cannot be read: {reason}", exit_code=EXIT_USAGE) from error
@@ -174,7 +207,7 @@ class RunFolder:
                         found.append(kind.model_validate_json(line))
                     number, end = number + 1, end + len(line)
         except ValidationError as error:
-            raise CommandError(f"{path} is damaged: {error.error_count()} problems in one line") from error
+            raise CommandError(f"{path} is damaged: line {number + 1} is not a record; restore the file") from error
         self._ends[path] = number, end
         return found
 

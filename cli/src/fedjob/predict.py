@@ -165,6 +165,7 @@ def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None
         message = f"{path} needs the code of {config.trainer}; set its folder with --trainer-path"
         raise CommandError(message, exit_code=EXIT_USAGE)
     home = Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, "."))
+    home = home if home.is_dir() else Path()  # the run may come from another machine
     with (
         tempfile.TemporaryDirectory(prefix="fedjob-") as scratch,
         closing(start_predictor(config, log=Path(scratch) / "client.log", folder=home)) as client,

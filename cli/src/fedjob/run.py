@@ -25,6 +25,7 @@ from fedjob.init import FLOWER_TRAINER, app_document
 from fedjob.manifest import ManifestError, check_document, load_manifest, with_layout
 from fedjob.page.serve import PageServer, open_browser
 from fedjob.progress import Display
+from fedjob.resumable import check_resumable
 from fedjob.tracking import Tracking, check_trackers, trackers_of
 from fedjob_operator.adapters.local import JobFile, LocalSettings, leader_folder, trainer_libraries
 from fedjob_operator.api.problems import Problem
@@ -83,7 +84,7 @@ def run(options: RunOptions, forks: ForkServer) -> int:
     listening = _listen(wanted, options)
     _fetch_missing(wanted)
     folder = choose(wanted.metadata.name, options.folder, resume=options.resume)
-    with folder.prepare():
+    with folder.prepare(lambda: _check_resumed(wanted, folder) if options.resume else None):
         with file_errors(folder.job_file):
             job = _resumed(wanted, folder) if options.resume else created(wanted, folder, home_of(options.file))
         for note in [*local_notes(wanted), *_flower_notes(wanted)]:
@@ -245,17 +246,15 @@ def created(wanted: FederatedJob, folder: RunFolder, home: Path) -> FederatedJob
     return JobFile(folder.job_file).create(fresh)
 
 
-def _resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
-    """Return the job of an existing run, with the changes of the manifest.
+def _check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
+    """Check that an existing run can continue with the manifest.
 
     Raises:
         ManifestError: If the manifest changes what has to stay the same.
-        CommandError: If the job cannot be read.
+        CommandError: If the folder cannot be read.
     """
     job = folder.load()
     status = job.status
-    if status.phase is Phase.FAILED and wanted.spec == job.spec:
-        say("note: a failed run is not resumed; this was its result", stream=sys.stderr)
     problems = immutable_changes(
         job.spec,
         wanted.spec,
@@ -269,6 +268,15 @@ def _resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
         problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
     if problems:
         raise ManifestError(problems)
+    if status.phase is not Phase.FAILED:
+        check_resumable(folder.path, job)
+
+
+def _resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
+    """Return the job of an existing run, with the changes of the manifest."""
+    job = folder.load()
+    if job.status.phase is Phase.FAILED:
+        say("note: a failed run is not resumed; this was its result", stream=sys.stderr)
     if wanted.spec == job.spec:
         return job
     if wanted.spec.rounds != job.spec.rounds:

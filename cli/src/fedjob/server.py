@@ -10,7 +10,7 @@ import json
 import sys
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, replace
-from itertools import count
+from itertools import count, takewhile
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -22,6 +22,7 @@ from fedjob.engine import check_registration, execute, interruptible, open_addre
 from fedjob.folder import RunFolder
 from fedjob.manifest import ManifestError, load_manifest
 from fedjob.progress import Display
+from fedjob.resumable import check_resumable
 from fedjob.run import created, problems_here
 from fedjob_operator.adapters.local import LocalPods, LocalSettings, leader_folder
 from fedjob_operator.api.problems import Problem
@@ -100,7 +101,10 @@ def run_server(options: ServerOptions, forks: ForkServer) -> None:
     template = session_template(options)
     folder = RunFolder(options.folder or DEFAULT_FOLDER)
     home = options.file.resolve().parent if options.file else Path.cwd()
-    with folder.prepare(), open_address(options.host, options.port, option="--port") as listening:
+    with (
+        folder.prepare(lambda: _check_sessions(template, folder)),
+        open_address(options.host, options.port, option="--port") as listening,
+    ):
         least = 0 if options.places else options.min_clients
         settings = LocalSettings(
             folder=folder.path.resolve(),
@@ -238,7 +242,7 @@ class SessionServer:
         options: Options of the command.
 
     Raises:
-        CommandError: If a session in the folder cannot be read, or has another model than the template.
+        CommandError: If a session in the folder cannot be read.
     """
 
     def __init__(
@@ -255,8 +259,6 @@ class SessionServer:
             if not self._session(number).job_file.exists():
                 break
             self._history.append(session_summary(number, self._session(number).load(), self._last_metric()))
-        if self._history:
-            _check_model(template, self._session(len(self._history)))
         self._state = SessionState.IDLE
         self._message = ""
         self._refused: str | None = None
@@ -474,6 +476,20 @@ class SessionServer:
             return SessionInstruction.model_validate_json(answer)
         except (CommandError, ValueError):
             return None
+
+
+def _check_sessions(template: FederatedJob, folder: RunFolder) -> None:
+    """Check that the server can continue with the sessions in its folder.
+
+    Raises:
+        CommandError: If one cannot be read, or the last one cannot be continued.
+    """
+    sessions = (RunFolder(folder.path / f"session-{number}") for number in count(1))
+    jobs = [(session, session.load()) for session in takewhile(lambda each: each.job_file.exists(), sessions)]
+    for session, job in jobs[-1:]:
+        _check_model(template, session)
+        if job.status.phase is not Phase.FAILED:
+            check_resumable(session.path, job)
 
 
 def _check_model(template: FederatedJob, folder: RunFolder) -> None:

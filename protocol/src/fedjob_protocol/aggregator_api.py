@@ -59,6 +59,8 @@ class Member(Answer):
     is_lost: bool
     is_contested: bool = False
     """True if another program with the same token or secret was refused in the last minutes."""
+    mismatch: ShortText | None = Field(default=None, exclude_if=lambda mismatch: mismatch is None)
+    """Both versions of the protocol, if it speaks another one than the aggregator."""
 
 
 class KnownMember(Answer):

@@ -281,7 +281,9 @@ class Application:
             nonlocal started
             if message["type"] == "http.response.start":
                 started = True
-                MutableHeaders(scope=message)[routes.PROTOCOL_HEADER] = str(routes.PROTOCOL_VERSION)
+                own = MutableHeaders(scope=message)
+                own[routes.PROTOCOL_HEADER] = str(routes.PROTOCOL_VERSION)
+                own[routes.VERSION_HEADER] = routes.__version__
             await send(message)
 
         try:

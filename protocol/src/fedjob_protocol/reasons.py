@@ -276,6 +276,12 @@ class Reason(StrEnum):
         "Perhaps the other one is still stopping. If this does not help, stop it, or use another folder or volume.",
         _FIX | Trait.REPORTED,
     )
+    UNSUPPORTED_FORMAT = (
+        "UnsupportedFormat",
+        "The aggregator's folder has a format that its version of fedjob does not read; nothing in it was changed.",
+        "Suspend the job, name the image that wrote the volume in `aggregator.template`, and resume.",
+        _FIX | Trait.REPORTED,
+    )
     DATA_ERROR = (
         "DataError",
         "A client cannot read its data.",

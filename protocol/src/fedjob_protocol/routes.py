@@ -16,6 +16,8 @@ TOKEN_HEADER: Final = "Fedjob-Token"  # noqa: S105 - the header's name
 """The caller's credential, see `fedjob_protocol.credentials`; not ``Authorization``, which the API server's pod proxy
 removes."""
 PROTOCOL_HEADER: Final = "Fedjob-Protocol"
+VERSION_HEADER: Final = "Fedjob-Version"
+"""The release of the program that answers, for error messages."""
 TERM_HEADER: Final = "Fedjob-Term"
 ATTEMPT_HEADER: Final = "Fedjob-Attempt"
 BOOT_HEADER: Final = "Fedjob-Boot-Id"
@@ -85,7 +87,9 @@ def check_protocol(header: str | None) -> None:
     """
     if header not in (None, str(PROTOCOL_VERSION)):
         detail = f"the peer speaks protocol {quote(header)}, this program speaks {PROTOCOL_VERSION}"
-        raise Refusal(ErrorCode.UNSUPPORTED_PROTOCOL, f"{detail}; use images of the same version")
+        raise Refusal(
+            ErrorCode.UNSUPPORTED_PROTOCOL, f"{detail} (fedjob {__version__}); use images of the same version"
+        )
 
 
 def model_path(which: str | int) -> str:

@@ -44,7 +44,7 @@ from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig
 from fedjob_protocol.credentials import credential, pod_holder
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.routes import PROTOCOL_VERSION
+from fedjob_protocol.routes import PROTOCOL_VERSION, __version__
 from tests.support.builders import UID, callee, chain_digest, info, seen
 from tests.unit.controller.kube.pod_documents import JOB, ready
 
@@ -324,6 +324,12 @@ async def test_a_program_that_answers_in_another_version_is_refused_too():
     error = await failure_of(document(STATE, "Fedjob-Protocol: 6"))  # it may mean something else
     assert error.code == ErrorCode.UNSUPPORTED_PROTOCOL
     assert "the peer speaks protocol '6'" in str(error)
+
+
+async def test_an_answer_of_another_release_that_cannot_be_read_names_both_releases():
+    error = await failure_of(answering("200 OK", b"{}", "Fedjob-Protocol: 1", "Fedjob-Version: 7.1.0"))
+    assert error.code == ErrorCode.UNSUPPORTED_PROTOCOL
+    assert f"the peer is fedjob 7.1.0, this program is {__version__};" in str(error)
 
 
 # Through the API server

@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_operator.api.types import ConditionType, Phase
-from fedjob_operator.core.actions import CreatePod, FetchInfo, ListReplaced
+from fedjob_operator.core.actions import CreatePod, FetchInfo, ListReplaced, ReadState
 from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.reasons import Reason
@@ -142,6 +142,20 @@ def test_a_ready_client_that_does_not_answer_is_named_after_a_while():
 
 def test_a_client_of_another_release_is_named_at_once():
     assert settled(STARTING, silent(ErrorCode.UNSUPPORTED_PROTOCOL))[0].status.reason == Reason.PROTOCOL_MISMATCH
+
+
+def test_an_aggregator_of_another_release_is_named_at_once():
+    aggregator = pod(PodRole.AGGREGATOR)
+    what = seen().pod(aggregator).failing(ReadState(pod=aggregator), ErrorCode.UNSUPPORTED_PROTOCOL, "8 and 1")
+    status = settled(STARTING, what)[0].status
+    assert (status.reason, status.message) == (Reason.PROTOCOL_MISMATCH, "the aggregator: 8 and 1")
+
+
+def test_a_volume_of_another_format_is_named_and_does_not_fail_the_job():
+    end = Cause(reason=Reason.UNSUPPORTED_FORMAT, message="2 and 1")
+    status = settled(STARTING, seen().pod(pod(PodRole.AGGREGATOR, phase=PodPhase.STARTING, exit=end)))[0].status
+    assert (status.reason, status.completion_time) == (Reason.UNSUPPORTED_FORMAT, None)
+    assert "2 and 1" in status.message
 
 
 def test_a_message_lists_three_clients_and_prioritizes_those_needing_a_fix():

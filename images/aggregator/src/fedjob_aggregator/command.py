@@ -14,7 +14,6 @@ from fedjob_aggregator.app import Settings, create_app, create_service
 from fedjob_aggregator.http.server import AggregatorProtocol, Encrypted
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.registrations import Group, open_group
-from fedjob_aggregator.storage.checkpoints import FolderError
 from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_application import describe
 from fedjob_protocol.http_server import HttpServer, open_ports, server_config
@@ -38,6 +37,7 @@ from fedjob_protocol.registration import (
     members_variable,
     registration_variable,
 )
+from fedjob_protocol.stored import FolderError
 
 PROGRAM = "fedjob-aggregator"
 EPILOGUE = f"""{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key for all others.

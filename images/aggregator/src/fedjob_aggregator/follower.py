@@ -23,7 +23,7 @@ from tenacity import RetryCallState, retry, retry_if_exception_type, wait_expone
 from typing_extensions import override
 
 from fedjob_aggregator.registrations import Registrations
-from fedjob_aggregator.storage.checkpoints import LOCK_FILE, CheckpointStore, FolderError
+from fedjob_aggregator.storage.checkpoints import CheckpointStore
 from fedjob_aggregator.storage.disk import Disk
 from fedjob_aggregator.writer import Writer
 from fedjob_protocol.aggregator_api import (
@@ -47,6 +47,7 @@ from fedjob_protocol.routes import (
     STANDBY_PATH,
     TOKEN_HEADER,
 )
+from fedjob_protocol.stored import LOCK_FILE, FolderError
 from fedjob_protocol.tensors import BLOCK_BYTES, Digest
 
 CONNECT_SECONDS: Final = 3.0
@@ -153,6 +154,8 @@ class Peer:
 
 class ReplicaStore(CheckpointStore):
     """`CheckpointStore` that can be made equal to a leader's. All methods may be repeated after an error."""
+
+    is_replica = True
 
     @property
     def newest(self) -> Commit | None:

@@ -38,7 +38,7 @@ from fedjob_protocol.registration import (
     RegisteredAnswer,
     RegisterRequest,
 )
-from fedjob_protocol.routes import PEER_HEADER
+from fedjob_protocol.routes import PEER_HEADER, check_protocol
 
 DEFAULT_MAX_CLIENTS: Final = 1000
 DEFAULT_MAX_PER_HOST: Final = 64
@@ -108,6 +108,8 @@ class Registration:
     """True after a restart until the client polls again. It keeps its index, but no session starts with it."""
     contested: float = -math.inf
     """Time at which another program with this identity was refused, in monotonic seconds."""
+    mismatch: str | None = None
+    """Both versions of the protocol, if it speaks another one."""
 
     def is_lost(self, now: float) -> bool:
         """Return whether the last poll is too old."""
@@ -268,8 +270,10 @@ class Registrations:
 
     # Registration
 
-    async def register(self, request: RegisterRequest, *, peer: str, shown: str | None = None) -> RegisteredAnswer:
-        """Register a client durably; arguments as for `accept`.
+    async def register(
+        self, request: RegisterRequest, *, peer: str, shown: str | None = None, protocol: str | None = None
+    ) -> RegisteredAnswer:
+        """Register a client durably; arguments as for `accept`, and the version of its protocol.
 
         Raises:
             Refusal: As `accept`; ``storage-full``: it could not be stored.
@@ -282,6 +286,10 @@ class Registrations:
                 self._warned_at = self._clock()
                 _log.warning("refused to register a client at %s: %s", peer, refusal.detail)
             raise
+        try:
+            check_protocol(protocol)
+        except Refusal as refusal:  # its polls will be refused; the entry lets the job's status say why
+            self._put(replace(entry, mismatch=refusal.detail, heard=entry.heard - LOST_SECONDS))
         if entry.replaced is not None:
             self.relay.end(entry.replaced)
         if (entry.identity, entry.boot_id, entry.index) not in before:
@@ -481,6 +489,7 @@ class Registrations:
                 boot_id=entry.boot_id,
                 since=entry.since,
                 is_lost=entry.is_lost(now),
+                mismatch=entry.mismatch,
                 is_contested=now - entry.contested < CONTESTED_SECONDS,
             )
             for entry in self._entries.values()

@@ -1,7 +1,7 @@
 """HTTP calls to aggregators and clients."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from http import HTTPStatus
 from typing import Final
@@ -17,9 +17,9 @@ from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundView
 from fedjob_protocol.client_api import ClientInfo, EvaluationView, InitTask, TaskView
 from fedjob_protocol.credentials import credential
-from fedjob_protocol.errors import ProblemDetails, Refusal
+from fedjob_protocol.errors import ErrorCode, ProblemDetails, Refusal
 from fedjob_protocol.routes import check_protocol
-from fedjob_protocol.wire import Message
+from fedjob_protocol.wire import Message, printable
 
 WATCH_SECONDS: Final = 5
 """Duration of one long poll of an open round, and so the interval of progress updates."""
@@ -62,22 +62,27 @@ class HttpPrograms:
     async def perform(self, action: AnyCall) -> Message:
         """Make the call of an action."""
         request = _request(action)
-        status, raw, version = await self._send(action, request)
+        status, raw, headers = await self._send(action, request)
         where = f"{request.method} {action.pod.url}{request.path}"
         if status >= HTTPStatus.MULTIPLE_CHOICES:
             raise _error(where, status, raw)
         try:
-            check_protocol(version)
+            check_protocol(headers.get(routes.PROTOCOL_HEADER))
             return request.answer.model_validate_json(raw)
         except Refusal as error:
             raise CallError(f"{error.detail} ({where})", code=error.code) from error
         except ValidationError as error:
             first = error.errors()[0]
             problem = f"{path_of(first['loc'])}: {first['msg']}"
-            raise CallError(f"{where}: the answer is not a valid {request.answer.__name__}: {problem}") from error
+            message = f"{where}: the answer is not a valid {request.answer.__name__}: {problem}"
+            release = headers.get(routes.VERSION_HEADER, "0.1.0 or older")[:40]
+            if release == routes.__version__ or routes.PROTOCOL_HEADER not in headers:
+                raise CallError(message) from error
+            versions = f"the peer is fedjob {printable(release)}, this program is {routes.__version__}"
+            raise CallError(f"{versions}; {message}", code=ErrorCode.UNSUPPORTED_PROTOCOL) from error
 
-    async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, str | None]:
-        """Return status, body and protocol version of the answer."""
+    async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, Mapping[str, str]]:
+        """Return status, body and headers of the answer."""
         url = f"{action.pod.url}{request.path}"
         # Not compressed: a small answer could unpack to a large one.
         headers = {
@@ -105,7 +110,7 @@ class HttpPrograms:
                     allow_redirects=False,
                 ) as response,
             ):
-                return response.status, await _read(response, most), response.headers.get(routes.PROTOCOL_HEADER)
+                return response.status, await _read(response, most), response.headers
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise CallError(f"{request.method} {url}: {type(error).__name__}: {error}") from error
 

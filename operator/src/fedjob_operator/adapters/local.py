@@ -409,6 +409,11 @@ def leader_folder(job: FederatedJob) -> str:
     return _title(PodRole.AGGREGATOR, leading_index(job))
 
 
+def aggregator_folders(job: FederatedJob) -> list[str]:
+    """Return the folders of all aggregators in the folder of a run."""
+    return [_title(PodRole.AGGREGATOR, index) for index in range(job.spec.aggregator.replicas)]
+
+
 def _title(role: PodRole, index: int) -> str:
     """Return the name of a program and its log, and of an aggregator's folder in the folder of a run."""
     return f"{role}-{index}" if index or role is PodRole.CLIENT else str(role)

@@ -385,6 +385,8 @@ def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
 def _member_pod(member: Member, aggregator: PodView | None) -> PodView:
     message = f"it left, or was silent for {LOST_SECONDS:g} s"
     gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
+    if member.mismatch is not None:
+        gone = Cause(reason=Reason.PROTOCOL_MISMATCH, message=member.mismatch)
     url = (
         None
         if aggregator is None or aggregator.url is None
@@ -407,7 +409,7 @@ def _member_problem(pod: PodView | None, seen: Observed, now: datetime) -> NotRe
     if pod is None:
         return NotReady(reason=None, message=NOT_REGISTERED if seen.members is not None else NOT_LISTED)
     if pod.exit is not None:
-        return named(Reason.CLIENT_LOST, pod.exit.message)
+        return named(pod.exit.reason, pod.exit.message)
     if pod.incarnation in seen.infos:
         return NO_GPU
     if refusal := refusal_of(pod, seen, now, UNREACHABLE_AFTER):

@@ -17,7 +17,7 @@ from fedjob_operator.api.rules import spec_problems, training_problems, unsuppor
 from fedjob_operator.api.status import AggregatorStatus, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import Call, CheckPods
+from fedjob_operator.core.actions import Call, CheckPods, ReadState
 from fedjob_operator.core.conditions import (
     aggregator_status,
     describe,
@@ -70,7 +70,7 @@ from fedjob_operator.core.startup import (
 )
 from fedjob_protocol.aggregator_api import AggregatorState
 from fedjob_protocol.client_api import EvaluationState
-from fedjob_protocol.errors import shortened
+from fedjob_protocol.errors import ErrorCode, shortened
 from fedjob_protocol.reasons import NO_MODEL, PERMANENT, RAISED, Reason
 from fedjob_protocol.registration import RETURN_SECONDS
 
@@ -392,6 +392,10 @@ def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bo
 
 
 def _aggregator_condition(context: Context) -> tuple[bool, Reason, str]:
+    for each in context.pods.aggregators.values() if context.state is None else ():
+        failure = context.seen.failures.get(ReadState(pod=each).key)
+        if failure and failure.code == ErrorCode.UNSUPPORTED_PROTOCOL:
+            return False, Reason.PROTOCOL_MISMATCH, f"the aggregator: {failure.message}"
     if context.has_standbys:
         return leadership_condition(context)
     pod = context.pods.aggregator

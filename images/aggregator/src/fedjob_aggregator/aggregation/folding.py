@@ -24,10 +24,11 @@ import numpy as np
 import numpy.typing as npt
 
 from fedjob_aggregator.aggregation.accumulator import Accumulator, KernelChoice, Values
-from fedjob_aggregator.storage.checkpoints import CheckpointStore, NewState, file_header
+from fedjob_aggregator.storage.checkpoints import CheckpointStore, NewState
 from fedjob_aggregator.storage.disk import Sink, read_blocks, write_all
 from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement, Verdict, checkpoint_name, state_name
 from fedjob_protocol.errors import FedJobError
+from fedjob_protocol.stored import file_header
 from fedjob_protocol.strategies.strategy import Finding, Floats, MeanStrategy, RobustStrategy
 from fedjob_protocol.tensors import DType, Header, TensorSchema, TensorSpec
 

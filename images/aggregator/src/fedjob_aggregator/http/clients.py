@@ -34,7 +34,15 @@ from fedjob_protocol.registration import (
     RegisteredAnswer,
     RegisterRequest,
 )
-from fedjob_protocol.routes import ANSWER_PATH, CLIENT_PATH, CLIENTS_PATH, MEMBER_PATH, REGISTER_PATH, TOKEN_HEADER
+from fedjob_protocol.routes import (
+    ANSWER_PATH,
+    CLIENT_PATH,
+    CLIENTS_PATH,
+    MEMBER_PATH,
+    PROTOCOL_HEADER,
+    REGISTER_PATH,
+    TOKEN_HEADER,
+)
 
 MAX_REGISTRATION_BYTES: Final = 16 << 10
 MAX_ANSWER_BYTES: Final = 1 << 20
@@ -54,6 +62,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             await read_message(request, RegisterRequest, limit=MAX_REGISTRATION_BYTES),
             peer=registrations.peer_of(request.headers, request.client.host if request.client else ""),
             shown=request.headers.get(TOKEN_HEADER),
+            protocol=request.headers.get(PROTOCOL_HEADER),
         )
         return JSONResponse(registered.model_dump(exclude_none=True), 201)
 

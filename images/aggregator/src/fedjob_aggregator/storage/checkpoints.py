@@ -11,16 +11,14 @@ renamed, and its folder fsynced. Only then are old checkpoints removed. A checkp
 """
 
 import logging
-import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Any, ClassVar, Final, NamedTuple
 
 from filelock import FileLock, Timeout
-from pydantic import Field, ValidationError
 
 from fedjob_aggregator.storage.disk import TEMPORARY_SUFFIX, Disk, write_all
 from fedjob_protocol.aggregator_api import (
@@ -40,29 +38,27 @@ from fedjob_protocol.aggregator_api import (
     checkpoint_name,
     state_name,
 )
-from fedjob_protocol.errors import ErrorCode, FedJobError, Refusal
+from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.tensors import LENGTH_BYTES, Digest, Header, TensorSchema, header_bytes, parse_header, sha256_of
-from fedjob_protocol.wire import Message
+from fedjob_protocol.stored import (
+    LOCK_FILE,
+    LOCK_SECONDS,
+    MANIFEST_FILE,
+    FolderError,
+    check_format,
+    checkpoint_problem,
+    file_header,
+    inspect_folder,
+    line_ends,
+    with_checksum,
+)
+from fedjob_protocol.tensors import Digest, TensorSchema, header_bytes
 
-LOCK_SECONDS: Final = 10.0
-"""Time for a terminating predecessor to release the folder."""
-MANIFEST_FILE: Final = "manifest.json"
-LOCK_FILE: Final = ".lock"
 MAX_PAGE_BYTES: Final = 4 << 20
 """Largest page, unless a single line is longer."""
 MAX_FAILURES: Final = 100
-_LINE = re.compile(rb'\{"round":(\d+),.*\}')
 
 _log = logging.getLogger(__name__)
-
-
-class FolderError(FedJobError):
-    """The folder cannot be used; nothing in it was changed. ``reason`` is for the job's status."""
-
-    def __init__(self, reason: Reason, message: str) -> None:
-        super().__init__(message)
-        self.reason = reason
 
 
 # Logs
@@ -152,23 +148,12 @@ class RoundLogFile:
             return file.read(self._ends[number] - begin - 1)
 
     def _load(self) -> list[int]:
-        ends: list[int] = []
-        position = 0
-        with self._path.open("a+b") as file:
-            file.seek(0)
-            for number, line in enumerate(file):
-                if not line.endswith(b"\n"):
-                    file.truncate(position)
-                    self._disk.sync(file.fileno())
-                    break
-                match = _LINE.fullmatch(line, 0, len(line) - 1)
-                if match is None or int(match[1]) != number:
-                    raise FolderError(
-                        Reason.CHECKPOINT_LOST,
-                        f"line {number + 1} of {self._path} is not the record of round {number}; restore the file",
-                    )
-                position += len(line)
-                ends.append(position)
+        ends = line_ends(self._path)
+        end = ends[-1] if ends else 0
+        with self._path.open("ab") as file:
+            if file.tell() > end:
+                file.truncate(end)
+                self._disk.sync(file.fileno())
         return ends
 
 
@@ -204,47 +189,6 @@ class FailureLog:
 # The folder
 
 
-class FolderManifest(Message):
-    """Content of ``manifest.json``, which decides what counts."""
-
-    format: int = 1
-    job_uid: str | None = None
-    """Owner of the folder; ``None`` until the first round is opened."""
-    term: int = 0
-    """The highest term seen."""
-    committed: CheckpointInfo | None = None
-    previous: CheckpointInfo | None = None
-    best: CheckpointInfo | None = None
-    pending: RoundRecord | None = None
-    """Record of the committed round; moves to the round log once it is complete."""
-    stamp: int = 0
-    """Term of the leader that vouches for the committed round: the one that committed it, or a later one."""
-    replaced: list[ClientReplacements] = Field(default_factory=list)
-    """Requests to replace clients, by index."""
-
-
-def parse_manifest(path: Path) -> FolderManifest:
-    """Read a manifest.
-
-    Raises:
-        FolderError: ``CheckpointLost``: it is damaged.
-        OSError: It cannot be read.
-    """
-    file = path.read_bytes()
-    content = b"{" + file[len(with_checksum(b"{")) - 1 : -1]
-    if file != with_checksum(content):
-        raise FolderError(Reason.CHECKPOINT_LOST, f"{path} was changed or is damaged: its checksum differs; restore it")
-    try:
-        return FolderManifest.model_validate_json(content)
-    except ValidationError as error:
-        raise FolderError(Reason.CHECKPOINT_LOST, f"{path} cannot be read: {str(error)[:200]}; restore it") from error
-
-
-def with_checksum(content: bytes) -> bytes:
-    """Return the file of a manifest, which is a JSON object that begins with the checksum of the others."""
-    return b'{"checksum":"%b",%b\n' % (sha256_of(content).encode(), content[1:])
-
-
 class NewState(NamedTuple):
     """State of a strategy after a round, to be written."""
 
@@ -260,20 +204,24 @@ class CheckpointStore:
 
     Raises:
         FolderError: ``FolderInUse``, ``ForeignVolume``, ``CheckpointLost``: a file is damaged or missing;
-            ``CheckpointFailed``: the folder cannot be written.
+            ``CheckpointFailed``: the folder cannot be written; ``UnsupportedFormat``.
     """
+
+    is_replica: ClassVar[bool] = False
 
     def __init__(self, folder: Path, disk: Disk | None = None, *, job_uid: str | None = None) -> None:
         self.folder = folder
         self._disk = disk or Disk()
         self.staging_folder = folder / CHECKPOINT_FOLDER
         """Folder of the checkpoints; uploads may be staged there, too."""
+        check_format(folder / MANIFEST_FILE)  # even the lock is a write
         try:
-            self.staging_folder.mkdir(parents=True, exist_ok=True)
+            folder.mkdir(parents=True, exist_ok=True)
             self._lock = _locked(folder / LOCK_FILE)
             try:
-                self.manifest = self._read_manifest(job_uid)
-                self._verify()
+                self.manifest = inspect_folder(folder, job_uid, is_replica=self.is_replica)
+                self.staging_folder.mkdir(exist_ok=True)
+                self._drop_damaged()
                 self.tensors = self._read_tensors()
                 """Tensors of the committed model; ``None`` before round 0."""
                 self.log = RoundLogFile(folder / ROUND_LOG_NAME, self._disk)
@@ -432,34 +380,12 @@ class CheckpointStore:
         )
         self.manifest = manifest
 
-    def _read_manifest(self, job_uid: str | None) -> FolderManifest:
-        path = self.folder / MANIFEST_FILE
-        if not path.exists():
-            found = next(self.staging_folder.glob("round-*.safetensors"), None)
-            if found is not None:
-                raise FolderError(
-                    Reason.CHECKPOINT_LOST, f"{found} exists, but {path} does not; restore it or use another folder"
-                )
-            return FolderManifest(job_uid=job_uid)
-        manifest = parse_manifest(path)
-        if job_uid is not None and manifest.job_uid not in {None, job_uid}:
-            raise FolderError(
-                Reason.FOREIGN_VOLUME,
-                f"the folder {self.folder} belongs to job {manifest.job_uid}, not to {job_uid}; use another one",
-            )
-        return manifest.model_copy(update={"job_uid": manifest.job_uid or job_uid})
-
-    def _verify(self) -> None:
-        """Verify the checkpoints: the newest is required, others are dropped if they are damaged."""
+    def _drop_damaged(self) -> None:
+        """Forget older checkpoints that are damaged: only the newest is required."""
         committed = self.manifest.committed
-        if committed is None:
-            return
-        problem = self._problem(committed)
-        if problem is not None:
-            raise FolderError(Reason.CHECKPOINT_LOST, f"{problem}; restore the file or start another job")
         for name in ("previous", "best"):
             info: CheckpointInfo | None = getattr(self.manifest, name)
-            problem = None if info is None or info == committed else self._problem(info)
+            problem = None if info is None or info == committed else checkpoint_problem(self.folder, info)
             if problem is not None:
                 _log.warning("dropping the %s checkpoint: %s", name, problem)
                 self.manifest = self.manifest.model_copy(update={name: None})
@@ -471,22 +397,9 @@ class CheckpointStore:
         with self.open(checkpoint_name(committed.round)) as file:
             return file_header(file, committed.bytes).schema
 
-    def _problem(self, info: CheckpointInfo) -> str | None:
-        problem = _file_problem(self.folder / checkpoint_name(info.round), info.digest, "checkpoint")
-        if problem is not None:
-            return problem
-        state = self.state_of(info)
-        if state is None:
-            return None
-        return _file_problem(self.folder / state_name(info.round), state.digest, "strategy's state")
-
     def _repair(self) -> None:
         """Make log and manifest agree: after a crash either may be one step behind."""
         log, last, pending = self.log, self.last_round, self.manifest.pending
-        if log.last_round not in {last, last - 1} or (log.last_round < last and pending is None):
-            raise FolderError(
-                Reason.CHECKPOINT_LOST, f"{self.folder / ROUND_LOG_NAME} ends at round {log.last_round}, not at {last}"
-            )
         if pending is not None and log.last_round < last and not pending.expects_evaluation:
             log.append(pending)
         if last >= 0 and log.last_round == last:
@@ -521,22 +434,3 @@ def _locked(path: Path) -> FileLock:
             f"the folder {path.parent} is used by another aggregator; stop it or use another folder",
         ) from None
     return lock
-
-
-def file_header(file: IO[bytes], total_bytes: int) -> Header:
-    """Read the header of a file that was written here, or whose digest was verified.
-
-    Raises:
-        OSError: The file cannot be read.
-    """
-    head = file.read(LENGTH_BYTES)
-    head += file.read(int.from_bytes(head, "little"))
-    return parse_header(head, total_bytes)
-
-
-def _file_problem(path: Path, expected: str, kind: str) -> str | None:
-    try:
-        digest = sha256_of(path)
-    except FileNotFoundError:
-        return f"the {kind} {path} is missing"
-    return None if digest == expected else f"the {kind} {path} has {digest}, {expected} was committed"

@@ -1,0 +1,19 @@
+"""Programs for PyTorch and Flower that were written against a release keep working."""
+
+import pytest
+
+from tests.released.examples import WITH_ADAPTERS, assert_released_digest
+from tests.released.releases import RELEASES
+from tests.released.surface import ADAPTERS, broken, imports
+
+EXAMPLES = [(each, name) for each in RELEASES for name in each.read("examples.json") if name.startswith(WITH_ADAPTERS)]
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_the_names_of_the_adapters_are_kept(release):
+    assert broken((release.folder / "adapters.txt").read_text().splitlines(), imports(ADAPTERS)) == []
+
+
+@pytest.mark.parametrize(("release", "name"), EXAMPLES, ids=str)
+def test_an_example_gives_the_released_digest(release, name, tmp_path):
+    assert_released_digest(release, name, tmp_path)

@@ -1,0 +1,21 @@
+"""Pods are killed in the middle of a job."""
+
+from tests.e2e.jobs import JOB_SECONDS, LONG_TRAINING, MANY_ROUNDS, digits, is_complete, job_selector, running
+from tests.support.kubectl import RESOURCE, committed
+
+
+def test_a_job_whose_client_and_aggregator_are_killed_ends_with_the_undisturbed_model(kubectl):
+    def two_more_rounds():
+        due = max(committed(kubectl.status("killed")), 0) + 2
+        return kubectl.wait_for_job("killed", lambda status: committed(status) >= due, f"round {due}", JOB_SECONDS)
+
+    kubectl.apply(digits("killed", rounds=MANY_ROUNDS, clients=2, training=LONG_TRAINING))
+    two_more_rounds()
+    for role in ("client", "aggregator"):
+        pod = running(kubectl, f"{job_selector('killed')},fedjob.dev/role={role}")[0]
+        kubectl("delete", "pod", pod, "--now")
+        model = two_more_rounds()["model"]
+    kubectl("delete", RESOURCE, "killed")
+    kubectl.apply(digits("undisturbed", rounds=model["round"], clients=2, training=LONG_TRAINING))
+    status = kubectl.wait_for_job("undisturbed", is_complete, "Complete", JOB_SECONDS)
+    assert status["model"]["digest"] == model["digest"]

@@ -1,0 +1,126 @@
+"""A folder of another format, or one that cannot be read, is refused and stays as it was."""
+
+import json
+import shutil
+
+import pytest
+
+from fedjob_aggregator.follower import open_replica
+from fedjob_aggregator.storage.checkpoints import CheckpointStore
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.stored import FORMAT, FolderError, with_checksum
+from fedjob_protocol.tensors import sha256_of
+from tests.integration.steering import invoke
+from tests.released.releases import contents
+from tests.support.runs import fedjob
+
+NEWER = FORMAT + 1
+RESUME = ("run", "interrupted.yaml", "--dir", "interrupted", "--resume")
+
+
+def fields_of(file):
+    return {name: value for name, value in json.loads(file.read_bytes()).items() if name != "checksum"}
+
+
+def newer(file):
+    file.write_text(json.dumps(fields_of(file) | {"format": NEWER, "unheardOf": 1}))
+
+
+def sorted_before_the_release(file):
+    fields = fields_of(file)
+    file.write_text(json.dumps({"checksum": sha256_of(json.dumps(fields, sort_keys=True).encode())} | fields))
+
+
+def renamed_before_the_release(file):
+    file.write_bytes(with_checksum(json.dumps(fields_of(file)).replace("resample", "redraw").encode()))
+
+
+def torn(file):
+    file.write_bytes(file.read_bytes()[: file.stat().st_size // 3])
+
+
+def missing(path):
+    shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+
+def foreign(folder):
+    shutil.rmtree(folder)
+    shutil.copytree(folder.parents[1] / "finished/aggregator", folder)
+
+
+def assert_names_both(message, number):
+    assert f"has format {number}" in message
+    assert f"reads format {FORMAT}" in message
+    assert "damaged" not in message
+
+
+FORMATS = [(newer, NEWER), (sorted_before_the_release, 0), (renamed_before_the_release, 0)]
+
+
+@pytest.mark.parametrize(
+    ("file", "change", "number"), [("job.json", newer, NEWER), *(("aggregator/manifest.json", *row) for row in FORMATS)]
+)
+def test_every_command_names_both_formats(stored, file, change, number):
+    change(stored / "interrupted" / file)
+    before = contents(stored)
+    for command in ("rounds", "verify", "describe", "model pull", "model show", "predict"):
+        done = invoke(*command.split(), "interrupted", cwd=stored)
+        assert done.exit_code == 2
+        assert_names_both(done.stderr, number)
+    assert_names_both(fedjob(*RESUME, cwd=stored).stderr, number)
+    assert contents(stored) == before
+
+
+def test_a_server_refuses_a_folder_with_one_newer_session(stored):
+    newer(stored / "server/session-1/aggregator/manifest.json")
+    before = contents(stored)
+    assert_names_both(fedjob("server", "server.yaml", "--dir=server", "--port=0", cwd=stored).stderr, NEWER)
+    assert contents(stored) == before
+
+
+@pytest.mark.parametrize("opened", [CheckpointStore, open_replica])
+@pytest.mark.parametrize(("change", "number"), FORMATS)
+def test_an_aggregator_leaves_a_volume_of_another_format_alone(stored, opened, change, number):
+    volume = stored / "standbys/aggregator-2"
+    change(volume / "manifest.json")
+    (volume / ".lock").unlink()
+    before = contents(volume)
+    with pytest.raises(FolderError) as refused:
+        opened(volume, job_uid=None)
+    assert refused.value.reason is Reason.UNSUPPORTED_FORMAT
+    assert_names_both(str(refused.value), number)
+    assert contents(volume) == before
+
+
+@pytest.mark.parametrize("damage", [torn, missing])
+def test_an_aggregator_does_not_repair_a_log_that_it_refuses(stored, damage):
+    volume = stored / "interrupted/aggregator"
+    damage(volume / "rounds.jsonl")
+    before = contents(volume)
+    with pytest.raises(FolderError, match=r"rounds\.jsonl ends at round"):
+        CheckpointStore(volume)
+    assert contents(volume) == before
+
+
+@pytest.mark.parametrize(
+    ("pattern", "damage"),
+    [
+        ("job.json", torn),
+        ("aggregator", missing),
+        ("aggregator", foreign),
+        ("aggregator/manifest.json", torn),
+        ("aggregator/rounds.jsonl", torn),
+        ("aggregator/checkpoints/round-000003.safetensors", torn),
+        ("aggregator/checkpoints/round-000003.state.safetensors", missing),
+        ("clients/*/client-1/*.safetensors", torn),
+    ],
+)
+def test_a_failed_resume_changes_nothing(stored, pattern, damage):
+    path = max((stored / "interrupted").glob(pattern))
+    damage(path)
+    before = contents(stored)
+    done = fedjob(*RESUME, "--set", "spec.rounds=9", cwd=stored)
+    assert done.returncode in (1, 2)
+    assert done.stderr.startswith("fedjob: ")
+    assert str(path.relative_to(stored)) in done.stderr
+    assert contents(stored) == before

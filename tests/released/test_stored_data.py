@@ -1,0 +1,70 @@
+"""Stored data open whole."""
+
+import json
+import shutil
+
+import numpy as np
+import pytest
+
+from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.tensors import sha256_of
+from tests.integration.steering import invoke
+from tests.released.releases import kept
+from tests.released.serving import train_session
+from tests.support.runs import PROGRAMS, Folder, fedjob
+
+
+def ask(folder, *words):
+    done = invoke(*words, "-o", "json", cwd=folder)
+    assert done.exit_code == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+@pytest.mark.parametrize("name", ["finished", "interrupted", "standbys", "server/session-1", "server/session-2"])
+def test_a_run_from_another_machine_is_read_and_predicts(release, tmp_path, name):
+    stored = shutil.copytree(release.folder / "stored", tmp_path / "moved")
+    expected = release.read("stored/expected.json")["runs"][name]
+    assert [record["digest"] for record in ask(stored, "rounds", name)] == expected["digests"]
+    assert ask(stored, "verify", name)["digest"] == expected["digests"][-1]
+    assert ask(stored, "describe", name)["state"] == expected["state"]
+    assert sha256_of(stored / ask(stored, "model", "pull", name)["path"]) == expected["digests"][-1]
+    np.testing.assert_allclose(ask(stored, "predict", name, *expected["predict"])["outputs"], expected["outputs"], 1e-5)
+
+
+def test_no_field_of_a_job_is_lost(release):
+    local = [json.loads(file.read_bytes()) for file in release.folder.rglob("job.json")]
+    for document in [*local, release.read("cluster.json")["job"]]:
+        today = dump(FederatedJob.from_document(document))
+        for part in ("spec", "status"):
+            assert kept(today[part], document[part]) == document[part]
+
+
+@pytest.mark.parametrize(
+    ("name", "lost"),
+    [("finished", []), ("interrupted", []), ("standbys", []), ("standbys", ["aggregator", "aggregator-1"])],
+)
+def test_a_resumed_run_ends_with_the_undisturbed_digest(release, stored, name, lost):
+    for folder in lost:
+        shutil.rmtree(stored / name / folder)
+    done = fedjob("run", f"{name}.yaml", "--dir", name, "--resume", cwd=stored)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert ask(stored, "verify", name)["digest"] == release.read("stored/expected.json")["undisturbed"][name]
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("old", [None, *(pytest.param(side, marks=pytest.mark.slow) for side in ("server", "member"))])
+def test_a_server_and_a_site_continue_whichever_of_them_is_upgraded(release, stored, old):
+    audit, identity = (stored / "site/state" / name for name in ("audit.jsonl", "identity"))
+    before, secret = audit.read_text(), identity.read_text()
+    programs = {side: release.programs() if side == old else PROGRAMS for side in ("server", "member")}
+
+    assert train_session(stored, 3, **programs)["phase"] == "Complete"
+
+    sessions = [Folder(stored / f"server/session-{number}").rounds() for number in (1, 2, 3)]
+    losses = [record.metrics["loss"] for rounds in sessions for record in rounds[1:]]
+    assert losses == sorted(set(losses), reverse=True), "each session continues with the model of the one before"
+    assert identity.read_text() == secret
+    assert audit.read_text().startswith(before)
+    added = [json.loads(line) for line in audit.read_text().removeprefix(before).splitlines()]
+    assert {entry["round"] for entry in added if entry["task"] == "train"} == {1, 2}
