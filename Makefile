@@ -8,6 +8,8 @@ ADAPTERS := .venv-adapters
 PYTEST := $(BIN)/python -m pytest --numprocesses auto --maxprocesses 4 --dist worksteal
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
+QUICK := -m "not slow"
+SUITES := test test-slow test-install test-adapters test-api test-chart e2e test-faults e2e-faults
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 DOCKER ?= docker
 # A registry name that cannot exist, so that a missing image is never pulled from a third party.
@@ -55,24 +57,33 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-unit test-integration test-simulator test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-crd e2e-smoke test-unit test-integration test-simulator test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix --quiet .
 
-lint: $(VENV)/.dev ## Lint: style, layers
+lint: $(VENV)/.dev ## Lint: style, layers, shell scripts
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/lint-imports --no-cache
+	$(BIN)/shellcheck .ci/* requirements/compile
 
 types: $(VENV)/.dev ## Check the types
 	$(BIN)/mypy
 
-test: $(VENV)/.dev ## Set everything up and run the unit and integration tests
-	$(PYTEST) -m "not slow" tests/unit tests/integration $(ARGS)
+test: $(VENV)/.dev ## Set everything up and run the quick tests; needs no cluster
+	$(PYTEST) -m "not slow" tests/unit tests/integration tests/released $(ARGS)
 	@$(MAKE) --no-print-directory test-simulator ARGS=
+
+test-all: ## Run every suite, also after one has failed (needs what test-api and e2e need, and the git history)
+	@failed=; for suite in $(SUITES); do \
+	  $(MAKE) --no-print-directory $$suite ARGS= QUICK= || failed="$$failed $$suite"; done; \
+	  test -z "$$failed" || { echo "failed:$$failed"; exit 1; }
+
+test-install: $(VENV)/.dev ## Install the wheel in an empty environment and run a job (all ways to install: QUICK=)
+	$(BIN)/python -m pytest $(QUICK) tests/install $(ARGS)
 
 test-unit: $(VENV)/.dev ## Run the unit tests (seconds, no network)
 	$(PYTEST) -m "not slow" tests/unit $(ARGS)
@@ -87,8 +98,8 @@ test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or pri
 	@if $(BIN)/python -m fedjob_client.gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
 	$(BIN)/python -m pytest tests/gpu $(ARGS)
 
-test-slow: $(VENV)/.dev ## Run the tests that take half a minute or more
-	$(PYTEST) -m slow tests/unit tests/integration $(ARGS)
+test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time
+	$(PYTEST) -m slow tests/unit tests/integration tests/released $(ARGS)
 
 test-faults: $(VENV)/.dev ## Kill everything at every step and compare with undisturbed runs (ARGS=--subset: a sample)
 	$(BIN)/python -m pytest --numprocesses 2 --dist worksteal --ignore tests/faults/api tests/faults $(ARGS)
@@ -100,8 +111,11 @@ soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS
 test-api: $(VENV)/.dev ## Run the tests on a real API server (etcd and kube-apiserver in KUBEBUILDER_ASSETS)
 	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api $(ARGS)
 
-test-adapters: $(ADAPTERS)/.dev ## Run the PyTorch and Flower tests in a separate environment (5 GB; all: ARGS="-m ''")
-	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" tests/adapters $(ARGS)
+test-crd: $(VENV)/.dev ## Run the CRD's part of test-api
+	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api/test_crd_*.py $(ARGS)
+
+test-adapters: $(ADAPTERS)/.dev ## Run the PyTorch and Flower tests in a separate environment (5 GB; all: QUICK=)
+	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal $(QUICK) tests/adapters $(ARGS)
 
 test-chart: $(VENV)/.dev ## Run the tests of the chart (needs helm; with KUBEBUILDER_ASSETS also on an API server)
 	$(BIN)/python -m pytest tests/chart $(ARGS)
@@ -109,7 +123,12 @@ test-chart: $(VENV)/.dev ## Run the tests of the chart (needs helm; with KUBEBUI
 e2e: $(VENV)/.dev ## Run the end-to-end tests on a kind cluster (needs docker, kind, kubectl, helm)
 	$(BIN)/python -m pytest tests/e2e --ignore tests/e2e/faults $(ARGS)
 
+e2e-smoke: $(VENV)/.dev ## Run the README's quick start on a kind cluster, and kill pods of a job (same needs)
+	$(BIN)/python -m pytest tests/e2e/test_quickstart.py tests/e2e/test_killed_pods.py $(ARGS)
+
+# FEDJOB_E2E_WORKERS_COMMAND gives a cluster that you provide its two workers.
 e2e-faults: $(VENV)/.dev ## Kill programs and stop nodes of a kind cluster with two workers (same needs; half an hour)
+	$(FEDJOB_E2E_WORKERS_COMMAND)
 	$(BIN)/python -m pytest tests/e2e/faults $(ARGS)
 
 generate: $(VENV)/.dev ## Regenerate the files derived from the code
@@ -135,13 +154,17 @@ clean: ## Remove the virtual environments and caches
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 ##@ Release it (docs/releasing.md)
-.PHONY: release-version release-images release-chart release-packages
+.PHONY: release-record release-version release-images release-chart release-packages
 release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (needs helm)
 	@test -n "$(NEW)" || { echo "name the new version: make release-version NEW=0.2.0"; exit 1; }
-	git grep -lF "$$(cat VERSION)" -- VERSION README.md charts docs/*.md examples images \
+	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts docs/*.md examples images ':!docs/compatibility.md' \
 	  | xargs sed -i.old "s/$$(sed 's/\./\\./g' VERSION)/$(NEW)/g"
-	find VERSION README.md charts docs examples images -name '*.old' -delete
+	find VERSION protocol README.md charts docs examples images -name '*.old' -delete
 	$(MAKE) --no-print-directory generate dist
+
+release-record: $(VENV)/.dev $(ADAPTERS)/.dev ## Record a release in tests/released: NAME=0.2.0 [COMMIT=HEAD] (needs KUBEBUILDER_ASSETS)
+	@test -n "$(NAME)" || { echo "name the release: make release-record NAME=0.2.0"; exit 1; }
+	$(BIN)/python -m tests.released.recording $(NAME) $(or $(COMMIT),HEAD)
 
 release-images: ## Build and push all images, with SBOM and provenance; REGISTRY=… (needs docker buildx)
 	mkdir -p build

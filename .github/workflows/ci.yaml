@@ -38,45 +38,18 @@ jobs:
       - run: make types
       - run: make verify
       - run: make demo
-
-  long:
-    name: ${{ matrix.target }}
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    permissions:
-      contents: read
-    strategy:
-      fail-fast: false
-      matrix:
-        target: [test-slow, test-adapters]
-    env:
-      PYTHON: python3.11
-    steps:
-      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
-        with:
-          persist-credentials: false
-      - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
-        with:
-          python-version: "3.11"
-      - run: make ${{ matrix.target }}
+      - run: make test-install
 
   cluster:
     name: ${{ matrix.target }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 30
     permissions:
       contents: read
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - target: test-api
-          - target: test-faults
-            args: --subset
-          - target: test-chart
-          - target: e2e
-          - target: e2e-faults
-            args: --subset
+        target: [test-crd, test-chart, e2e-smoke]
     env:
       PYTHON: python3.11
       # Fail if a tool is missing, instead of skipping the tests.
@@ -89,12 +62,12 @@ jobs:
         with:
           python-version: "3.11"
       - uses: ./.github/actions/cluster-tools
-      - run: make ${{ matrix.target }} ARGS=${{ matrix.args }}
+      - run: make ${{ matrix.target }}
 
   all-green:
     name: All green
     if: always()
-    needs: [test, long, cluster]
+    needs: [test, cluster]
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     steps:

@@ -42,9 +42,16 @@ jobs:
       contents: read
     uses: ./.github/workflows/ci.yaml
 
+  test-all:
+    name: All tests
+    needs: version
+    permissions:
+      contents: read
+    uses: ./.github/workflows/test-all.yaml
+
   packages:
     name: Build the Python distributions
-    needs: ci
+    needs: [ci, test-all]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -70,7 +77,7 @@ jobs:
 
   images:
     name: Publish the images and the chart
-    needs: ci
+    needs: [ci, test-all]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
@@ -95,7 +102,7 @@ jobs:
           BUILDX_BUILDER: release # the default one cannot attach an SBOM
       - name: Sign the images
         run: |
-          for image in operator aggregator client client-cuda; do
+          for image in operator aggregator client client-cuda server; do
             cosign sign --yes "$REGISTRY/$image@$(jq -er '."containerimage.digest"' "build/$image.json")"
           done
       - name: Push and sign the chart

@@ -1,0 +1,31 @@
+# Every suite, each night and before a release.
+name: test-all
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions: {}
+
+jobs:
+  test-all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    permissions:
+      contents: read
+    env:
+      PYTHON: python3.11
+      # Fail if a tool is missing, instead of skipping the tests.
+      FEDJOB_REQUIRE_CLUSTER: "1"
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+          fetch-depth: 0 # releases are built from the history
+      - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
+        with:
+          python-version: "3.11"
+      - uses: ./.github/actions/cluster-tools
+      - run: make test-all
