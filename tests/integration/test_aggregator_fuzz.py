@@ -66,6 +66,7 @@ def bodies(draw):
     return bytes(body)
 
 
+@pytest.mark.slow
 @settings(max_examples=900, **FUZZ)
 @given(bodies(), st.booleans(), st.lists(st.integers(0, 80).map(lambda word: 8 * word), max_size=3).map(sorted))
 def test_the_reader_either_parses_or_rejects_any_input(body, initial, cuts):
@@ -121,6 +122,7 @@ NAMES = [
 CHANGES = st.dictionaries(st.sampled_from(NAMES), HEADER_VALUES, max_size=2) | st.just({})
 
 
+@pytest.mark.slow
 def test_the_upload_endpoint_answers_every_upload_with_a_known_code(target):
     connection = http.client.HTTPConnection(*target.address, timeout=30)
     clients = iter(range(CLIENTS))

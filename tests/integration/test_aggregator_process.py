@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import numpy as np
+import pytest
 
 from fedjob_protocol.config import Termination
 from fedjob_protocol.lifeline import EXIT_LIFELINE
@@ -20,6 +21,7 @@ SIZE = 100_000  # large enough to be staged, small enough that nothing is compil
 MODEL = model(SIZE)
 
 
+@pytest.mark.slow
 def test_an_evaluation_that_is_posted_again_after_a_kill_counts_once(tmp_path):
     with aggregator(tmp_path) as program:
         program.initialise(MODEL)
@@ -70,6 +72,7 @@ def test_sigterm_stops_the_aggregator_cleanly_during_a_poll_and_an_upload(tmp_pa
         connection.close()
 
 
+@pytest.mark.slow
 def test_the_aggregator_dies_with_its_parent_even_while_compiling(tmp_path):
     with aggregator(tmp_path) as program:
         program.initialise({"a": np.zeros(300_000, np.float32)})
@@ -77,6 +80,7 @@ def test_the_aggregator_dies_with_its_parent_even_while_compiling(tmp_path):
         assert program.process.wait(timeout=WAIT_SECONDS) == EXIT_LIFELINE
 
 
+@pytest.mark.slow
 def test_a_port_in_use_gives_a_one_line_error(tmp_path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -89,6 +93,7 @@ def test_a_port_in_use_gives_a_one_line_error(tmp_path):
     assert f"cannot listen on 127.0.0.1:{port}" in program.errors[0]
 
 
+@pytest.mark.slow
 def test_another_jobs_folder_is_refused_with_its_reason(tmp_path):
     with aggregator(tmp_path / "data") as program:
         program.initialise(MODEL)
@@ -108,6 +113,7 @@ logging.getLogger("filelock").addHandler(logging.FileHandler(__file__ + ".log"))
 """
 
 
+@pytest.mark.slow
 def test_a_successor_waits_until_its_predecessor_has_released_the_folder(tmp_path):
     folder, log = tmp_path / "data", tmp_path / "sitecustomize.py.log"
 
@@ -123,6 +129,7 @@ def test_a_successor_waits_until_its_predecessor_has_released_the_folder(tmp_pat
         assert state.result()["committed"]["round"] == 0
 
 
+@pytest.mark.slow
 def test_settings_come_from_the_environment_and_the_token_is_required(tmp_path):
     environment = {"FEDJOB_TOKEN": "secret", "FEDJOB_STAGING_BYTES": "0", "FEDJOB_LOG_LEVEL": "error"}
     with aggregator(tmp_path, **environment) as program:

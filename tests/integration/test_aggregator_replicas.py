@@ -51,6 +51,7 @@ def evaluation(record, **changes):
     return {"jobUid": "job-uid", "term": 1, "digest": record["digest"], **ACCURATE, **changes}
 
 
+@pytest.mark.slow
 def test_a_standby_copies_commits_rejects_rounds_and_names_the_leader(three):
     newest = max(path.name for path in (three[0].folder / "checkpoints").iterdir())  # others may lack older ones
     for standby in three[1:]:
@@ -67,6 +68,7 @@ def test_a_standby_copies_commits_rejects_rounds_and_names_the_leader(three):
     assert standby.state()["committed"]["round"] == 2
 
 
+@pytest.mark.slow
 def test_neither_a_commit_nor_an_evaluation_counts_before_a_majority_holds_it(three):
     leader, *standbys = three
     for standby in standbys:
@@ -94,6 +96,7 @@ def test_neither_a_commit_nor_an_evaluation_counts_before_a_majority_holds_it(th
     assert standbys[0].state()["best"]["round"] == 3
 
 
+@pytest.mark.slow
 def test_a_returning_leader_discards_unreplicated_state(three):
     leader, second, third = three
     committed = leader.state()["committed"]
@@ -116,6 +119,7 @@ def test_a_returning_leader_discards_unreplicated_state(three):
     are_equal(third, leader, second)
 
 
+@pytest.mark.slow
 def test_an_old_leader_that_was_only_slow_is_fenced_off(three):
     leader, second, third = three
     committed = leader.state()["committed"]
@@ -146,6 +150,7 @@ def test_a_new_leader_keeps_the_acknowledged_commits_of_its_predecessor(three):
     assert second.newest()["term"] == 2
 
 
+@pytest.mark.slow
 def test_a_standby_with_a_damaged_checkpoint_or_an_empty_folder_resyncs(three):
     leader, second, third = three
     third.kill()
@@ -170,6 +175,7 @@ def test_a_standby_with_a_damaged_checkpoint_or_an_empty_folder_resyncs(three):
     assert third.call("GET", "/v1/models/best")[1] == leader.call("GET", "/v1/models/best")[1]
 
 
+@pytest.mark.slow
 def test_a_standby_killed_repeatedly_while_copying_catches_up(tmp_path):
     size = 5_000_000
     with replicas(tmp_path) as running:

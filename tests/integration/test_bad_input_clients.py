@@ -58,6 +58,7 @@ def test_clients_with_unusable_updates_are_named_and_left_out_in_each_round(tmp_
         assert [(refused.client, refused.code) for refused in record.refused] == [(5, "value-out-of-range")]
 
 
+@pytest.mark.slow
 def test_a_client_that_dies_is_named_once_and_the_job_continues_without_it(tmp_path, without):
     rounds = finished(tmp_path, job(tmp_path, "dies"))
     assert [record.digest for record in rounds] == without
@@ -66,6 +67,7 @@ def test_a_client_that_dies_is_named_once_and_the_job_continues_without_it(tmp_p
     assert Folder(tmp_path / "run").status().clients.lost_indices == (BAD,)
 
 
+@pytest.mark.slow
 def test_without_enough_reports_the_round_is_retried_and_then_the_job_fails_with_the_reason(tmp_path):
     policy = {"maxAttempts": 2, "deadlineSeconds": 30}
     file = job(tmp_path, "nan", roundPolicy=policy)

@@ -32,6 +32,7 @@ def test_a_usage_error_exits_with_code_two_and_starts_nothing(arguments, tmp_pat
     assert [path.name for path in tmp_path.iterdir()] == ["job.yaml"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["validate", "run", "server"])
 def test_wrong_parameters_of_a_model_are_seen_before_anything_is_started(command, tmp_path: Path):
     (tmp_path / "job.yaml").write_text(GOOD, encoding="utf-8")

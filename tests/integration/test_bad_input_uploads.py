@@ -158,6 +158,7 @@ def test_an_upload_by_a_non_participant_is_refused(pair):
     pair.close(number, failed=False)
 
 
+@pytest.mark.slow
 def test_a_client_that_hangs_past_the_deadline_is_left_out(pair):
     number = pair.open(deadlineSeconds=5)
     for side in (pair.tried, pair.reference):

@@ -25,6 +25,7 @@ from tests.support.runs import assert_gone
 from tests.support.waiting import WAIT_SECONDS, async_wait_until, wait_until
 
 
+@pytest.mark.slow
 def test_sigterm_ends_a_client_with_the_configured_code(tmp_path: Path):
     with a_client(tmp_path, None, "--stopped-exit-code", "143") as client:
         client.process.send_signal(signal.SIGTERM)
@@ -42,6 +43,7 @@ async def test_sigterm_ends_a_client_in_the_middle_of_an_uninterruptible_trainin
         assert code == 0, "the training is still held, so the client did not wait for it"
 
 
+@pytest.mark.slow
 async def test_pending_requests_get_a_response_when_the_client_stops(tmp_path: Path):
     async def never(_request: web.Request) -> web.Response:
         await asyncio.Event().wait()
@@ -61,6 +63,7 @@ async def test_pending_requests_get_a_response_when_the_client_stops(tmp_path: P
     assert "Traceback" not in (tmp_path / "log").read_text()
 
 
+@pytest.mark.slow
 async def test_a_client_notified_of_job_failure_exits_as_failed(tmp_path):
     """The kubelet then keeps its log, and gives its GPU to others."""
     with a_client(tmp_path, a_config()) as client:
@@ -103,6 +106,7 @@ def ended(tmp_path: Path, *arguments: str, **variables: str) -> tuple[int, str, 
     return done.returncode, done.stderr, json.loads(log.read_text()) if log.exists() else None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "reason", "message"),
     [
@@ -126,6 +130,7 @@ def test_a_client_that_cannot_load_its_job_reports_why_in_one_line(tmp_path, cha
     assert message in errors.splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_wrong_settings_and_a_port_in_use_are_usage_errors(tmp_path: Path):
     code, errors, termination = ended(tmp_path, FEDJOB_CONFIG="{}")
     assert code == EXIT_USAGE
@@ -139,6 +144,7 @@ def test_wrong_settings_and_a_port_in_use_are_usage_errors(tmp_path: Path):
     assert "choose another port with --port" in errors
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(cuda_available(), reason="this machine has a GPU")
 def test_a_client_that_requires_a_gpu_exits_without_one(tmp_path: Path):
     code, errors, termination = ended(tmp_path, "--device", "gpu")
@@ -148,6 +154,7 @@ def test_a_client_that_requires_a_gpu_exits_without_one(tmp_path: Path):
     assert "there is no NVIDIA driver" in errors.splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_help_names_the_variable_of_every_flag(capsys):
     main.help_print([])
     shown = capsys.readouterr().out
@@ -205,6 +212,7 @@ main()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="limits the files of another process")
 def test_requests_that_never_end_do_not_keep_the_port_busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("tests.integration.client_support.COMMAND", [sys.executable, "-P", "-c", QUICK, "--port", "0"])
@@ -225,6 +233,7 @@ def test_requests_that_never_end_do_not_keep_the_port_busy(tmp_path: Path, monke
         wait_until(lambda: answers(client.url), "an answer although 80 requests never end")
 
 
+@pytest.mark.slow
 def test_a_request_with_endless_headers_is_cut_off(tmp_path: Path):
     with a_client(tmp_path, None) as client:
         host, _, port = client.url.removeprefix("http://").partition(":")

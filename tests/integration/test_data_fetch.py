@@ -124,6 +124,7 @@ def test_a_file_that_differs_from_the_published_one_is_discarded(tmp_path: Path,
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_both_download_commands_give_one_line_errors(tmp_path: Path):
     group = {"name": "clients", "replicas": 1}
     job = manifest("job", rounds=1, model={"name": "cnn"}, data={"name": "mnist"}, clientGroups=[group])
@@ -179,6 +180,7 @@ published.PUBLISHED = {{{name!r}: {data!r}}}
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "make"), [("mnist", small_mnist), ("cifar10", small_cifar10)])
 def test_clients_download_the_data_of_their_job(tmp_path: Path, name: str, make: Callable[[Path], dict[str, bytes]]):
     files = make(tmp_path)

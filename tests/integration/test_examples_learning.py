@@ -17,6 +17,7 @@ WITHOUT_FILES = ("spec.data.name=digits", "spec.data.path=null")
 PARTITIONS = EXAMPLES / "22-partitions.yaml"
 
 
+@pytest.mark.slow
 @needs_mnist
 def test_the_convolutional_network_learns_mnist(tmp_path):
     fields = (TWO_CLIENTS, f"spec.data.path={MNIST}", "spec.data.maxTrainSamples=3000", "spec.training.epochs=2")
@@ -31,6 +32,7 @@ def cifar_folder(tmp_path):
     shutil.rmtree(folder)
 
 
+@pytest.mark.slow
 def test_the_convolutional_network_learns_from_the_files_of_cifar10(tmp_path, cifar_folder):
     fields = (
         TWO_CLIENTS,
@@ -66,6 +68,7 @@ def test_the_schemes_that_the_example_names_divide_its_data(tmp_path, partition)
     assert len(table.stdout.splitlines()) == 10
 
 
+@pytest.mark.slow
 def test_ten_of_twenty_clients_take_part_and_the_model_predicts(tmp_path):
     status = run_briefly(
         EXAMPLES / "23-twenty-clients.yaml", tmp_path, *WITHOUT_FILES, *SMALL, "spec.training.batchSize=8"
@@ -79,6 +82,7 @@ def test_ten_of_twenty_clients_take_part_and_the_model_predicts(tmp_path):
     assert len(json.loads(predicted.stdout)["outputs"]) == 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("clients", "model", "data", "expected_message"),
     [
@@ -108,6 +112,7 @@ def test_data_that_do_not_fit_end_the_job_before_anything_is_trained(tmp_path, c
     assert status.rounds.committed < 1
 
 
+@pytest.mark.slow
 def test_fedprox_holds_clients_near_the_model_and_without_mu_is_fedavg(tmp_path):
     def digest(name: str, strategy: dict) -> str:
         (tmp_path / name).mkdir()

@@ -3,12 +3,15 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.integration.test_docs_examples import EXAMPLES, accuracy, run_briefly
 from tests.integration.test_server import registered, serving
 from tests.support.runs import Folder, live_run
 from tests.support.tcp_ports import free_port
 
 
+@pytest.mark.slow
 def test_the_example_with_external_clients_runs(tmp_path: Path):
     server = f"127.0.0.1:{free_port()}"
     file = Path(shutil.copy(EXAMPLES / "30-external.yaml", tmp_path))  # outputs are written beside it
@@ -21,6 +24,7 @@ def test_the_example_with_external_clients_runs(tmp_path: Path):
     assert "external.tokenSecretRef: is ignored by `fedjob run`" in run.output
 
 
+@pytest.mark.slow
 def test_the_example_of_a_server_runs(tmp_path: Path):
     with serving(tmp_path / "served", str(EXAMPLES / "31-server.yaml")) as server:
         with registered(tmp_path, server.url, 2):

@@ -68,6 +68,7 @@ def test_external_clients_take_part_alongside_managed_ones(tmp_path: Path, serve
     assert [[c.client for c in record.contributors] for record in records] == [[0], [0, 1, 2], [0, 1, 2]]
 
 
+@pytest.mark.slow
 def test_a_client_that_vanishes_is_skipped_and_takes_part_again_when_it_is_back(tmp_path: Path, server: str):
     file = a_job(tmp_path, rounds=4, minClients=1, roundPolicy={"minReports": 1})
     for name in ("hold-1-1", "hold-2-0", "hold-3-0"):
@@ -96,6 +97,7 @@ def test_a_client_that_vanishes_is_skipped_and_takes_part_again_when_it_is_back(
     assert [failure.reason for failure in records[1].failed] == ["ClientLost"]
 
 
+@pytest.mark.slow
 def test_a_client_that_never_answers_gets_no_round_and_delays_no_other(tmp_path: Path, server: str):
     """It registers first and then goes silent. Its token gives no access to other clients."""
     file = a_job(tmp_path, outside=2, minClients=1, joinWaitSeconds=0, roundPolicy={"minReports": 1})
@@ -120,6 +122,7 @@ def test_a_client_that_never_answers_gets_no_round_and_delays_no_other(tmp_path:
     assert all(record.participants == [1] or record.round == 0 for record in run.folder.rounds())
 
 
+@pytest.mark.slow
 def test_a_second_program_with_the_same_secret_takes_over_and_the_first_stops(tmp_path: Path, server: str):
     shared = ("--state-dir", str(tmp_path / "state"))
     (tmp_path / "hold-1-0").touch()
@@ -142,6 +145,7 @@ def test_a_run_with_external_clients_requires_a_listen_address(tmp_path: Path):
         assert "--listen" in run.output
 
 
+@pytest.mark.slow
 def test_a_flood_of_registrations_is_bounded_and_harms_no_job(tmp_path: Path, server: str):
     slots = DEFAULT_MAX_PER_HOST + 16
     policy = {"joinWaitSeconds": 0, "minClients": 2, "roundPolicy": {"minReports": 2}}

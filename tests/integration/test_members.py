@@ -66,6 +66,7 @@ def test_members_work_through_a_proxy_with_a_2_s_timeout(tmp_path: Path):
     assert records[-1].metrics["accuracy"] > 0.8
 
 
+@pytest.mark.slow
 def test_members_continue_when_the_aggregator_is_killed_in_the_middle_of_a_round(tmp_path: Path):
     server = f"127.0.0.1:{free_port()}"
     with (
@@ -83,6 +84,7 @@ def test_members_continue_when_the_aggregator_is_killed_in_the_middle_of_a_round
     assert all(len(record.contributors) == 2 for record in records[1:])
 
 
+@pytest.mark.slow
 def test_a_standby_forwards_members_to_the_leader(tmp_path: Path):
     """They know the address of the first aggregator, and another one leads, if need be because the first is killed."""
     server = f"127.0.0.1:{free_port()}"
@@ -107,6 +109,7 @@ def test_a_standby_forwards_members_to_the_leader(tmp_path: Path):
     assert all([item.client for item in record.contributors] == [0, 1] for record in records[1:])
 
 
+@pytest.mark.slow
 def test_named_members_have_fixed_slots_and_lose_them_with_their_tokens(tmp_path):
     tokens = tmp_path / "tokens"
     tokens.mkdir()
@@ -143,6 +146,7 @@ def test_named_members_have_fixed_slots_and_lose_them_with_their_tokens(tmp_path
             second.wait_for_log("the registration token is missing or wrong")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("nginx") is None, reason="no nginx on this machine")
 def test_nginx_adds_tls_as_in_the_example(tmp_path):
     certificate, inner, outer = make_certificate(tmp_path), free_port(), free_port()

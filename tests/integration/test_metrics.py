@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import numpy as np
 import psutil
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from fedjob_protocol.process import EXIT_USAGE
@@ -67,6 +68,7 @@ def test_an_aggregator_counts_rounds_updates_and_bytes(tmp_path):
     assert after["process_resident_memory_bytes",] > 1 << 20
 
 
+@pytest.mark.slow
 def test_an_aggregator_reports_its_resumed_round_and_open_uploads(tmp_path):
     with aggregator(tmp_path) as program:
         program.initialise(model())
@@ -79,6 +81,7 @@ def test_an_aggregator_reports_its_resumed_round_and_open_uploads(tmp_path):
         wait_until(lambda: scrape(url)["fedjob_aggregator_open_uploads",] == 0, "its end")
 
 
+@pytest.mark.slow
 def test_a_disconnected_scraper_does_not_block_the_next_one(tmp_path):
     with aggregator(tmp_path, "--metrics-port", "0") as program:
         url = announced(lambda: program.errors)
@@ -94,6 +97,7 @@ def test_a_disconnected_scraper_does_not_block_the_next_one(tmp_path):
         assert not [line for line in program.errors if "Traceback" in line]
 
 
+@pytest.mark.slow
 def test_silent_connections_take_a_limited_number_of_threads_for_a_limited_time(tmp_path):
     with aggregator(tmp_path, "--metrics-port", "0") as program, ExitStack() as stack:
         url, process = announced(lambda: program.errors), psutil.Process(program.process.pid)
@@ -107,6 +111,7 @@ def test_silent_connections_take_a_limited_number_of_threads_for_a_limited_time(
         assert not [line for line in program.errors if "Traceback" in line]
 
 
+@pytest.mark.slow
 def test_without_a_metrics_port_nothing_listens_and_a_taken_one_is_reported(tmp_path):
     with aggregator(tmp_path / "none") as program:
         assert not URL.search("".join(program.errors))

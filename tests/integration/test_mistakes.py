@@ -56,6 +56,7 @@ def write_job(folder, trainer):
     return write_manifest(folder, manifest("j", rounds=2, model={"name": "own"}, clientGroups=groups))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("trainer", "message"),
     [
@@ -82,6 +83,7 @@ def test_an_evaluation_that_raises_ends_a_run_with_an_objective(tmp_path):
     assert "the evaluator: TypeError: no path (mine.py, line 41); it has no data: set spec.eval" in done.stdout
 
 
+@pytest.mark.slow
 def test_validate_imports_the_trainer_if_its_module_is_there(tmp_path):
     assert "not with" not in invoke("validate", write_job(tmp_path, "mine:Fine"), cwd=tmp_path).stdout
     missing = invoke("validate", write_job(tmp_path, "nime:Fine"), cwd=tmp_path)
@@ -95,6 +97,7 @@ def test_validate_imports_the_trainer_if_its_module_is_there(tmp_path):
     assert "spec.clientGroups[0].trainer: trainer mine:Fin: mine has no class Fin" in wrong.stderr
 
 
+@pytest.mark.slow
 def test_try_calls_the_trainer_once_in_the_terminal(tmp_path):
     done = fedjob("try", write_job(tmp_path, "mine:Fine"), "--client", "2", cwd=tmp_path)
     assert done.returncode == 0, done.stderr

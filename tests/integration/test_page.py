@@ -39,6 +39,7 @@ def address(output: str) -> str:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(CHROMIUM is None, reason="no Chromium")
 def test_the_page_follows_a_job_whose_aggregator_is_killed(tmp_path):
     with live_run(write_manifest(tmp_path, MANY), tmp_path / "run") as run:
@@ -100,6 +101,7 @@ def test_a_run_is_described_watched_stopped_verified_and_deleted(tmp_path):
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.slow
 def test_a_client_that_hangs_is_named_with_how_long_the_others_took(tmp_path):
     file = with_trainer(tmp_path, training={"parameters": {"1": "hangs", "since": 3}}, rounds=5)
     with live_run(file, tmp_path / "run") as run:

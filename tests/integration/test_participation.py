@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from fedjob_operator.api.status import FederatedJobStatus
 from tests.integration.steering import held_job
 from tests.support.runs import LiveRun, live_run
@@ -37,6 +39,7 @@ def test_ten_of_twenty_are_chosen_in_each_round_and_one_that_drops_out_is_skippe
     assert run.folder.status().clients.ready == 20, "the client has returned"
 
 
+@pytest.mark.slow
 def test_a_job_starts_without_late_clients_and_can_reject_them(tmp_path: Path):
     (tmp_path / "not-yet-2").touch()
     (tmp_path / "hold-1").touch()
@@ -52,6 +55,7 @@ def test_a_job_starts_without_late_clients_and_can_reject_them(tmp_path: Path):
     assert all(2 not in record.participants for record in run.folder.rounds())
 
 
+@pytest.mark.slow
 def test_an_absent_client_delays_only_the_start_and_joins_when_it_arrives(tmp_path: Path):
     (tmp_path / "not-yet-2").touch()
     (tmp_path / "hold-2").touch()
@@ -68,6 +72,7 @@ def test_an_absent_client_delays_only_the_start_and_joins_when_it_arrives(tmp_pa
     assert [[c.client for c in record.contributors] for record in (records[1], records[3])] == [[0, 1], [1, 2]]
 
 
+@pytest.mark.slow
 def test_exhausted_attempts_end_a_job_configured_to_fail(tmp_path: Path):
     (tmp_path / "hold-1").touch()
     policy = {"maxAttempts": 2, "onQuorumLoss": "Fail", "deadlineSeconds": 4}  # round 0 has to meet it too
@@ -78,6 +83,7 @@ def test_exhausted_attempts_end_a_job_configured_to_fail(tmp_path: Path):
     assert "round 1, attempt 2: 0 reported, 2 needed" in (status.message or "")
 
 
+@pytest.mark.slow
 def test_exhausted_attempts_do_not_end_a_job_configured_to_wait(tmp_path: Path):
     (tmp_path / "hold-1").touch()
     policy = {"maxAttempts": 1, "deadlineSeconds": 1}

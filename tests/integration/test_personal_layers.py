@@ -55,6 +55,7 @@ def test_every_client_has_an_output_layer_of_its_own(undisturbed):
     assert len({head.tobytes() for head in found.values()}) == CLIENTS
 
 
+@pytest.mark.slow
 def test_a_client_that_was_killed_keeps_its_layers(undisturbed, tmp_path):
     status, folder = undisturbed
     manifest = shutil.copy(EXAMPLE, tmp_path)
@@ -71,6 +72,7 @@ def test_a_client_that_was_killed_keeps_its_layers(undisturbed, tmp_path):
     }
 
 
+@pytest.mark.slow
 def test_a_warm_start_from_a_full_model_takes_the_shared_layers(tmp_path):
     def job(name, *overrides):
         arguments = [part for override in ("spec.rounds=1", *overrides) for part in ("--set", override)]

@@ -33,6 +33,7 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     return Folder(folder / "run").digests()
 
 
+@pytest.mark.slow
 def test_a_permanently_lost_client_is_replaced_with_its_index_and_its_data(tmp_path: Path, undisturbed: list[str]):
     (tmp_path / "broken-1").touch()
     with live_run(held_job(tmp_path, {"replicas": 3, "backoffLimit": 1}), tmp_path / "run") as run:
@@ -52,6 +53,7 @@ def test_a_permanently_lost_client_is_replaced_with_its_index_and_its_data(tmp_p
     assert run.folder.digests() == undisturbed
 
 
+@pytest.mark.slow
 def test_a_trainer_exception_causes_a_delay_and_changes_no_model(tmp_path: Path):
     """Other participants would learn another model; the trainer that failed would fail again."""
     rounds = {}
@@ -69,6 +71,7 @@ def test_a_trainer_exception_causes_a_delay_and_changes_no_model(tmp_path: Path)
     assert sum(len(file.read_text()) for file in (tmp_path / "disturbed").glob("starts-*")) == 6
 
 
+@pytest.mark.slow
 def test_a_client_that_is_replaced_in_the_middle_of_a_round_gets_its_task_again(tmp_path: Path, undisturbed: list[str]):
     (tmp_path / "hold-2").touch()
     with live_run(held_job(tmp_path, {"replicas": 3}), tmp_path / "run") as run:

@@ -20,7 +20,7 @@ from tests.integration.test_run import assert_runs_as_printed
 from tests.support.runs import Folder, LiveRun, assert_gone, fedjob, live_run, manifest, write_manifest
 
 CHAINS_PER_JOB = int(os.environ.get("FEDJOB_KILL_CHAINS", "2"))
-"""Each has five kills; those after the first one are slow tests."""
+"""Each has five kills."""
 ROUNDS = 10
 SECONDS_PER_ROUND = 0.1
 """Approximate. A kill happens up to this long after its trigger."""
@@ -85,7 +85,9 @@ def kills_of_chain(chain: int, job: str) -> deque[Kill]:
 
 
 CHAINS = [
-    pytest.param(job, chain, marks=pytest.mark.slow if chain else ()) for chain in range(CHAINS_PER_JOB) for job in JOBS
+    pytest.param(job, chain, marks=() if (job, chain) == ("server-adam", 0) else pytest.mark.slow)
+    for chain in range(CHAINS_PER_JOB)
+    for job in JOBS
 ]
 
 
@@ -173,6 +175,7 @@ def test_a_killed_job_ends_in_the_model_of_an_undisturbed_one(
     assert Folder(folder).digests() == undisturbed(job)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_job_leaves_no_process_and_resumes_with_the_printed_command(
     number: signal.Signals, tmp_path: Path, undisturbed: Callable[[str], list[str]]
@@ -190,6 +193,7 @@ def test_an_interrupted_job_leaves_no_process_and_resumes_with_the_printed_comma
     assert Folder(folder).digests() == undisturbed("all-of-four")
 
 
+@pytest.mark.slow
 def test_a_second_run_in_the_same_folder_is_refused_and_the_first_is_not_disturbed(tmp_path: Path) -> None:
     file, folder = write_manifest(tmp_path, ENDLESS), tmp_path / "run"
     with live_run(file, folder) as run:

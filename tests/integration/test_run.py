@@ -89,6 +89,7 @@ def test_the_round_log_records_the_machine_of_each_update(finished):
     assert machine.endswith(", threads 1")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(platform.machine() not in {"x86_64", "AMD64"}, reason="names of x86-64 kernels")
 def test_the_round_log_distinguishes_linear_algebra_kernels(tmp_path, finished):
     file = write_manifest(tmp_path, SMALL)
@@ -100,6 +101,7 @@ def test_the_round_log_distinguishes_linear_algebra_kernels(tmp_path, finished):
     assert len(machines) == 2, machines
 
 
+@pytest.mark.slow
 def test_the_three_commands_that_a_finished_job_prints_run_as_printed(finished):
     folder, lines = finished
     commands = [line.strip() for line in lines[lines.index("next:") + 1 :]]
@@ -126,6 +128,7 @@ def test_resume_fails_without_a_run(tmp_path):
     assert not (tmp_path / "other").exists()
 
 
+@pytest.mark.slow
 def test_a_second_run_gets_a_folder_of_its_own_and_resume_shows_the_newest_again(finished):
     """Its output is JSON: the last line of standard output is the final object, and text goes elsewhere."""
     folder, _ = finished

@@ -1,5 +1,7 @@
 """`clientPods: PerRound` on one machine: clients are processes only while they are selected."""
 
+import pytest
+
 from tests.integration.steering import held_job
 from tests.support.runs import Folder, fedjob, live_run, manifest, write_manifest
 
@@ -20,6 +22,7 @@ def run(folder, name, **fields):
     return Folder(folder / name)
 
 
+@pytest.mark.slow
 def test_on_demand_clients_train_the_same_model(tmp_path):
     on_demand = run(tmp_path, "on-demand", clientPods="PerRound")
     always = run(tmp_path, "always")

@@ -65,6 +65,7 @@ def test_an_image_is_resized_to_the_model_input(run, digits):
     assert np.mean(np.array(answer["outputs"]) == labels[:10]) >= 0.7
 
 
+@pytest.mark.slow
 def test_the_best_or_any_retained_model_can_be_queried(run, digits):
     status = Folder(run / "run").status()
     (run / "one.json").write_text(json.dumps(digits[0][:1].tolist()))
@@ -155,6 +156,7 @@ def limited_to(size):
     return lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (size, size))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [35, 1000], ids=["at once", "later"])  # the semaphore of its queue takes 32 bytes
 def test_unwritable_curves_give_a_one_line_error(run, tmp_path, size):
     done = subprocess.run(
@@ -183,6 +185,7 @@ main()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/full")
 def test_a_job_continues_when_the_disk_of_its_curves_is_full(tmp_path):
     done = subprocess.run(
@@ -210,6 +213,7 @@ importing.find_spec = lambda name, *others: None if name == "tensorboardX" else 
 """
 
 
+@pytest.mark.slow
 def test_without_the_package_nothing_starts(tmp_path):
     settings = running_first(tmp_path, WITHOUT_TENSORBOARD)
     done = fedjob("run", EXAMPLE, "--tensorboard", "curves", cwd=tmp_path, **settings)

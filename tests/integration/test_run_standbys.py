@@ -66,6 +66,7 @@ def assert_alike(folder: Folder, digests: list[str], *, unevaluated: int = 0) ->
     assert sum(not record.metrics for record in log[1:]) <= unevaluated
 
 
+@pytest.mark.slow
 def test_with_a_standby_the_model_is_that_of_one_aggregator(tmp_path, undisturbed):
     done = fedjob("run", write_manifest(tmp_path, a_job(2)), "--dir", tmp_path / "run", cwd=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -87,6 +88,7 @@ def test_the_leader_is_replaced_and_nothing_is_lost(tmp_path, undisturbed):
     assert undisturbed[-1] in shown.stdout
 
 
+@pytest.mark.slow
 def test_a_standby_takes_over_the_strategy_state(tmp_path):
     few = {"rounds": 4, "strategy": {"name": "FedAdam"}, "evaluation": {"modes": []}}
     (tmp_path / "one").mkdir()
@@ -101,6 +103,7 @@ def test_a_standby_takes_over_the_strategy_state(tmp_path):
     assert found == Folder(tmp_path / "base").digests()
 
 
+@pytest.mark.slow
 def test_a_killed_run_continues_with_the_most_advanced_aggregator_and_never_with_one_that_lacks_rounds(
     tmp_path, undisturbed
 ):
@@ -127,6 +130,7 @@ def test_a_killed_run_continues_with_the_most_advanced_aggregator_and_never_with
     assert (status.completion_time, status.rounds.committed) == (None, committed)
 
 
+@pytest.mark.slow
 def test_one_stopped_standby_causes_no_delay_and_without_a_majority_the_round_waits(tmp_path, undisturbed):
     with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run", settings=holding(tmp_path, 2, 5)) as run:
         run.wait_until(lambda: run.folder.committed() >= 1 and leader_of(run.folder), "a round")
@@ -153,6 +157,7 @@ http.ANSWER_SECONDS, http.WATCH_SECONDS = 3.0, 1
 """The operator waits less for an answer. If it gives up a leader that was only slow, the model is the same."""
 
 
+@pytest.mark.slow
 def test_a_standby_replaces_a_frozen_leader(tmp_path, undisturbed):
     settings = holding(tmp_path, ROUNDS, code=SHORT_TIMEOUTS)
     with live_run(write_manifest(tmp_path, a_job(3)), tmp_path / "run", settings=settings) as run:
@@ -167,6 +172,7 @@ def test_a_standby_replaces_a_frozen_leader(tmp_path, undisturbed):
     assert_alike(run.folder, undisturbed)
 
 
+@pytest.mark.slow
 def test_without_acknowledgement_the_leader_alone_commits(tmp_path, undisturbed):
     with live_run(
         write_manifest(tmp_path, a_job(3, "None")), tmp_path / "run", settings=holding(tmp_path, ROUNDS)

@@ -13,6 +13,7 @@ from pathlib import Path
 from select import select
 
 import psutil
+import pytest
 
 from tests.integration.test_run import SMALL
 from tests.support.runs import FEDJOB, RUN_SECONDS, Folder, assert_gone, environment, write_manifest
@@ -85,6 +86,7 @@ def test_a_terminal_shows_a_live_bar_with_round_accuracy_and_loss(tmp_path):
         assert "digest: sha256:" in shown.screen
 
 
+@pytest.mark.slow
 def test_a_command_shows_why_it_is_waiting(tmp_path):
     slow = tmp_path / "kubectl"
     slow.write_text("#!/bin/sh\nsleep 60\n", encoding="ascii")

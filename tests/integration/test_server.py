@@ -215,6 +215,7 @@ def test_sessions_continue_from_the_last_model_and_history_shows_it(tmp_path: Pa
     assert " of 8 right" in invoke("predict", server.session(2).path, cwd=tmp_path).stdout
 
 
+@pytest.mark.slow
 def test_a_first_session_with_default_settings_learns_digits_and_clients_keep_their_numbers(tmp_path: Path):
     with (
         serving(tmp_path / "served") as server,
@@ -233,6 +234,7 @@ def test_a_first_session_with_default_settings_learns_digits_and_clients_keep_th
         assert [(answer["round"], answer["outputs"]) for answer in answers] == [(session.rounds, [7])] * 3
 
 
+@pytest.mark.slow
 def test_a_session_that_no_client_can_run_fails_with_their_reason_and_the_next_one_runs(tmp_path: Path):
     patients = tmp_path / "patients.csv"
     patients.write_text("\n".join(["age,outcome", *(f"{age},{int(age > 50)}" for age in range(99))]), encoding="utf-8")
@@ -255,6 +257,7 @@ def test_a_session_that_no_client_can_run_fails_with_their_reason_and_the_next_o
             server.train_a_round()
 
 
+@pytest.mark.slow
 def test_a_session_can_be_stopped_and_the_next_continues_its_model(server_of_one: Server, tmp_path: Path):
     server = server_of_one
     assert server.call("POST", "/training/stop", b"")[0] == 503
@@ -268,6 +271,7 @@ def test_a_session_can_be_stopped_and_the_next_continues_its_model(server_of_one
     assert server.session(number + 1).document()["spec"]["model"]["initFrom"]
 
 
+@pytest.mark.slow
 def test_a_folder_that_cannot_be_written_refuses_a_session_and_ends_none(server_of_one: Server):
     server = server_of_one
     blocker = server.folder / f"session-{len(list(server.folder.glob('session-*'))) + 1}"
@@ -280,6 +284,7 @@ def test_a_folder_that_cannot_be_written_refuses_a_session_and_ends_none(server_
     server.train_a_round()
 
 
+@pytest.mark.slow
 def test_a_folder_of_another_model_is_not_served(tmp_path: Path):
     before = a_job().having(model={"name": "mlp", "parameters": {"hiddenSizes": [64]}}).build()
     served = tmp_path / "served"
@@ -293,6 +298,7 @@ def test_a_folder_of_another_model_is_not_served(tmp_path: Path):
     assert f'{served} has sessions of another model: mlp {{"hiddenSizes": [64]}}' in done.stderr
 
 
+@pytest.mark.slow
 def test_a_session_continues_after_the_server_was_killed_and_the_next_continues_from_its_model(tmp_path: Path):
     port = free_port()
     with serving(tmp_path / "served", port=port) as server, registered(tmp_path, server.url, 2, **holding(tmp_path, 6)):
@@ -313,6 +319,7 @@ def test_a_session_continues_after_the_server_was_killed_and_the_next_continues_
     assert [record.digest for record in records[: len(before)]] == [record.digest for record in before]
 
 
+@pytest.mark.slow
 def test_a_resumed_session_predicts_with_the_model_of_the_session_before(tmp_path: Path):
     port, picture = free_port(), picture_of_a_seven(tmp_path)
     with serving(tmp_path / "served", port=port) as server, registered(tmp_path, server.url, 1):
@@ -345,6 +352,7 @@ def test_get_requests_and_pages_of_other_sites_start_no_training(server_of_one: 
     assert server.status() == IDLE
 
 
+@pytest.mark.slow
 def test_an_aggregator_that_died_between_sessions_is_started_again_and_its_clients_register_again(
     server_of_one: Server,
 ):
@@ -356,6 +364,7 @@ def test_an_aggregator_that_died_between_sessions_is_started_again_and_its_clien
     server_of_one.train_a_round()
 
 
+@pytest.mark.slow
 def test_a_late_client_is_rejected_and_joins_the_next_session(tmp_path: Path):
     file = a_held_job(tmp_path, outside=1)
     hold = tmp_path / "hold-1-0"
@@ -375,6 +384,7 @@ def test_a_late_client_is_rejected_and_joins_the_next_session(tmp_path: Path):
             late.wait_for_log("round 1: trained on")
 
 
+@pytest.mark.slow
 def test_a_session_needs_enough_clients_and_may_start_fresh(tmp_path: Path):
     options = ("--min-clients", "2", "--rounds", "1")
     with serving(tmp_path / "served", *options) as server, registered(tmp_path, server.url, 1):
@@ -390,6 +400,7 @@ def test_a_session_needs_enough_clients_and_may_start_fresh(tmp_path: Path):
         assert sorted(client["state"] for client in listed) == ["connected", "lost"], "the client reported its shutdown"
 
 
+@pytest.mark.slow
 def test_three_servers_start_by_themselves_and_continue_when_one_or_two_are_killed(tmp_path: Path):
     options = ("--replicas", "3", "--start-when-ready", "--min-clients", "2", "--join-wait-seconds", "1")
     with serving(tmp_path / "served", *options, "--rounds", "12") as server:
@@ -417,6 +428,7 @@ reconcile.ASK_SECONDS = 0.5
 """A session looks for clients twice a second instead of every 5 s."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_new", [False, True])
 def test_a_session_with_too_few_clients_waits_for_a_lost_one_or_a_new_one(tmp_path: Path, is_new: bool):
     file, variables = a_held_job(tmp_path, outside=2), running_first(tmp_path, FAST_POLLING)
@@ -436,6 +448,7 @@ def test_a_session_with_too_few_clients_waits_for_a_lost_one_or_a_new_one(tmp_pa
             assert server.wait_for_session(1).rounds == 2
 
 
+@pytest.mark.slow
 def test_clients_connect_with_tls_and_only_to_the_server_whose_certificate_they_know(tmp_path: Path):
     certificate, other = make_certificate(tmp_path), make_certificate(tmp_path, "other")
     wide = {"name": "mlp", "parameters": {"hiddenSizes": [4000]}}  # a megabyte, which takes a separate code path

@@ -34,6 +34,7 @@ def test_the_example_diverges_goes_back_and_reaches_its_target(tmp_path):
     assert status["best"]["round"] == status["model"]["round"] == max(losses)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rate", "epochs"), [(0.5, 1), (1000, 100)])
 def test_when_half_the_learning_rate_does_not_help_the_job_fails_and_keeps_the_best_model(tmp_path, rate, epochs):
     """With the higher one the clients' own updates are not finite: no model of the kind is ever committed."""
@@ -48,6 +49,7 @@ def test_when_half_the_learning_rate_does_not_help_the_job_fails_and_keeps_the_b
         assert status["rounds"]["committed"] == 0
 
 
+@pytest.mark.slow
 def test_patience_ends_a_job_that_does_not_get_better(tmp_path):
     code, status = run(
         tmp_path,
@@ -59,6 +61,7 @@ def test_patience_ends_a_job_that_does_not_get_better(tmp_path):
     assert status["best"]["round"] > status["lastImprovement"]["round"], "small steps count for the best model"
 
 
+@pytest.mark.slow
 def test_an_unreported_objective_fails_the_job_after_the_first_evaluation(tmp_path):
     code, status = run(tmp_path, "spec.rounds=2", "spec.objective={metric: accuracy, mode: Max}")
     assert (code, status["reason"], status["rounds"]["committed"]) == (1, "InvalidSpec", 1)

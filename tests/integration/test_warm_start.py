@@ -69,6 +69,7 @@ ORIGINS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ORIGINS)
 def test_a_job_with_only_external_clients_can_warm_start(first, by):
     file = second(first, **ORIGINS[by](first))
@@ -84,6 +85,7 @@ def test_a_job_with_only_external_clients_can_warm_start(first, by):
     assert all((begun[name] == before[name]).all() for name in before)
 
 
+@pytest.mark.slow
 def test_a_retained_round_can_be_selected_and_a_missing_one_lists_the_alternatives(first):
     kept = run(first, second(first, federatedJob={"name": "first", "checkpoint": "Round", "round": 2}))
     assert kept.returncode == 0, kept.stderr
@@ -95,12 +97,14 @@ def test_a_retained_round_can_be_selected_and_a_missing_one_lists_the_alternativ
     assert "does not keep the checkpoint of round 0; it has round 2 and 3" in status["message"]
 
 
+@pytest.mark.slow
 def test_a_missing_run_fails_immediately_and_shows_the_searched_path(first):
     done = run(first, second(first, federatedJob={"name": "nobody"}))
     assert done.returncode == 1
     assert "there is no run of nobody in" in final(done)["status"]["message"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("by", "model", "expected_message"),
     [

@@ -152,6 +152,14 @@ SEEDS: Final = range(-(-SCHEDULES // len(SETTINGS)))
 
 
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
+def test_every_round_is_committed_once_in_a_sample_of_schedules(which):
+    baseline = undisturbed(which)
+    outcomes = [check(which, seed, baseline) for seed in range(7)]
+    assert any(outcome.faults for outcome in outcomes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_every_round_is_committed_once_under_any_faults(which):
     baseline = undisturbed(which)
     seen = set[str]()

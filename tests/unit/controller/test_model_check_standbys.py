@@ -52,6 +52,14 @@ SETTINGS: Final = (
 
 
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
+def test_every_round_is_committed_once_in_a_sample_of_schedules(which):
+    baseline = undisturbed(which)
+    outcomes = [check(which, seed, baseline) for seed in range(4)]
+    assert any(outcome.faults for outcome in outcomes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_every_round_is_committed_once_under_any_aggregator_faults(which):
     baseline = undisturbed(which)
     seen = set[str]()
@@ -83,17 +91,20 @@ def without_term_fence(state: State, event: Event) -> Step:
     return real_step(state, event)
 
 
+@pytest.mark.slow
 def test_aggregators_without_the_term_fence_are_detected():
     assert is_found(SETTINGS[0], within=200, faults=late_requests, machine=without_term_fence)
     assert not is_found(SETTINGS[0], within=40, faults=late_requests)
 
 
+@pytest.mark.slow
 def test_a_leader_that_does_not_wait_for_standbys_is_detected(monkeypatch):
     assert not is_found(SETTINGS[0], within=40, faults=leaders_lost)
     monkeypatch.setattr(Replica, "counts", lambda self, state, *, closed=False: self.leads(state))
     assert is_found(SETTINGS[0], within=200, faults=leaders_lost)
 
 
+@pytest.mark.slow
 def test_an_operator_that_promotes_the_first_responder_is_detected():
     """It promotes an aggregator that was not queried in its term or lacks committed rounds."""
 

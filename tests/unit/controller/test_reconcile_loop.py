@@ -299,6 +299,7 @@ async def test_a_stale_state_triggers_no_action(stage):
 HOUR_SECONDS = 3600
 
 
+@pytest.mark.slow
 @within(playing, pods=READY)
 async def test_competing_operators_settle_to_few_takeovers(stage):
     """Two operators without a shared Lease each see the other's term and back off."""

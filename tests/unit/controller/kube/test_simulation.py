@@ -138,6 +138,7 @@ def _silent():
     logging.disable(logging.NOTSET)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_the_operator_recovers_from_every_disturbance(seed):
     _, losses = play(seed)
