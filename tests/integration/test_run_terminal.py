@@ -4,6 +4,7 @@ import fcntl
 import os
 import pty
 import re
+import signal
 import struct
 import subprocess
 import termios
@@ -13,7 +14,6 @@ from pathlib import Path
 from select import select
 
 import psutil
-import pytest
 
 from tests.integration.test_run import SMALL
 from tests.support.runs import FEDJOB, RUN_SECONDS, Folder, assert_gone, environment, write_manifest
@@ -21,6 +21,11 @@ from tests.support.waiting import wait_until
 
 CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 CTRL_C = b"\x03"
+
+
+def log_in(terminal: int) -> None:
+    os.login_tty(terminal)
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # a shell starts background commands with it ignored
 
 
 class Terminal:
@@ -34,7 +39,7 @@ class Terminal:
             command,
             cwd=cwd,
             env=environment(TERM="xterm-256color", COLUMNS="160"),
-            preexec_fn=lambda: os.login_tty(slave),  # noqa: PLW1509 - Ctrl-C needs it; no other thread runs here
+            preexec_fn=lambda: log_in(slave),  # noqa: PLW1509 - Ctrl-C needs it; no other thread runs here
         )
         os.close(slave)
 
@@ -86,16 +91,16 @@ def test_a_terminal_shows_a_live_bar_with_round_accuracy_and_loss(tmp_path):
         assert "digest: sha256:" in shown.screen
 
 
-@pytest.mark.slow
 def test_a_command_shows_why_it_is_waiting(tmp_path):
     slow = tmp_path / "kubectl"
-    slow.write_text("#!/bin/sh\nsleep 60\n", encoding="ascii")
+    slow.write_text("#!/bin/sh\nexec sleep 600\n", encoding="ascii")
     slow.chmod(0o755)
     with terminal(["env", f"PATH={tmp_path}:{os.environ['PATH']}", FEDJOB, "list", "-A"], tmp_path) as shown:
         wait_until(lambda: shown.has_ended() or "waiting for kubectl get" in shown.screen, "the name of the task")
         assert shown.process.returncode is None, shown.screen
         shown.press(CTRL_C)
         wait_until(shown.has_ended, "the end of the command")
+        assert "timed out" not in shown.screen
 
 
 def test_ctrl_c_ends_the_job_cleanly_and_shows_how_to_resume(tmp_path):
