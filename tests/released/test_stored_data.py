@@ -58,6 +58,9 @@ def test_a_server_and_a_site_continue_whichever_of_them_is_upgraded(release, sto
     audit, identity = (stored / "site/state" / name for name in ("audit.jsonl", "identity"))
     before, secret = audit.read_text(), identity.read_text()
     programs = {side: release.programs() if side == old else PROGRAMS for side in ("server", "member")}
+    if old == "server":  # it needs the folders that a recording leaves out
+        for name in ("logs", "run"):
+            (stored / "server/session-2" / name).mkdir()
 
     assert train_session(stored, 3, **programs)["phase"] == "Complete"
 

@@ -295,6 +295,8 @@ class SessionServer:
     async def _wait_for_request(self) -> None:
         """Serve without a job until a session was requested, and create its job."""
         folder = self._session(len(self._history)) if self._history else self._folder
+        if self._history:
+            folder.prepare().release()  # a copy of the folder may lack its logs
         pods = LocalPods(replace(self._settings, folder=folder.path.resolve()), clock=utc_now)
         try:
             async with (
