@@ -52,6 +52,7 @@ def test_an_example_learns(tmp_path, example, overrides, least):
     assert accuracy(run_briefly(EXAMPLES / example, tmp_path, TWO_CLIENTS, *overrides)) > least
 
 
+@pytest.mark.slow
 def test_the_custom_trainer_runs_and_predicts(tmp_path):
     status = run_briefly(EXAMPLES / "03-own-trainer/job.yaml", tmp_path, TWO_CLIENTS)
     assert accuracy(status) > 0.7
@@ -62,11 +63,13 @@ def test_the_custom_trainer_runs_and_predicts(tmp_path):
     assert re.search(r"^\d of 8 right$", predicted.stdout, re.MULTILINE), predicted.stdout + predicted.stderr
 
 
+@pytest.mark.slow
 def test_the_example_with_standbys_runs(tmp_path):
     status = run_briefly(EXAMPLES / "06-standbys.yaml", tmp_path, TWO_CLIENTS)
     assert status["aggregator"]["replicas"] == 3
 
 
+@pytest.mark.slow
 def test_the_example_with_custom_files_runs(tmp_path):
     folder = tmp_path / "05-npz"
     shutil.copytree(EXAMPLES / "05-npz", folder, ignore=shutil.ignore_patterns("data"))
@@ -74,6 +77,7 @@ def test_the_example_with_custom_files_runs(tmp_path):
     assert accuracy(run_briefly(folder / "job.yaml", tmp_path)) > 0.85
 
 
+@pytest.mark.slow
 def test_the_example_with_an_optimizer_on_the_aggregator_runs(tmp_path):
     run_briefly(EXAMPLES / "10-server-optimizer.yaml", tmp_path, "spec.roundPolicy.clientsPerRound=2")
     state = tmp_path / "run/aggregator/checkpoints/round-000002.state.safetensors"
@@ -81,6 +85,7 @@ def test_the_example_with_an_optimizer_on_the_aggregator_runs(tmp_path):
     assert f"state: sha256:{hashlib.sha256(state.read_bytes()).hexdigest()}" in shown
 
 
+@pytest.mark.slow
 def test_the_example_with_faulty_clients_names_them_with_the_evidence(tmp_path):
     folder = tmp_path / "11-robust"
     shutil.copytree(EXAMPLES / "11-robust", folder)
@@ -94,6 +99,7 @@ def test_the_example_with_faulty_clients_names_them_with_the_evidence(tmp_path):
     assert "Rejected 8, 9" in shown.stdout
 
 
+@pytest.mark.slow
 def test_the_package_with_custom_strategies_is_installed_and_runs(tmp_path):
     package = tmp_path / "package"
     shutil.copytree(EXAMPLES / "12-own-strategy", package)
@@ -113,6 +119,7 @@ def test_the_package_with_custom_strategies_is_installed_and_runs(tmp_path):
     assert (elsewhere.returncode, '"GeometricMedian" is not built in' in elsewhere.stderr) == (2, True)
 
 
+@pytest.mark.slow
 def test_the_programs_install_and_run_as_in_the_readme(tmp_path):
     (command,) = re.findall(r"^pip install .+$", (ROOT / "README.md").read_text(encoding="utf-8"), re.MULTILINE)
     offline = f"--quiet --no-deps --no-index --no-build-isolation --target '{tmp_path / 'site'}'"

@@ -195,6 +195,7 @@ def test_dns_rebinding_reaches_no_program_of_the_lab(lab, method, path):
             connection.close()
 
 
+@pytest.mark.slow
 def test_uvicorn_serves_a_client_too_and_reloads_it(tmp_path: Path):
     port, code, log = free_port(), tmp_path / "code.py", tmp_path / "log"
     train = ["curl", "-s", "--retry", "20", "--retry-connrefused", "--retry-delay", "1", "-X", "POST"]

@@ -4,6 +4,8 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.support.certificates import make_certificate
 from tests.support.repository import ROOT, blocks, section
 from tests.support.runs import FEDJOB, environment, fedjob, live_run, manifest, write_manifest
@@ -13,6 +15,7 @@ from tests.support.waiting import wait_until
 PAGE = ROOT / "docs" / "sites.md"
 
 
+@pytest.mark.slow
 def test_a_flare_script_is_converted_as_documented(tmp_path: Path):
     text = section(ROOT / "docs" / "other-systems.md", "NVIDIA FLARE")
     for language, name in (("python", "client.py"), ("yaml", "job.yaml")):
@@ -27,6 +30,7 @@ def test_a_flare_script_is_converted_as_documented(tmp_path: Path):
     assert "weights" in done.stdout
 
 
+@pytest.mark.slow
 def test_members_need_tokens_and_the_server_its_own_key(tmp_path: Path):
     *_, tokens, certificate = blocks(PAGE, "sh")
     group = {"name": "sites", "external": {"members": ["north-hospital", "lab-7"]}}

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import numpy as np
+import pytest
 
 from tests.integration.test_docs_examples import EXAMPLES
 from tests.integration.test_external_clients import TRAINS, a_job
@@ -21,6 +22,7 @@ def is_free(port: int) -> bool:
         return tried.connect_ex(("127.0.0.1", port)) != 0
 
 
+@pytest.mark.slow
 def test_clients_on_consecutive_ports_are_sampled_and_predict_with_the_final_model(tmp_path: Path):
     port = next(first for first in range(3000, 20000, 100) if all(map(is_free, range(first, first + NUM_CLIENTS + 1))))
     options = ("--rounds", "3", "--clients-per-round", str(NUM_CLIENTS // 2))
@@ -43,6 +45,7 @@ def test_clients_on_consecutive_ports_are_sampled_and_predict_with_the_final_mod
         assert len({str(answer["probabilities"]) for answer in answers}) == 1
 
 
+@pytest.mark.slow
 def test_a_server_starts_after_the_wait_with_the_clients_that_came_meanwhile(tmp_path: Path):
     options = ("--rounds", "5", "--start-when-ready", "--join-wait-seconds", "10")
     with (
@@ -54,6 +57,7 @@ def test_a_server_starts_after_the_wait_with_the_clients_that_came_meanwhile(tmp
         assert (session.clients, session.rounds) == (2, 5)
 
 
+@pytest.mark.slow
 def test_a_client_has_the_data_of_its_index_even_if_others_are_missing(tmp_path: Path):
     by_label = ("--set", "spec.data.partition={scheme: ByLabel}")
     options = (str(EXAMPLES / "31-server.yaml"), *by_label, "--places", "5", "--join-wait-seconds", "0")
@@ -68,6 +72,7 @@ def test_a_client_has_the_data_of_its_index_even_if_others_are_missing(tmp_path:
     assert digits == {1: {1, 6}, 3: {3, 8}}
 
 
+@pytest.mark.slow
 def test_nodes_have_addresses_of_their_own_and_the_same_port(tmp_path: Path):
     port, hosts, clients = free_port(), ("127.0.0.2", "127.0.0.3"), []
     with ExitStack() as stack:
@@ -90,6 +95,7 @@ def test_nodes_have_addresses_of_their_own_and_the_same_port(tmp_path: Path):
         server.wait_for_session(1)
 
 
+@pytest.mark.slow
 def test_only_a_client_that_crashed_in_a_round_has_to_be_started_again(tmp_path: Path):
     hold, variables = tmp_path / "hold-1", {"PYTHONPATH": str(tmp_path)}
     hold.touch()
