@@ -31,10 +31,11 @@ sys.path.append(str(HERE.parent))  # the fake node belongs to the tests
 from fedjob_operator.adapters.kube.lease import DURATION_SECONDS
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME
 from tests.support.cluster.apiserver import ASSETS_VARIABLE, BINARIES, ApiServer
-from tests.support.cluster.cluster import Cluster, eventually
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.kubelet import Kubelet
 from tests.support.cluster.operators import OperatorProcess, Operators
+from tests.support.waiting import wait_until
 
 GOAL_MILLISECONDS: Final = 100.0
 """On top of the local engine's time in the same run."""
@@ -105,7 +106,7 @@ def idle(folder: Path, *, quick: bool) -> Section:
                 cluster.submit(NAMESPACE, a_job(name, clients=1, rounds=1))
             for name in names:
                 cluster.until_phase(NAMESPACE, name, "Complete", seconds=JOB_SECONDS)
-        eventually(lambda: len(cluster.api.list("pods", NAMESPACE)) == jobs, "the release of the clients", JOB_SECONDS)
+        wait_until(lambda: len(cluster.api.list("pods", NAMESPACE)) == jobs, "the release of the clients", JOB_SECONDS)
         time.sleep(2 if quick else SETTLE_SECONDS)
         used, memory = _watch(operator.process, 10.0 if quick else IDLE_SECONDS)
     resident = Row(name="memory", unit="MiB", values=tuple(memory))
@@ -133,7 +134,7 @@ def takeover(folder: Path, *, quick: bool) -> Section:
                 leader.terminate() if how == "shut down" else leader.kill()
                 name = f"job-{number}-{how.split()[0]}"
                 cluster.submit(NAMESPACE, a_job(name, suspend=True))
-                eventually(partial(cluster.status, NAMESPACE, name), "the first status of a new job")
+                wait_until(partial(cluster.status, NAMESPACE, name), "the first status of a new job")
                 seconds.append(time.perf_counter() - began)
                 leader = standby
     shut_down, killed = (Row(name=f"{how}", unit="s", values=tuple(found)) for how, found in values.items())
@@ -193,7 +194,7 @@ def _cluster_gaps(cluster: Cluster, manifest: dict[str, Any]) -> list[float]:
     lines = log.read_text(encoding="utf-8").splitlines()
     commits = [datetime.fromisoformat(json.loads(line)["committedAt"]) for line in lines]
     cluster.delete(NAMESPACE, name)
-    eventually(lambda: not cluster.pods(NAMESPACE, name), "the end of the job's pods", JOB_SECONDS)
+    wait_until(lambda: not cluster.pods(NAMESPACE, name), "the end of the job's pods", JOB_SECONDS)
     return [(later - earlier).total_seconds() for earlier, later in pairwise(commits)][WARM_UP:]
 
 

@@ -25,9 +25,10 @@ from report import Check, Row, Section, write_json
 sys.path.append(str(HERE.parent))  # the fake node belongs to the tests
 
 from tests.support.cluster.apiserver import ASSETS_VARIABLE, BINARIES, ApiServer
-from tests.support.cluster.cluster import Cluster, eventually
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.operators import Operators
+from tests.support.waiting import wait_until
 
 CLIENTS: Final = 40
 PER_ROUND: Final = 10
@@ -106,7 +107,7 @@ def _measure(cluster: Cluster, name: str, **spec: Any) -> Meter:
     looking.start()
     try:
         cluster.until_phase(NAMESPACE, name, "Complete", seconds=JOB_SECONDS)
-        eventually(lambda: not cluster.pods(NAMESPACE, name, "client"), "the end of the clients", JOB_SECONDS)
+        wait_until(lambda: not cluster.pods(NAMESPACE, name, "client"), "the end of the clients", JOB_SECONDS)
     finally:
         meter.stop()
         looking.join()

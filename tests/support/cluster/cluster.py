@@ -23,8 +23,6 @@ Document = dict[str, Any]
 
 OWNED = ("pods", "services", "secrets", "networkpolicies")
 """Kinds that are deleted with their job."""
-eventually = wait_until
-"""The name under which the benchmarks import it."""
 
 
 class Cluster:
