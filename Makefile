@@ -22,7 +22,7 @@ DIGEST = $$(sed -n 's/.*"containerimage.digest": "\(sha256:[0-9a-f]*\)".*/\1/p' 
 RENDER = helm template fedjob $(1) --namespace fedjob-system --kube-version 1.35.0 --no-hooks --set createNamespace=true
 # Paths of generated files.
 GENERATED := docs protocol/src/fedjob_protocol/builtin.py crds charts/fedjob/files dist
-PROJECTS := VERSION pyproject.toml $(DISTRIBUTIONS:%=%/pyproject.toml)
+PROJECTS := VERSION hatch_build.py pyproject.toml $(DISTRIBUTIONS:%=%/pyproject.toml)
 # The first interpreter in the supported range; PYTHON=… overrides it.
 PYTHON ?= $(shell for p in python3.14 python3.13 python3.12 python3.11 python3.15 python3 python; do \
   if $$p -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 15))' 2>/dev/null; then echo $$p; break; fi; done)

@@ -6,8 +6,8 @@ kind: Namespace
 metadata:
   name: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -22,8 +22,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -49,8 +49,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -69,8 +69,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/part-of: fedjob
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: fedjob-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: fedjob-0.2.0
   name: federatedjobs.fedjob.dev
 spec:
   group: fedjob.dev
@@ -2700,8 +2700,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2741,8 +2741,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-admin
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2762,8 +2762,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-edit
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2783,8 +2783,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-view
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2804,8 +2804,8 @@ kind: ClusterRoleBinding
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2824,8 +2824,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2853,8 +2853,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2872,8 +2872,8 @@ metadata:
   name: fedjob-operator-metrics
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2893,8 +2893,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -2910,8 +2910,8 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: fedjob-0.1.0
-        app.kubernetes.io/version: "0.1.0"
+        helm.sh/chart: fedjob-0.2.0
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/part-of: fedjob
         app.kubernetes.io/name: fedjob-operator
@@ -2929,10 +2929,10 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: fedjob.invalid/operator:0.1.0
+        image: fedjob.invalid/operator:0.2.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.1.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.1.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.2.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.2.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:
@@ -2989,8 +2989,8 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3036,8 +3036,8 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.1.0
-    app.kubernetes.io/version: "0.1.0"
+    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
