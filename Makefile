@@ -77,9 +77,9 @@ test: $(VENV)/.dev ## Set everything up and run the quick tests; needs no cluste
 	$(PYTEST) -m "not slow" tests/unit tests/integration tests/released $(ARGS)
 	@$(MAKE) --no-print-directory test-simulator ARGS=
 
-test-all: ## Run every suite, also after one has failed (needs what test-api and e2e need, and the git history)
+test-all: ## Run every suite, also after one has failed; ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
 	@failed=; for suite in $(SUITES); do \
-	  $(MAKE) --no-print-directory $$suite ARGS= QUICK= || failed="$$failed $$suite"; done; \
+	  $(MAKE) --no-print-directory $$suite QUICK= || failed="$$failed $$suite"; done; \
 	  test -z "$$failed" || { echo "failed:$$failed"; exit 1; }
 
 test-install: $(VENV)/.dev ## Install the wheel in an empty environment and run a job (all ways to install: QUICK=)
