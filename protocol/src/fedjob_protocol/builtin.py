@@ -194,7 +194,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "mlp": (MlpParameters, "fedjob_client.models.mlp:Mlp"),
     "softmax": (NoParameters, "fedjob_client.models.softmax:SoftmaxRegression"),
     "cifar10": (NoParameters, "fedjob_client.data.cifar10:cifar10"),
-    "csv": (CsvParameters, "fedjob_client.data.table:csv_table"),
+    "csv": (CsvParameters, "fedjob_client.data.csv_table:csv_table"),
     "digits": (NoParameters, "fedjob_client.data.digits:digits"),
     "mnist": (NoParameters, "fedjob_client.data.mnist:mnist"),
     "npz": (NpzParameters, "fedjob_client.data.npz:npz"),

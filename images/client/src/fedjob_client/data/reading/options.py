@@ -1,0 +1,40 @@
+"""Settings of the reader."""
+
+from dataclasses import dataclass
+from typing import Annotated, Literal, TypeAlias
+
+from pydantic import Field
+
+from fedjob_protocol.wire import Message
+
+Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
+"""A name or value as YAML reads it: ``no`` without quotes is a boolean."""
+Cells: TypeAlias = Annotated[tuple[Cell, ...], Field(max_length=10_000)]
+
+
+class FileFormat(Message):
+    """Overrides of the reader's guesses."""
+
+    columns: Cells | None = None
+    """Names of all columns, for files without a header."""
+    header: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Line with the names of the columns, from 1; 0 if there is none."""
+    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    decimal: Literal[".", ","] | None = None
+    encoding: Annotated[str, Field(max_length=40)] | None = None
+    sheet: Annotated[str, Field(max_length=253)] | None = None
+    missing_values: Cells | None = None
+    """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Wanted:
+    """What the caller knows about columns, by key. Keys that the file lacks have no effect."""
+
+    expected: frozenset[str] = frozenset()
+    """Names that help to find the header."""
+    ignored: frozenset[str] = frozenset()
+    only: frozenset[str] | None = None
+    """If set, all other columns are ignored."""
+    categorical: frozenset[str] = frozenset()
+    numeric: frozenset[str] = frozenset()

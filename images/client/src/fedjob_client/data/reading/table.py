@@ -1,0 +1,42 @@
+"""A table in memory."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from fedjob_client.data.dataset import Array
+from fedjob_protocol.tables.summary import Kind
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Column:
+    """The cells of one column."""
+
+    key: str
+    name: str
+    """As in the file; without a header, the column's number from 0."""
+    kind: Kind
+    values: Array
+    """Numbers as float64 with NaN for gaps; for a category, positions in `levels` with -1 for gaps. Other kinds have
+    only NaN."""
+    levels: tuple[str, ...] = ()
+    """Keys of a category's values, in the order of `fedjob_protocol.tables.columns.in_order`."""
+    spellings: tuple[str, ...] = ()
+    """Each level as the file spells it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Table:
+    """The content of a file."""
+
+    source: str
+    """The file's name in messages."""
+    rows: int
+    columns: Mapping[str, Column]
+    """By key, in the order of the file, without those that are ignored."""
+    keys: tuple[str, ...]
+    """Keys of all columns in the order of the file, also of those that are ignored."""
+    has_header: bool
+    notes: tuple[str, ...]
+    """Each guess, with the parameter that overrides it. They quote neither cells nor the file's name."""
+    line_of: Callable[[int], int]
+    """Returns the line of a row in the file, from 1; may read the file again."""

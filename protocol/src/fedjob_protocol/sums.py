@@ -1,0 +1,70 @@
+"""Statistics as plain sums: the survey of tables, Newton's steps and pooled metrics.
+
+Each client rounds its numbers once to multiples of 2^-128. They are added as integers, without weights or limits, so
+the total depends on neither order nor grouping, and 256 bits hold it.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from fractions import Fraction
+from typing import Annotated, Final, TypeAlias
+
+from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema
+
+ONE: Final = 1 << 128
+LARGEST: Final = 2.0**112
+"""Largest absolute value of one client: 2^14 clients stay below 2^127."""
+MAX_SUMS: Final = 4096
+
+
+def to_fixed(value: float | Fraction) -> int:
+    """Round a number to the nearest multiple; raise `ValueError` if it is too large or not finite."""
+    if not abs(value) <= LARGEST:
+        raise ValueError(f"{float(value):.4g} cannot be added up: the limit is {LARGEST:.4g}")
+    return round(value * ONE)
+
+
+def from_fixed(total: int) -> float:
+    """Return the float that is nearest to a sum."""
+    return total / ONE
+
+
+def _text(total: int) -> str:
+    """Write a sum as ``MANTISSApEXPONENT``, in decimal: JSON readers round large integers."""
+    zeros = (total & -total).bit_length() - 1 if total else 128
+    return f"{total >> zeros}p{zeros - 128}"
+
+
+def _parsed(value: object) -> int:
+    if isinstance(value, str):
+        mantissa, exponent = map(int, value[:100].split("p"))
+        value = mantissa << (exponent + 128) if abs(exponent) <= 128 else None
+    if not isinstance(value, int) or value.bit_length() > 255:
+        raise ValueError("expected a sum of at most 256 bits, such as 3p-1")
+    return value
+
+
+Fixed: TypeAlias = Annotated[
+    int, BeforeValidator(_parsed), PlainSerializer(_text, when_used="json"), WithJsonSchema({"type": "string"})
+]
+NamedSums: TypeAlias = Annotated[dict[Annotated[str, Field(max_length=32)], Fixed], Field(max_length=MAX_SUMS)]
+"""A vector by name; an absent entry is 0."""
+
+
+def added(vectors: Iterable[Mapping[str, int]]) -> dict[str, int]:
+    """Add vectors."""
+    total = Counter[str]()
+    for vector in vectors:
+        total.update(vector)
+    return dict(sorted(total.items()))
+
+
+def power_sums(count: int, mean: float, squared_deviations: float) -> tuple[int, int]:
+    """Return Σx and Σx² from centred figures. The conversion is exact, so a large mean costs the spread no digits."""
+    exact = Fraction(mean)
+    return to_fixed(count * exact), to_fixed(Fraction(squared_deviations) + count * exact**2)
+
+
+def centred(count: int, total: int, squares: int) -> tuple[float, float]:
+    """Return the mean, and the sum of the squared deviations from it; the reverse of `power_sums`."""
+    return total / (ONE * count), max((squares * ONE * count - total**2) / (ONE * ONE * count), 0.0)

@@ -1,0 +1,42 @@
+"""The state of an exact regression after a step of Newton's method, in the record of its round."""
+
+from enum import StrEnum
+from typing import Final
+
+from fedjob_protocol.tables.summary import Key
+from fedjob_protocol.wire import Answer, ShortText
+
+NEWTON: Final = "Newton"
+REGRESSIONS: Final = ("cox", "linear", "logistic")
+MAX_PARAMETERS: Final = 500
+
+
+class FitState(StrEnum):
+    """Progress of the method."""
+
+    MOVING = "Moving"
+    CONVERGED = "Converged"
+    COLLINEAR = "Collinear"
+    SEPARATED = "Separated"
+
+
+class Estimate(Answer):
+    """A coefficient in the units of the files, on the scale of the linear predictor."""
+
+    column: Key | None
+    """``None`` for the intercept."""
+    level: Key | None = None
+    estimate: float
+    standard_error: float
+
+
+class Fit(Answer):
+    """Result of a step."""
+
+    state: FitState
+    message: ShortText = ""
+    """Names the columns that still move, or that prevent a result."""
+    estimates: tuple[Estimate, ...] = ()
+    """Once it has converged."""
+    degrees_of_freedom: int | None = None
+    """Of Student's t for ``linear``; other estimates are taken as normal."""

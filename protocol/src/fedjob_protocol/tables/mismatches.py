@@ -1,0 +1,213 @@
+"""Find where the tables of the sites differ. Each finding names site and column.
+
+It is an error if the model would be wrong, and a warning if the sites' patients may simply differ.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from statistics import median
+from typing import Final
+
+from pydantic.alias_generators import to_camel
+
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, ColumnSummary, Design, Kind, Leak, Outcome, SurveyedSite
+
+FAR_MEAN: Final = 2.0
+"""Distance of a site's mean from the others', in the smaller of the two standard deviations."""
+FAR_SPREAD: Final = 3.0
+OTHER_UNIT: Final = 1.8
+"""If mean and spread both differ by this factor, the unit may differ: a kilogram has 2.2 pounds."""
+_IGNORE: Final = "list it in data.parameters.ignore"
+_WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text", Kind.EMPTY: "no values"}
+_SETTINGS: Final = {"drops_missing": "missing", "is_balanced": "classWeights", "outcome": "the kind of label"}
+
+
+@dataclass(slots=True)
+class Findings:
+    """Messages by their weight."""
+
+    errors: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
+    """Compare the summaries; ``model`` is the name of a built-in one."""
+    found = Findings(errors=[*_other_designs(sites)], notes=[*_guesses(sites)])
+    if found.errors:
+        return found
+    design, labels = sites[0].summary.design, {site.name: site.summary.label for site in sites}
+    are_apart = len(sites) > 1 and not all(site.summary.is_partition for site in sites)
+    if design.outcome is Outcome.VALUES:
+        found.warnings += _far_numbers(labels) if are_apart else ()
+    elif problem := _label_problem(sites, labels, model, are_apart=are_apart):
+        found.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
+    elif are_apart:
+        found.warnings += _absent_classes(sites)
+    for column in by_column(sites).values():
+        if is_left_out(column):
+            found.notes.append(_left_out(column))
+        elif error := _column_error(sites, column, design):
+            found.errors.append(f"column {_name(column)} {error}")
+        else:
+            found.warnings += _column_warnings(sites, column)
+            found.warnings += _differences(column) if are_apart else ()
+    return found
+
+
+def _name(column: BySite) -> str:
+    return repr(next(iter(column.values())).name)
+
+
+def _sites(column: BySite, holds: Callable[[ColumnSummary], object]) -> str:
+    return shortened([name for name, part in column.items() if holds(part)], 5)
+
+
+def _grouped(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return each text once, with the sites that have it."""
+    names: dict[str, list[str]] = {}
+    for text, name in pairs:
+        names.setdefault(text, []).append(name)
+    return [(text, shortened(having, 5)) for text, having in names.items()]
+
+
+def _values(column: BySite) -> str:
+    def listed(part: ColumnSummary) -> str:
+        return shortened([*(level.name[:30] for level in part.levels), *["rare values"] * part.has_rare], 8)
+
+    groups = _grouped((listed(part) or "no values", name) for name, part in column.items())
+    return shortened([f"{text} at {names}" for text, names in groups], 4, "; ")
+
+
+def _guesses(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    for note, names in _grouped((note, site.name) for site in sites for note in site.summary.notes):
+        yield f"{names}: {note}"
+    for site in sites:
+        for count, why in ((site.summary.without_label, "without a label"), (site.summary.incomplete, "with gaps")):
+            if count:
+                least = site.summary.min_cell
+                yield f"{site.name}: {count if count >= least else f'fewer than {least}'} rows {why} are left out"
+
+
+def _other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    for setting in Design.model_fields:
+        groups = _grouped((str(getattr(site.summary.design, setting)), site.name) for site in sites)
+        if len(groups) > 1:
+            listed = shortened([f"{value} at {names}" for value, names in groups], 4, "; ")
+            name = _SETTINGS.get(setting, to_camel(setting))
+            yield f"the sites differ in {name}: {listed}; use the same in the job and in every site's policy"
+
+
+# The label
+
+
+def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | None, *, are_apart: bool) -> str | None:
+    design, told = sites[0].summary.design, set(level_rows(labels.values()))
+    name_them = "correct the files, or list all labels in data.parameters.classes"
+    if design.positive is not None:
+        outcomes = [site.summary.outcome for site in sites]
+        if len(level_rows(outcomes)) < 2 and not any(part.has_rare for part in outcomes):
+            return f"all rows count as the same class with positive {list(design.positive)}; correct that list"
+        others = [{level.key for level in part.levels} - {*design.positive} for part in labels.values()]
+        if are_apart and design.classes is None and any(others) and not set.intersection(*filter(None, others)):
+            return f"the sites have no label in common that counts as no; {name_them}"
+        return _weight_problem(design, {NO, YES})
+    if design.outcome is Outcome.SURVIVAL:
+        return None if told <= {NO, YES} else "list the values that mean an event in data.parameters.positive"
+    classes = set(design.classes or told)
+    if design.classes is None and (unknown := _sites(labels, lambda part: part.has_unknown)):
+        return f"some labels at {unknown} are too rare to be named; {name_them}; for numbers use the model linear"
+    could_have_all = (part.has_rare or len(part.levels) in (1, len(told)) for part in labels.values())
+    if are_apart and design.classes is None and not any(could_have_all):
+        return f"no site has all of them, so they may be coded differently; {name_them}"
+    if len(classes) < 2:
+        return "there is only one class, so there is nothing to learn"
+    if model == "logistic" and len(classes) > 2:
+        return "logistic needs two; list those that count as yes in data.parameters.positive, or use softmax"
+    return _weight_problem(design, classes)
+
+
+def _weight_problem(design: Design, classes: set[str]) -> str | None:
+    unknown = in_order(design.class_weights.keys() - classes)
+    return f"classWeights names {unknown[0]!r}; use the classes {shortened(in_order(classes), 8)}" if unknown else None
+
+
+def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    outcomes = {site.name: site.summary.outcome for site in sites}
+    names = {level.key: level.name for part in outcomes.values() for level in part.levels}
+    for site, part in outcomes.items():
+        if absent := [names[key] for key in in_order(names.keys() - {level.key for level in part.levels})]:
+            yield f"{site}: few or no rows have the class {shortened(absent, 5)} of the label {_name(outcomes)}"
+
+
+# The other columns
+
+
+def _left_out(column: BySite) -> str:
+    kind = next((part.kind for part in column.values() if part.kind in UNUSABLE), Kind.EMPTY)
+    hint = "" if kind is Kind.EMPTY else "; to use it, list it in data.parameters.categorical or numeric"
+    where = _sites(column, lambda part: part.kind is kind)
+    return f"column {_name(column)} is left out: it has {_WORDS[kind]} at {where}{hint}"
+
+
+def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design) -> str | None:
+    if absent := [site.name for site in sites if site.name not in column]:
+        return f"of {_sites(column, bool)} is missing at {shortened(absent, 5)}; name it alike in all files, or {_IGNORE}"
+    words = _sites(column, lambda part: part.kind is Kind.CATEGORY)
+    known = level_rows(part for part in column.values() if part.kind is Kind.CATEGORY)
+    # Yes and no are numbers at a site that has no third answer.
+    numbers = _sites(column, lambda part: part.kind is Kind.NUMBER and not any(at.key in known for at in part.levels))
+    if words and numbers:
+        return f"has words at {words} and numbers at {numbers}; code it alike, or list it in categorical or in ignore"
+    if design.drops_missing and (empty := _sites(column, lambda part: part.kind is Kind.EMPTY)):
+        return f"is empty at {empty}, so missing: Drop would leave no row there; use Fill, or {_IGNORE}"
+    if {part.leak for part in column.values()} - {None} == {Leak.REPEATS}:
+        return f"gives the label away: it repeats it at {_sites(column, lambda part: part.leak)}; {_IGNORE}"
+    return None
+
+
+def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
+    name = _name(column)
+    if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
+        yield f"{telling}: column {name} gives the label away; if it is not known before the outcome, {_IGNORE}"
+    if sparse := [site.name for site in sites if 2 * column[site.name].missing > site.summary.rows]:
+        yield f"{shortened(sparse, 5)}: column {name} is missing in most rows, which are filled; or {_IGNORE}"
+    if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
+        yield f"{rare}: column {name} has values that are rare at every site; together they are one category"
+
+
+def _differences(column: BySite) -> Iterator[str]:
+    parts, name = list(column.values()), _name(column)
+    if any(part.kind is Kind.CATEGORY for part in parts):
+        counts = level_rows(parts)
+        flat = len(counts) > 1 and _sites(column, lambda part: len(part.levels) == 1 and not part.has_rare)
+        told = {site: part for site, part in column.items() if part.levels}
+        if len(told) > 1 and _sites(told, lambda part: all(counts[at.key] == at.rows for at in part.levels)):
+            yield f"column {name} has {_values(told)}; if these mean the same, spell them alike"
+    else:
+        varies = spread(parts)[1] > 0
+        flat = varies and _sites(column, lambda part: part.counted and not part.is_masked and not spread([part])[1])
+        yield from _far_numbers(column)
+    if flat:
+        yield f"{flat}: column {name} is constant there, but not in all sites together; if the value stands for a gap, empty it"
+
+
+def _far_numbers(column: BySite) -> Iterator[str]:
+    """Compare each site with the median site, which one wrong site does not move; two sites with each other."""
+    figures = {site: found for site, part in column.items() if (found := spread([part]))[1] > 0}
+    if len(figures) < 2 or all(part.levels for part in column.values()):
+        return
+    first, *later = figures
+    are_two = len(figures) == 2
+    usual, width = figures[first] if are_two else map(median, zip(*figures.values(), strict=True))
+    for site in later if are_two else figures:
+        mean, deviation = figures[site]
+        wider, larger = deviation / width, mean / usual if abs(usual) > width else 1.0
+        is_scaled = min(wider, larger) > OTHER_UNIT or 0 < max(wider, larger) < 1 / OTHER_UNIT
+        if is_scaled or abs(mean - usual) > FAR_MEAN * min(deviation, width) or max(wider, 1 / wider) > FAR_SPREAD:
+            yield (
+                f"{site}: column {_name(column)} has mean {mean:.4g} and standard deviation {deviation:.3g}, "
+                f"{first if are_two else 'the median site'} {usual:.4g} and {width:.3g}; check its unit and its codes"
+            )

@@ -1,0 +1,102 @@
+"""Pool the summaries of all sites into one preparation."""
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables import mismatches
+from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol.tables.preparation import MAX_INPUTS, OTHER, Feature, Preparation
+from fedjob_protocol.tables.summary import (
+    MAX_COLUMNS,
+    MAX_NOTES,
+    NO,
+    UNUSABLE,
+    YES,
+    Design,
+    Kind,
+    Outcome,
+    Question,
+    SurveyedSite,
+    TableSurvey,
+)
+from fedjob_protocol.wire import MAX_MESSAGE
+
+
+def next_question(sites: Sequence[SurveyedSite]) -> Question:
+    """Return the question that follows from the answers. The survey is over once all sites have answered this one."""
+    columns = by_column(sites)
+    left_out = [key for key, column in columns.items() if is_left_out(column)]
+    labels = {site.summary.label.key: [each.summary.label for each in sites] for site in sites[:1]}
+    used = {key: [*column.values()] for key, column in columns.items() if key not in left_out} | labels
+    return Question(
+        left_out=tuple(key for key in left_out if any(each.kind not in UNUSABLE for each in columns[key].values())),
+        known={key: in_order(level_rows(column)) for key, column in used.items() if any(c.has_rare for c in column)},
+    )
+
+
+def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey, Preparation | None]:
+    """Return the survey, and the preparation unless there are errors.
+
+    Args:
+        sites: At least one, with different names.
+        model: Name of the built-in model; ``None`` for a custom trainer.
+    """
+    findings, preparation = mismatches.compare(sites, model), None
+    columns = [column for column in by_column(sites).values() if not is_left_out(column)]
+    if not findings.errors and len(columns) <= MAX_COLUMNS:
+        preparation = _preparation(sites, columns, model)
+        if flat := [item.key for item in preparation.features if item.levels is not None and len(item.levels) < 2]:
+            findings.notes.append(f"left out, as they have one value or only rare ones: {shortened(flat, 20)}")
+        if not 1 <= (inputs := len(preparation.terms)) <= MAX_INPUTS:
+            remedy = "list columns with many values in ignore" if inputs else "see the columns that are left out"
+            findings.errors.append(f"the columns give {inputs} inputs, a model takes 1 to {MAX_INPUTS}; {remedy}")
+    survey = TableSurvey(
+        sites=tuple(sites),
+        notes=_lines(findings.notes),
+        warnings=_lines(findings.warnings),
+        errors=_lines(findings.errors),
+    )
+    return survey, None if survey.errors else preparation
+
+
+def _lines(texts: Sequence[str]) -> tuple[str, ...]:
+    rest = [f"and {len(texts) - MAX_NOTES + 1} more"] if len(texts) > MAX_NOTES else []
+    return tuple(text[:MAX_MESSAGE] for text in [*texts[: MAX_NOTES - len(rest)], *rest])
+
+
+def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model: str | None) -> Preparation:
+    design, outcomes = sites[0].summary.design, [site.summary.outcome for site in sites]
+    features = tuple(map(_feature, columns))
+    if design.outcome is Outcome.VALUES:
+        mean, scale = spread(outcomes) if model is not None else (0.0, 1.0)
+        return Preparation(design=design, features=features, mean=mean, scale=scale or 1.0)
+    counts = level_rows(outcomes)
+    is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL
+    classes = (NO, YES) if is_yes_or_no else design.classes or in_order(counts)
+    if len(classes) == 2:  # the rows that a site does not tell have the other class
+        for site in sites:
+            if len(told := site.summary.outcome.levels) == 1:
+                counts[classes[told[0].key == classes[0]]] += max(site.summary.rows - told[0].rows, 0)
+    return Preparation(design=design, features=features, classes=classes, class_weights=_weights(design, classes, counts))
+
+
+def _weights(design: Design, classes: Sequence[str], counts: Counter[str]) -> tuple[float, ...] | None:
+    if design.is_balanced:
+        return tuple(max(counts.total(), 1) / (len(classes) * max(counts[name], 1)) for name in classes)
+    return tuple(design.class_weights.get(name, 1.0) for name in classes) if design.class_weights else None
+
+
+def _feature(column: BySite) -> Feature:
+    parts = list(column.values())
+    key = parts[0].key
+    if any(part.kind is Kind.CATEGORY for part in parts):
+        counts = level_rows(parts)
+        levels = in_order(counts)
+        other = (OTHER,) if any(part.has_unknown for part in parts) else ()
+        return Feature(key=key, levels=levels + other, usual=max(levels, key=counts.__getitem__, default=None))
+    mean, scale = spread(parts)
+    if scale == 0 and not any(part.is_masked for part in parts):
+        return Feature(key=key, levels=())
+    return Feature(key=key, mean=mean, scale=scale or math.fabs(mean) or 1.0)

@@ -1,0 +1,83 @@
+"""How the rows of every site become examples. It is in the metadata of each checkpoint, so the digest covers it.
+
+It has only keys and pooled figures: the same rows give the same bytes, however their files were saved.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Final, NamedTuple
+
+from pydantic import Field
+
+from fedjob_protocol.tables.summary import MAX_COLUMNS, Design, Key
+from fedjob_protocol.wire import Answer
+
+PREPARATION_KEY: Final = "fedjob.preparation"
+MAX_INPUTS: Final = 10_000
+OTHER: Final = "(Other)"
+"""The level of all values that are rare at every site. No key has a capital letter."""
+INTERCEPT: Final = "(intercept)"
+
+
+class Feature(Answer):
+    """A column as inputs of the model: a standardised number, or an indicator for each level but the first."""
+
+    key: Key
+    levels: tuple[Key, ...] | None = None
+    """``None`` for a number. A column with fewer than two gives no input."""
+    usual: Key | None = None
+    """The level that fills gaps."""
+    mean: float = 0.0
+    """Fills gaps, and is subtracted."""
+    scale: float = Field(default=1.0, gt=0)
+
+
+class Term(NamedTuple):
+    """One input of the model."""
+
+    feature: Feature
+    level: str | None
+
+    @property
+    def name(self) -> str:
+        """The key of a number, or ``column=level``."""
+        return self.feature.key if self.level is None else f"{self.feature.key}={self.level}"
+
+
+class Preparation(Answer):
+    """Inputs and outputs of a model of tables."""
+
+    design: Design
+    features: Annotated[tuple[Feature, ...], Field(max_length=MAX_COLUMNS)]
+    """By key."""
+    classes: tuple[Key, ...] = ()
+    class_weights: tuple[float, ...] | None = None
+    mean: float = 0.0
+    """With `scale`: standardises the values that the model ``linear`` predicts."""
+    scale: float = Field(default=1.0, gt=0)
+
+    @property
+    def terms(self) -> list[Term]:
+        """The inputs in order."""
+        return [
+            Term(feature, level)
+            for feature in self.features
+            for level in ((None,) if feature.levels is None else feature.levels[1:])
+        ]
+
+    @property
+    def metadata(self) -> dict[str, str]:
+        """The entry of a checkpoint. Defaults are left out, so that a new field changes no digest."""
+        return {PREPARATION_KEY: self.model_dump_json(by_alias=True, exclude_defaults=True)}
+
+    def in_units(self, weights: Sequence[float], intercept: float | None) -> list[float]:
+        """Convert a regression to the units of the files; the intercept, if there is one, comes last."""
+        terms = self.terms
+        slopes = [self.scale * weight / term.feature.scale for weight, term in zip(weights, terms, strict=True)]
+        shift = sum(slope * term.feature.mean for slope, term in zip(slopes, terms, strict=True))
+        return slopes if intercept is None else [*slopes, self.mean + self.scale * intercept - shift]
+
+
+def preparation_of(metadata: Mapping[str, str]) -> Preparation | None:
+    """Return the preparation of a checkpoint, if it has one; raise `ValueError` if it is invalid."""
+    text = metadata.get(PREPARATION_KEY)
+    return None if text is None else Preparation.model_validate_json(text)

@@ -1,0 +1,155 @@
+"""All that a site tells about its table. It has no row, no minimum or maximum, and no value that few rows have.
+
+A *key* is a name or value without the differences of letter case, blanks and spelling; sites are compared by keys.
+"""
+
+from enum import StrEnum
+from typing import Annotated, Final, TypeAlias
+
+from pydantic import Field
+
+from fedjob_protocol.sums import Fixed
+from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, ShortText
+
+TABLE: Final = "table"
+"""Name of the data set."""
+MIN_CELL: Final = 5
+"""Rows that must have a value before it is told, unless a site's policy sets another number."""
+MAX_KEY: Final = 253
+MAX_COLUMNS: Final = 2000
+MAX_LEVELS: Final = 1000
+MAX_NOTES: Final = 100
+YES: Final = "1"
+NO: Final = "0"
+
+Key: TypeAlias = Annotated[Line, Field(max_length=MAX_KEY)]
+Count: TypeAlias = Annotated[int, Field(ge=0, le=1 << 53)]
+
+
+class Kind(StrEnum):
+    """Content of a column. Models use numbers and categories."""
+
+    NUMBER = "Number"
+    CATEGORY = "Category"
+    EMPTY = "Empty"
+    DATE = "Date"
+    IDENTIFIER = "Identifier"
+    TEXT = "Text"
+
+
+UNUSABLE: Final = frozenset({Kind.DATE, Kind.IDENTIFIER, Kind.TEXT})
+
+
+class Outcome(StrEnum):
+    """What a model predicts."""
+
+    CLASSES = "Classes"
+    VALUES = "Values"
+    SURVIVAL = "Survival"
+
+
+class Leak(StrEnum):
+    """How far a column tells the label at a site."""
+
+    NONE = "None"
+    SEPARATES = "Separates"
+    REPEATS = "Repeats"
+
+
+class Level(Answer):
+    """A value of a category or label."""
+
+    key: Key
+    name: Key
+    """As the site spells it."""
+    rows: Count
+
+
+class ColumnSummary(Answer):
+    """One column in a site's training rows."""
+
+    key: Key
+    name: Key
+    """As the site spells it."""
+    kind: Kind
+    missing: Count = 0
+    counted: Count = 0
+    """Numbers in `total` and `squares`; 0 if there are too few to tell."""
+    total: Fixed = 0
+    squares: Fixed = 0
+    is_masked: bool = False
+    """True if so few numbers differ from the usual one that they were counted as that one."""
+    levels: Annotated[tuple[Level, ...], Field(max_length=MAX_LEVELS)] = ()
+    """The values that enough rows have; of numbers only if all are 0 or 1."""
+    has_rare: bool = False
+    """True if there are values besides `levels`."""
+    has_unknown: bool = False
+    """True if some of those are not in `Question.known` either."""
+    leak: Leak | None = None
+    """``None`` if the site has too few rows to tell."""
+
+
+class Design(Answer):
+    """The settings that all sites have to share."""
+
+    outcome: Outcome
+    label: Key
+    """The label's column; for survival, that of the event."""
+    time: Key | None = None
+    positive: Annotated[tuple[Key, ...], Field(max_length=MAX_LEVELS)] | None = None
+    classes: Annotated[tuple[Key, ...], Field(max_length=MAX_LEVELS)] | None = None
+    drops_missing: bool = False
+    is_balanced: bool = False
+    class_weights: dict[Key, Annotated[float, Field(gt=0)]] = Field(default={}, max_length=MAX_LEVELS)
+
+
+class SiteSummary(Answer):
+    """A site's table."""
+
+    design: Design
+    rows: Count
+    """Training rows."""
+    held_out: Count
+    without_label: Count = 0
+    """Rows that are left out because the label or time is missing."""
+    incomplete: Count = 0
+    """Rows that are left out by ``missing: Drop``."""
+    min_cell: Count = MIN_CELL
+    is_partition: bool = False
+    """True if the site is a part of a file that all clients share."""
+    label: ColumnSummary
+    """As in the file."""
+    outcome: ColumnSummary
+    """The label after ``positive`` was applied."""
+    time: ColumnSummary | None = None
+    columns: Annotated[tuple[ColumnSummary, ...], Field(max_length=MAX_COLUMNS)]
+    notes: Annotated[tuple[ShortText, ...], Field(max_length=MAX_NOTES)] = ()
+    """The reader's guesses about the file. They quote no cell."""
+
+
+class Question(Message):
+    """What the sites have told so far that changes a site's summary. The first question is empty."""
+
+    left_out: tuple[Key, ...] = ()
+    """Columns that another site cannot use."""
+    known: dict[Key, tuple[Key, ...]] = Field(default={})
+    """By column with rare values: the values that are common at some site."""
+
+
+class SurveyedSite(Answer):
+    """A site with its summary."""
+
+    client: ClientIndex
+    name: Name
+    summary: SiteSummary
+
+
+class TableSurvey(Answer):
+    """The survey of a job, in the record of round 0."""
+
+    sites: tuple[SurveyedSite, ...]
+    notes: tuple[ShortText, ...] = ()
+    """Guesses, and columns that are left out."""
+    warnings: tuple[ShortText, ...] = ()
+    errors: tuple[ShortText, ...] = ()
+    """Mismatches with which the model would be wrong; a job fails with them."""
