@@ -1,0 +1,86 @@
+"""Decide by the policy whether a site accepts a job."""
+
+from typing import Final
+
+from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.parameters import read_parameters
+from fedjob_client.site.policy import BUILT_IN, Site, format_of
+from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS
+from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig, Role
+
+MAX_MADE_BYTES: Final = 128 << 20
+"""Largest model, and largest synthetic data set, that a member creates for a job."""
+MAX_LAYER_WIDTH: Final = 4096
+"""Widest layer of such a model. A training needs memory for this many values per example."""
+
+
+def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
+    """Check a job against the policy, and replace the name of its data set by the file.
+
+    Raises:
+        RefusedError: The job is not allowed. The message names the rule, and contains only what the job sent.
+    """
+    if wanted.role is not Role.TRAINER or wanted.trainer_path is not None or wanted.model_file is not None:
+        raise RefusedError("trainers: a member only trains, and accepts neither trainerPath nor modelFile")
+    trainer = wanted.trainer or f"{BUILT_IN}{wanted.model.name}"
+    if trainer not in site.trainers and (wanted.trainer is not None or site.is_complete):
+        hint = "list it in the site's policy" if site.is_complete else "start the client with --trainer"
+        raise RefusedError(f"trainers: {trainer!r} is not allowed here; {hint}")
+    if wanted.trainer is None and wanted.model.name in MODELS:
+        _check_width(wanted.model)
+    if wanted.epochs is not None:
+        check_epochs(site, wanted.epochs)
+    limit = min(wanted.max_model_bytes, MAX_MADE_BYTES, site.limits.max_model_bytes)
+    return wanted.model_copy(update={"data": _data(site, wanted), "max_model_bytes": limit})
+
+
+def check_epochs(site: Site, epochs: int) -> None:
+    """Check a training against the policy.
+
+    Raises:
+        RefusedError: It has too many epochs.
+    """
+    most = site.limits.epochs_per_round
+    if most is not None and epochs > most:
+        raise RefusedError(f"limits.epochsPerRound: {epochs} epochs are more than {most}")
+
+
+def _data(site: Site, wanted: ClientConfig) -> DataConfig:
+    data = wanted.data
+    if data.path is not None or any("path" in name.lower() for name in data.parameters):
+        raise RefusedError("data: a job cannot name files of a member, only data that it was started with")
+    entry = site.data.get(data.name)
+    if entry is None:
+        is_built_in = data.name in DATA_SETS and data.name not in DATA_SETS_WITH_PATH
+        if not site.is_complete and (is_built_in or wanted.trainer is not None):  # a trainer may have data of its own
+            return _limited(data)
+        hint = "list it in the site's policy" if site.is_complete else "start the client with --data NAME=PATH"
+        raise RefusedError(f"data: {data.name!r} is not known here; {hint}")
+    if entry.path is not None and (data.partition or data.max_train_samples or data.max_test_samples):
+        # An update that was trained on a single chosen example reveals it.
+        hint = "remove partition, maxTrainSamples and maxTestSamples from the job's data"
+        raise RefusedError(f"data: a member uses all of its data {data.name}; a job cannot choose a part: {hint}")
+    own = entry.model_extra or {}
+    for name, value in own.items():
+        if data.parameters.get(name, value) != value:
+            raise RefusedError(f"data: {name} of {data.name} is set by the site; remove it from the job's parameters")
+    update = {"name": format_of(data.name, entry), "path": entry.path, "parameters": {**data.parameters, **own}}
+    return _limited(data.model_copy(update=update))
+
+
+def _check_width(model: ModelConfig) -> None:
+    settings = read_parameters(MODELS[model.name], model.parameters, where="model.parameters", error=SettingsError)
+    if getattr(settings, "layer_width", 0) > MAX_LAYER_WIDTH:
+        raise RefusedError(f"limits.maxModelBytes: the layers of a member are at most {MAX_LAYER_WIDTH} wide")
+
+
+def _limited(data: DataConfig) -> DataConfig:
+    """Return the data, unless it would create too many examples."""
+    if data.path is not None or data.name not in DATA_SETS:
+        return data
+    settings = read_parameters(DATA_SETS[data.name], data.parameters, where="data.parameters", error=SettingsError)
+    size = getattr(settings, "generated_bytes", 0)
+    if size > MAX_MADE_BYTES:
+        message = f"the examples have {size} bytes, a member creates at most {MAX_MADE_BYTES}"
+        raise RefusedError(f"data: {message}; use fewer samples or features")
+    return data

@@ -1,0 +1,132 @@
+"""The policy of a site, and its file."""
+
+import re
+from collections.abc import Mapping
+from pathlib import Path, PurePath
+from types import MappingProxyType
+from typing import Annotated, Any, ClassVar, Final, Literal
+
+import yaml
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
+
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.errors import SettingsError
+from fedjob_client.parameters import describe, read_parameters
+from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.builtin import DATA_SETS, MODELS
+from fedjob_protocol.wire import Message
+
+FORMATS: Final = MappingProxyType({".csv": "csv", ".npz": "npz"})
+"""Built-in data set for each file extension."""
+DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
+BUILT_IN: Final = "builtin:"
+"""Start of the names of built-in models among the trainers."""
+_UNITS: Final = {"": 1, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "k": 10**3, "M": 10**6, "G": 10**9}
+
+
+def _bytes(value: Any) -> Any:
+    """Convert a size such as ``512Mi``."""
+    if not isinstance(value, str):
+        return value
+    if match := re.fullmatch(r"(\d{1,15})(Ki|Mi|Gi|k|M|G|)", value):
+        return int(match[1]) * _UNITS[match[2]]
+    raise ValueError("expected a number of bytes, or a size such as 64Mi")
+
+
+class SiteData(BaseModel):
+    """A data set of the site. Other fields are its parameters, which a job cannot change."""
+
+    model_config = ConfigDict(extra="allow", frozen=True)
+
+    name: str | None = None
+    """The built-in data set that reads it. Default: by the file's extension."""
+    path: str | None = None
+
+
+class Limits(Message):
+    """Limits of each job."""
+
+    max_model_bytes: Annotated[int, BeforeValidator(_bytes), Field(ge=1)] = DEFAULT_MAX_MODEL_BYTES
+    epochs_per_round: Annotated[int, Field(ge=1)] | None = None
+
+
+class Reported(Message):
+    """Limits on the metrics and errors that the client reports."""
+
+    metrics: tuple[str, ...] | None = None
+    """Names of the metrics; ``None``: all."""
+    errors: Literal["type", "message"] = "type"
+
+
+class Site(Message):
+    """A site's policy, from its file and the client's command line."""
+
+    data: Mapping[str, SiteData] = Field(default={})
+    """Data sets that jobs may use, by name."""
+    trainers: tuple[str, ...] = ()
+    """``package.module:Class``, or ``builtin:`` and the name of a model."""
+    limits: Limits = Limits()
+    report: Reported = Reported()
+    statistics: Disclosure | None = None
+    """Limits on the statistics of tables; ``None``: none leave the site."""
+
+    is_complete: ClassVar[bool] = False
+    """True if everything that is not listed is refused, also built-in models and data."""
+
+    def shown(self, metrics: Mapping[str, float]) -> dict[str, float]:
+        """Return the metrics that the server may learn."""
+        allowed = self.report.metrics
+        return {name: value for name, value in metrics.items() if allowed is None or name in allowed or name == "epoch"}
+
+    def shown_report(self, report: TrainingReport) -> TrainingReport:
+        """Return a report of a training with the metrics that the server may learn."""
+        epochs = tuple(self.shown(epoch) for epoch in report.epochs)
+        return report.model_copy(update={"metrics": self.shown(report.metrics), "epochs": epochs})
+
+
+class SiteFile(Site):
+    """A policy from a file."""
+
+    is_complete: ClassVar[bool] = True
+
+
+NO_SITE: Final = Site()
+"""The policy without a file and options."""
+
+
+def read_site(file: Path) -> Site:
+    """Read a policy.
+
+    Raises:
+        SettingsError: It cannot be read, or has an unknown field.
+    """
+    try:
+        document = yaml.safe_load(file.read_text(encoding="utf-8"))
+        if isinstance(document, dict) and document.get("statistics", {}) is None:
+            document["statistics"] = {}
+        site = SiteFile.model_validate(document or {})
+    except ValidationError as error:
+        raise SettingsError(f"{file}: {describe(error, SiteFile)}") from None
+    except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:
+        raise SettingsError(f"{file} cannot be read: {' '.join(str(error).split())}") from error
+    unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in MODELS]
+    if unknown:
+        raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(MODELS)}")
+    data = {name: _resolved(name, entry, file) for name, entry in site.data.items()}
+    return site.model_copy(update={"data": data})
+
+
+def _resolved(name: str, entry: SiteData, file: Path) -> SiteData:
+    if kind := DATA_SETS.get(format_of(name, entry)):
+        read_parameters(kind, entry.model_extra or {}, where=f"{file}: data.{name}", error=SettingsError)
+    if entry.path is None:
+        return entry
+    path = (file.parent / entry.path).resolve()
+    if not path.exists():
+        raise SettingsError(f"{file}: data: there is no file or folder {path}")
+    return entry.model_copy(update={"path": str(path)})
+
+
+def format_of(name: str, entry: SiteData) -> str:
+    """Return the built-in data set that reads an entry, or its own name for a trainer that does."""
+    return entry.name or FORMATS.get(PurePath(entry.path or "").suffix, name)
