@@ -38,3 +38,7 @@ class Wanted:
     """If set, all other columns are ignored."""
     categorical: frozenset[str] = frozenset()
     numeric: frozenset[str] = frozenset()
+
+    def includes(self, key: str) -> bool:
+        """Return whether a column is read."""
+        return key not in self.ignored and (self.only is None or key in self.only)

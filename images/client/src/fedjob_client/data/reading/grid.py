@@ -1,0 +1,130 @@
+"""The cells of a file below its header, before they are interpreted."""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from fedjob_client.data.dataset import Array
+from fedjob_client.data.reading.keys import folded, spelling
+from fedjob_client.data.reading.limits import MAX_CELL_BYTES, MAX_ROWS, check_limit
+from fedjob_client.data.reading.options import FileFormat
+from fedjob_client.errors import DataError
+
+Arrow: TypeAlias = Any
+"""An array of pyarrow, which ships no types."""
+_TOTAL: Final = re.compile(r"((grand )?totals?|sum|summe|gesamt|mean|average|mittelwert):?")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Grid:
+    """Columns of equal length."""
+
+    names: Sequence[str] | None
+    columns: Sequence[Arrow]
+    """Texts without nulls, or numbers."""
+    header: int | None
+    """Line of the names; 0 in a format without lines, ``None`` if the file has no names."""
+    line_of: Callable[[int], int]
+    suggests_commas: bool = False
+    """True if the file looks as if it was saved where decimal commas are usual."""
+
+    @property
+    def rows(self) -> int:
+        """The number of rows."""
+        return len(self.columns[0])
+
+    def name(self, place: int) -> str:
+        """Return the name of a column, or else its number."""
+        return str(place) if self.names is None else spelling(self.names[place]) or f"Unnamed: {place}"
+
+    def refusal(self, row: int, place: int, problem: str) -> DataError:
+        """Return an error about one cell."""
+        cell = self.columns[place][row].as_py()
+        text = "" if cell is None else str(cell).strip()[:40]
+        return DataError(f"line {self.line_of(row)}: {text!r} in column {self.name(place)} {problem}")
+
+
+def is_text(cells: Arrow) -> bool:
+    """Return whether an array has texts."""
+    return bool(pa.types.is_string(cells.type))
+
+
+def as_numpy(cells: Arrow) -> Array:
+    """Return an array for NumPy, with NaN for nulls."""
+    return np.asarray(cells.to_numpy(zero_copy_only=False))
+
+
+def distinct(cells: Arrow) -> tuple[Arrow, Array]:
+    """Return the different texts of a column, and the position of each row among them."""
+    encoded = pc.dictionary_encode(cells if is_text(cells) else cells.cast(pa.string()).fill_null(""))
+    if isinstance(encoded, pa.ChunkedArray):
+        encoded = encoded.combine_chunks()
+    return encoded.dictionary, as_numpy(encoded.indices)
+
+
+def are_filled(cells: Arrow) -> Array:
+    """Return for each cell whether it has more than blanks."""
+    return (
+        as_numpy(pc.binary_length(pc.utf8_trim_whitespace(cells))) > 0 if is_text(cells) else ~np.isnan(as_numpy(cells))
+    )
+
+
+def tidied(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
+    """Drop empty rows and margins, and apply ``columns``; raise `DataError` for cells that are no data."""
+    check_limit(grid.rows, MAX_ROWS, "rows", "divide it")
+    grid = _without_empty_rows(grid)
+    names, given = grid.names, settings.columns
+    used = [place for place, cells in enumerate(grid.columns) if (names and names[place].strip()) or _has_values(cells)]
+    if names is None:
+        end = max(used[-1] + 1, min(len(given or ()), len(grid.columns)))
+        used = list(range(0 if end == len(given or ()) else used[0], end))
+    grid = replace(grid, names=names and [names[at] for at in used], columns=[grid.columns[at] for at in used])
+    if given is not None and names is not None and settings.header is None:
+        notes.append("the file has a header, which is used instead of data.parameters.columns (data.parameters.header)")
+    elif given is not None:
+        if len(given) != len(used):
+            raise DataError(f"has {len(used)} columns, but data.parameters.columns names {len(given)}; name them all")
+        grid = replace(grid, names=[("no", "yes")[name] if isinstance(name, bool) else str(name) for name in given])
+    _check_cells(grid)
+    return grid
+
+
+def _has_values(cells: Arrow) -> bool:
+    return bool(are_filled(cells[:1]).any() or are_filled(cells).any())
+
+
+def _without_empty_rows(grid: Grid) -> Grid:
+    filled = np.zeros(grid.rows, dtype=bool)
+    for cells in grid.columns:
+        filled |= are_filled(cells)
+        if filled.all():
+            return grid
+    if not filled.any():
+        raise DataError("has no example: all cells are empty")
+    rows, mask = np.flatnonzero(filled), pa.array(filled)
+    columns = [cells.filter(mask) for cells in grid.columns]
+    line_of = grid.line_of  # the table keeps it, and must not keep the cells
+    return replace(grid, columns=columns, line_of=lambda row: line_of(int(rows[row])))
+
+
+def _check_cells(grid: Grid) -> None:
+    for place, cells in enumerate(grid.columns):
+        if is_text(cells) and pc.max(lengths := pc.binary_length(cells)).as_py() > MAX_CELL_BYTES:
+            row = int(as_numpy(lengths).argmax())
+            raise grid.refusal(row, place, f"has more than {MAX_CELL_BYTES:,} bytes; shorten it, or close its quote")
+    first, last = grid.columns[0], grid.rows - 1
+    word = folded(str(first[last].as_py()))
+    # In a few rows, "average" may be a value that occurs once.
+    is_total = _TOTAL.fullmatch(word) and last > (30 if word == "average" else 1)
+    if is_total and pc.index(first, first[last]).as_py() == last:
+        raise grid.refusal(last, 0, "seems to begin a row of totals; delete the row, or move it up if it has data")
+    if grid.names and not grid.names[-1].strip():
+        digits = as_numpy(pc.match_substring_regex(grid.columns[-1].cast(pa.string()).fill_null(""), r"^[-+.,\d\s]+$"))
+        if digits.any() and not digits.all():
+            problem = "is beyond the header: the row has a cell too many; correct the row, or name the column"
+            raise grid.refusal(int(digits.argmax()), len(grid.columns) - 1, problem)

@@ -1,0 +1,23 @@
+"""Limits on a table's file."""
+
+from typing import Final
+
+from fedjob_client.errors import DataError
+
+MAX_FILE_BYTES: Final = 4 << 30
+"""Also of a parquet file once it is unpacked."""
+MAX_WORKBOOK_BYTES: Final = 1 << 30
+"""Unpacked."""
+MAX_SHEET_CELLS: Final = 50_000_000
+MAX_PARQUET_CELLS: Final = 500_000_000
+MAX_ROWS: Final = 200_000_000
+MAX_FILE_COLUMNS: Final = 1 << 19
+"""A row may be an image."""
+MAX_LINE_BYTES: Final = 16 << 20
+MAX_CELL_BYTES: Final = 1 << 17
+
+
+def check_limit(found: int, limit: int, unit: str, remedy: str) -> None:
+    """Raise `DataError` if a limit is exceeded."""
+    if found > limit:
+        raise DataError(f"has {found:,} {unit}, the limit is {limit:,}; {remedy}")

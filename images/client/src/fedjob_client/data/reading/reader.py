@@ -1,0 +1,75 @@
+"""Read a table. pyarrow starts a thread when it is imported, so this module leaves that until after a fork."""
+
+import importlib
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fedjob_client.data.reading.keys import name_key
+from fedjob_client.data.reading.limits import check_limit
+from fedjob_client.data.reading.options import FileFormat, Wanted
+from fedjob_client.data.reading.table import Table
+from fedjob_client.errors import DataError
+from fedjob_protocol.tables.summary import MAX_COLUMNS, MAX_NOTES, Kind
+
+if TYPE_CHECKING:
+    from fedjob_client.data.reading.grid import Grid
+
+
+def load_libraries() -> None:
+    """Import pyarrow. Call this on the main thread: a first import on a thread that ends can crash the process."""
+    importlib.import_module("fedjob_client.data.reading.formats")
+
+
+def read_table(source: Path | bytes, format: FileFormat, wanted: Wanted, *, name: str | None = None) -> Table:  # noqa: A002
+    """Read a file or its content; raise `DataError`, which begins with ``name`` or the path."""
+    from fedjob_client.data.reading.formats import read_grid  # noqa: PLC0415
+
+    name = name or (str(source) if isinstance(source, Path) else "the file")
+    notes: list[str] = []
+    with naming(name):
+        return _table(name, read_grid(source, format, wanted, notes), format, wanted, notes)
+
+
+def table_of(rows: Sequence[Mapping[str, object]], format: FileFormat, wanted: Wanted) -> Table:  # noqa: A002
+    """Read objects with values by column name, which count as lines from 1; raise `DataError`."""
+    from fedjob_client.data.reading.objects import read_objects  # noqa: PLC0415
+
+    with naming("inputs"):
+        return _table("inputs", read_objects(rows, format), format, wanted, [])
+
+
+@contextmanager
+def naming(source: str) -> Iterator[None]:
+    """Put the name of a file before the message of a `DataError`."""
+    try:
+        yield
+    except DataError as error:
+        raise DataError(f"{source}: {error}") from None
+
+
+def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
+    from fedjob_client.data.reading.columns import Columns  # noqa: PLC0415
+
+    keys = tuple(name_key(grid.name(place)) for place in range(len(grid.columns)))
+    places: dict[str, int] = {}
+    for place, key in enumerate(keys):
+        if wanted.includes(key) and places.setdefault(key, place) != place:
+            raise DataError(
+                f"the header{f' in line {grid.header}' if grid.header else ''} has the name {grid.name(place)!r} "
+                f"twice, in columns {places[key] + 1} and {place + 1}; rename one, or list it in data.parameters.ignore"
+            )
+    check_limit(len(places), MAX_COLUMNS, "columns", "list some in data.parameters.ignore, or use the data set csv")
+    kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
+    reader = Columns(grid, settings, notes)
+    columns = {key: reader.read(place, kinds.get(key)) for key, place in places.items()}
+    return Table(
+        source=source,
+        rows=grid.rows,
+        columns=columns,
+        keys=keys,
+        has_header=grid.header is not None,
+        notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
+        line_of=grid.line_of,
+    )
