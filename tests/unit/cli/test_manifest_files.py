@@ -5,10 +5,11 @@ import json
 import pytest
 
 from fedjob.init import TEMPLATE
-from fedjob.manifest import MAX_BYTES, ManifestError, load_manifest
+from fedjob.manifest import ManifestError, load_manifest
 from fedjob.run import missing_paths
 from fedjob_operator.api.rules import local_problems
 from fedjob_operator.api.types import dump
+from fedjob_protocol.yaml_files import MAX_BYTES
 from tests.unit.controller.api_samples import job
 
 HEAD = "apiVersion: fedjob.dev/v1alpha1\nkind: FederatedJob\nmetadata: {name: job}\n"

@@ -1,0 +1,197 @@
+"""Read YAML within limits, and manifests as kubectl does. Needs PyYAML, which its users depend on."""
+
+import json
+import math
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final, NoReturn
+
+import yaml
+from pydantic import JsonValue
+from typing_extensions import override
+from yaml.reader import ReaderError
+
+MAX_BYTES: Final = 1_048_576
+"""Size limit of a manifest; the API server accepts hardly more."""
+MAX_EXPANDED: Final = 4 * MAX_BYTES
+"""Limit of characters and values after the expansion of aliases."""
+MAX_DEPTH: Final = 100
+"""Limit of nested mappings and lists."""
+
+_PLAIN: Final = "plain"
+"""Tag of scalars without quotes."""
+_WORDS: Final[dict[str, bool | None]] = {
+    **dict.fromkeys(["y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"], True),
+    **dict.fromkeys(["n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"], False),
+    **dict.fromkeys(["", "~", "null", "Null", "NULL"]),
+}
+_NUMBER: Final = re.compile(
+    r"(?ai)[-+]?(0x_*[0-9a-f][0-9a-f_]*|0b_*[01][01_]*|0o_*[0-7][0-7_]*"
+    r"|([0-9][0-9_]*\.?|\.[0-9])[0-9_]*(e[-+]?[0-9][0-9_]*)?|\.inf|\.nan)"
+)
+_TAB: Final = "found character '\\t' that cannot start any token"
+
+
+class YamlError(ValueError):
+    """A file or text that cannot be read. The message is one line, and begins with the line number if there is one."""
+
+
+class BoundedLoader(yaml.SafeLoader):
+    """PyYAML's loader with limits on nesting and aliases."""
+
+    allows_tags = True
+
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        self._depth = 0
+        self._size = 0
+        self._sizes: dict[yaml.Node, int] = {}
+
+    @override
+    def scan_to_next_token(self) -> None:
+        """Skip blanks, and tabs that cannot be indentation."""
+        super().scan_to_next_token()
+        while self.peek() == "\t" and (self.flow_level or not self.allow_simple_key):
+            self.forward()
+            super().scan_to_next_token()
+
+    @override
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
+        """Read a value; refuse deep nesting, and aliases that expand to too many values."""
+        event: Any = self.peek_event()  # type: ignore[no-untyped-call]
+        before = self._size
+        self._depth += 1
+        if self._depth > MAX_DEPTH:
+            fail_at(event, f"nested more than {MAX_DEPTH} levels deep")
+        if isinstance(event, yaml.AliasEvent):
+            node: Any = super().compose_node(parent, index)
+            if node not in self._sizes:
+                fail_at(event, f"alias *{event.anchor} contains itself")
+            self._size += self._sizes[node]
+        else:
+            if event.tag is not None and not self.allows_tags:
+                fail_at(event, f"tags such as {event.tag} are not supported")
+            self.anchors.pop(event.anchor, None)  # kubectl accepts a second anchor of the same name
+            node = super().compose_node(parent, index)
+            self._size += 1 + len(node.value)
+            self._sizes[node] = self._size - before
+        if self._size > MAX_EXPANDED:
+            fail_at(event, "the aliases expand to too many values")
+        self._depth -= 1
+        return node  # type: ignore[no-any-return]
+
+
+class _Loader(BoundedLoader):
+    """The loader of manifests, without PyYAML's rules for scalars."""
+
+    allows_tags = False
+    yaml_implicit_resolvers = {None: [(_PLAIN, re.compile(""))]}  # noqa: RUF012 - PyYAML's interface
+
+
+def fail_at(where: Any, problem: str) -> NoReturn:
+    """Raise an error with the line of an event or node."""
+    raise yaml.MarkedYAMLError(problem=problem, problem_mark=where.start_mark)
+
+
+def read_text(path: Path) -> str:
+    """Return the text of a file; raise `YamlError` if it cannot be read, is too large or is not UTF-8."""
+    try:
+        with path.open("rb") as file:
+            content = file.read(MAX_BYTES + 1)
+        if len(content) > MAX_BYTES:
+            raise YamlError(f"is larger than {MAX_BYTES} bytes")
+        return content.decode("utf-8-sig")
+    except OSError as error:
+        raise YamlError(f"cannot be read: {error.strerror}") from None
+    except UnicodeDecodeError as error:
+        line = content.count(b"\n", 0, error.start) + 1
+        raise YamlError(f"line {line}: is not UTF-8") from None
+
+
+def read_manifest(path: Path) -> JsonValue:
+    """Return the only document of a file; raise `YamlError`."""
+    documents = read_documents(read_text(path))
+    if len(documents) != 1:
+        raise YamlError(f"has {len(documents)} documents; put each job into its own file" if documents else "is empty")
+    return documents[0]
+
+
+def read_documents(text: str) -> list[JsonValue]:
+    """Return the documents of a YAML text without the empty ones.
+
+    Scalars have the meaning that they have for kubectl, which is neither YAML 1.1 nor 1.2: ``1e-3`` and ``0o10`` are
+    numbers, ``on`` is a boolean, ``12:30`` and ``2001-01-01`` are strings, ``08`` is 8. Duplicate keys are errors.
+
+    Raises:
+        YamlError: If the text is not valid, or exceeds a limit.
+    """
+    with yaml_errors(text):
+        documents = [_value(node) for node in yaml.compose_all(text, _Loader)]
+    return [document for document in documents if document is not None]
+
+
+@contextmanager
+def yaml_errors(text: str) -> Iterator[None]:
+    """Convert PyYAML's errors about a text to `YamlError`."""
+    try:
+        yield
+    except ReaderError as error:
+        line = text.count("\n", 0, error.position) + 1
+        raise YamlError(f"line {line}: character U+{ord(text[error.position]):04X} is not allowed") from None
+    except yaml.MarkedYAMLError as error:
+        mark = error.problem_mark or error.context_mark
+        problem = "a tab cannot indent; use spaces" if error.problem == _TAB else error.problem or error.context
+        raise YamlError(f"line {mark.line + 1 if mark else 1}: {problem}") from None
+
+
+def _value(node: yaml.Node) -> JsonValue:
+    if isinstance(node, yaml.MappingNode):
+        return _mapping(node)
+    if isinstance(node, yaml.SequenceNode):
+        return [_value(item) for item in node.value]
+    text: str = node.value
+    if any("\ud800" <= character <= "\udfff" for character in text):
+        fail_at(node, "a \\u escape is half a character; write the whole one as \\U and eight digits")
+    return _plain(node, text) if node.tag == _PLAIN else text
+
+
+def _plain(node: yaml.Node, text: str) -> JsonValue:
+    """Return the value of a scalar without quotes."""
+    if text in _WORDS:
+        return _WORDS[text]
+    if not _NUMBER.fullmatch(text):
+        return text
+    digits = text.replace("_", "").lower()
+    number: int | float
+    try:
+        number = int(digits, 8 if re.match("[-+]?0[0-7]", digits) else 0)
+        is_valid = abs(number) < 2**64
+    except ValueError:  # a fraction, an exponent, or 08
+        number = float(digits.replace(".inf", "inf").replace(".nan", "nan"))
+        is_valid = math.isfinite(number)
+    if not is_valid:
+        fail_at(node, f"{text:.40} is not a number that JSON can hold")
+    return int(number) if abs(number) < 2**63 and number == int(number) else number
+
+
+def _mapping(node: yaml.MappingNode) -> dict[str, JsonValue]:
+    merged: dict[str, JsonValue] = {}
+    own: dict[str, JsonValue] = {}
+    lines: dict[str, int] = {}
+    for key_node, value_node in node.value:
+        key, value = _value(key_node), _value(value_node)
+        if key == "<<" and key_node.tag == _PLAIN:
+            for mapping in reversed(value if isinstance(value, list) else [value]):  # the first one wins
+                if not isinstance(mapping, dict):
+                    fail_at(value_node, "<< needs a mapping, or a list of mappings")
+                merged |= mapping
+            continue
+        if not isinstance(key, str | int | float):
+            fail_at(key_node, "null, a mapping or a list cannot be a key; use quotes")
+        name = key if isinstance(key, str) else json.dumps(key)
+        if name in own:
+            fail_at(key_node, f'"{name}" is given twice; the first is in line {lines[name]}')
+        own[name], lines[name] = value, key_node.start_mark.line + 1
+    return merged | own
