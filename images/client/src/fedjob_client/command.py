@@ -12,6 +12,7 @@ from cyclopts.types import ExistingFile
 
 from fedjob_client.errors import ClientError, SettingsError, explained, raised_by_user
 from fedjob_client.metrics import MetricsRecorder
+from fedjob_client.proxies import proxies_for
 from fedjob_client.settings import (
     Settings,
     prepare_environment,
@@ -33,7 +34,7 @@ _log = logging.getLogger(__name__)
 EPILOGUE = """Without a job (environment variable FEDJOB_CONFIG) the client serves POST /train and POST /predict on
 synthetic data; GET /docs shows the API. FEDJOB_TOKEN is the token that callers of /v1 have to send,
 FEDJOB_AGGREGATOR_TOKEN the one that is sent to the job's aggregator, FEDJOB_REGISTRATION_TOKEN the one that is sent to
-register."""
+register. HTTPS_PROXY and NO_PROXY apply to --server-url."""
 
 main = program("fedjob-client", epilogue=EPILOGUE)
 
@@ -83,6 +84,7 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
             site=policy.read(),
         )
         settings.check()
+        settings = replace(settings, proxies=proxies_for(servers, os.environ))
     except SettingsError as error:
         _die(error, EXIT_USAGE)
     prepare_environment(os.environ)

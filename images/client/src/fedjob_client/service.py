@@ -111,6 +111,7 @@ class Service:
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
             self.transfer.max_model_bytes = self.settings.site.limits.max_model_bytes
+            self.transfer.proxies = settings.proxies or {}
         self.loaded: Loaded | None = None
         self.last_info: ClientInfo | None = None
         """The last answer of ``/v1/info``, which stays valid while a new trainer is created."""

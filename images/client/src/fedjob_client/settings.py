@@ -17,6 +17,7 @@ from pydantic import ValidationError
 
 from fedjob_client.errors import SettingsError
 from fedjob_client.parameters import describe, first_error
+from fedjob_client.proxies import Proxy
 from fedjob_client.site import NO_SITE, Site
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device
 from fedjob_protocol.options import NO_OPTION, CommaSeparated, ServerSettings, between
@@ -69,6 +70,8 @@ class Settings(ServerSettings):
     """The job; ``None`` for a client without one."""
     site: Annotated[Site, NO_OPTION] = NO_SITE
     """The policy of the site."""
+    proxies: Annotated[Mapping[str, Proxy] | None, NO_OPTION] = None
+    """Proxies of a member, by the URL of its server."""
 
     def check(self) -> None:
         """Raise `SettingsError` if the settings cannot be used together."""

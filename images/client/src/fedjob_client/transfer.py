@@ -27,6 +27,7 @@ from typing_extensions import override
 
 from fedjob_client.errors import DataError
 from fedjob_client.metrics import MetricsRecorder
+from fedjob_client.proxies import Proxy
 from fedjob_client.task_machine import pause_seconds
 from fedjob_client.trainer import Params
 from fedjob_protocol import routes
@@ -131,6 +132,8 @@ class Transfer:
         """Token that a member received when it registered."""
         self.max_model_bytes = sys.maxsize
         """Largest model that a member downloads, whatever its server says."""
+        self.proxies: Mapping[str, Proxy] = {}
+        """Proxies of a member, by the URL of its server."""
 
     @property
     def server_url(self) -> str:
@@ -262,6 +265,7 @@ class Transfer:
         seconds: float,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request and yield its successful response."""
+        proxy = next((proxy for root, proxy in self.proxies.items() if url.startswith(f"{root}/")), None)
         try:
             async with asyncio.timeout(max(seconds, SHORTEST_TRY_SECONDS)) as limit:
                 async with self._session.request(
@@ -275,6 +279,8 @@ class Transfer:
                         sock_read=None if isinstance(body, EncodedUpdate) else SILENCE_SECONDS,
                     ),
                     allow_redirects=False,
+                    proxy=proxy.url if proxy else None,
+                    proxy_headers=proxy.headers if proxy else None,
                 ) as response:
                     if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
                         raise await _refusal(response)
@@ -286,7 +292,12 @@ class Transfer:
                 hint = "; if another authority signed the certificate, name its file with --server-ca"
             elif isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
                 hint = "; perhaps the server needs https://"
-            message = f"{url}: {type(error).__name__}: {error}".rstrip(": ")
+            elif getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+                hint = "; check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
+            elif proxy:
+                hint = "; check HTTPS_PROXY, or add the server to NO_PROXY to connect directly"
+            way = f" through the proxy {proxy.url}" if proxy else ""
+            message = f"{url}{way}: {type(error).__name__}: {error}".rstrip(": ")
             raise TransferError(message + hint, retryable=True) from error
 
     def _authority(self) -> dict[str, str]:

@@ -1,0 +1,62 @@
+"""Choose the proxy through which a member reaches its server, by ``HTTPS_PROXY`` and ``NO_PROXY``.
+
+aiohttp's ``trust_env`` would also send passwords from ``.netrc`` to the server, and unencrypted tokens to a proxy.
+"""
+
+import ipaddress
+from base64 import b64encode
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from urllib.parse import unquote_to_bytes, urlsplit
+
+from fedjob_client.errors import SettingsError
+
+
+@dataclass(frozen=True, slots=True)
+class Proxy:
+    """A proxy that opens tunnels with ``CONNECT``."""
+
+    url: str
+    """Without user and password, so that messages may contain it."""
+    headers: Mapping[str, str] = field(repr=False)
+
+
+def proxies_for(servers: Iterable[str], environment: Mapping[str, str]) -> dict[str, Proxy]:
+    """Return the proxy of each server that needs one, by its URL without a slash at the end.
+
+    Raises:
+        SettingsError: A proxy is needed, and its address cannot be used.
+    """
+    address = environment.get("https_proxy", environment.get("HTTPS_PROXY", "")).strip()
+    exceptions = environment.get("no_proxy", environment.get("NO_PROXY", "")).lower().replace(",", " ").split()
+    return {
+        url.rstrip("/"): _proxy(address)
+        for url in servers
+        if address and url.startswith("https://") and not any(_covers(entry, url) for entry in exceptions)
+    }
+
+
+def _covers(entry: str, url: str) -> bool:
+    """Return whether an entry of ``NO_PROXY`` applies: ``*``, a network, or a host or domain with an optional port."""
+    parts = urlsplit(url)
+    host = (parts.hostname or "").rstrip(".")
+    name = entry.removesuffix(f":{parts.port or 443}").lstrip("*").strip(".[]")
+    with suppress(ValueError):
+        return ipaddress.ip_address(host) in ipaddress.ip_network(name, strict=False)
+    return entry == "*" or f".{host}".endswith(f".{name}")
+
+
+def _proxy(address: str) -> Proxy:
+    with suppress(ValueError):
+        parts = urlsplit(address if "://" in address else f"http://{address}")
+        # After an unescaped / ? or # in a password, its beginning would be taken for the port.
+        is_whole = parts.path in {"", "/"} and not parts.query and not parts.fragment
+        if parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0 and is_whole:
+            login, _, host = parts.netloc.rpartition("@")
+            secret = b64encode(unquote_to_bytes(login if ":" in login else f"{login}:")).decode()
+            return Proxy(f"{parts.scheme}://{host}", {"Proxy-Authorization": f"Basic {secret}"} if login else {})
+    raise SettingsError(
+        "HTTPS_PROXY: expected http://[USER:PASSWORD@]HOST[:PORT], with special characters of the password written "
+        "as %2F and so on; to connect directly, add the server to NO_PROXY"
+    )
