@@ -4,7 +4,7 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import Final
 
-from fedjob_operator.api.resolve import has_on_demand_pods, num_clients
+from fedjob_operator.api.resolve import has_on_demand_pods, min_clients, min_reports, num_clients
 from fedjob_operator.api.status import AggregatorStatus, Condition, FederatedJobStatus, Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -15,9 +15,11 @@ from fedjob_operator.core.context import (
     Context,
     Step,
     client_title,
+    has_external,
     pod_name,
+    refusal_of,
 )
-from fedjob_operator.core.observed import END_OF_TIME, MAX_MESSAGE, CallFailure, PodPhase, PodRole, PodView
+from fedjob_operator.core.observed import END_OF_TIME, MAX_MESSAGE, CallFailure, Cause, PodPhase, PodRole, PodView
 from fedjob_operator.core.pods import count_gpus
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import BEFORE_PODS, NO_QUORUM, UNREADY, Reason
@@ -135,7 +137,7 @@ def describe(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatu
     update = {
         "phase": phase,
         "reason": condition.reason if condition else None,
-        "message": _message(status, phase, condition) if condition else None,
+        "message": _message(job, status, phase, condition) if condition else None,
         "summary": summary,
     }
     return status.model_copy(update=update)
@@ -178,12 +180,14 @@ def _decisive_condition(status: FederatedJobStatus, phase: Phase) -> Condition |
     return next(iter((*specific, *unready)), progressing)
 
 
-def _message(status: FederatedJobStatus, phase: Phase, condition: Condition) -> str:
+def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condition: Condition) -> str:
     """Return the message of the decisive condition; a running job also reports problems with its clients."""
     clients = status.condition(ConditionType.CLIENTS_READY)
     warnings = {Reason.GPU_UNAVAILABLE, Reason.TOKEN_SHARED}
     if phase is Phase.RUNNING and clients and clients is not condition and clients.reason in warnings:
         return f"{condition.message}; {clients.message}"
+    if phase is Phase.WAITING_FOR_CLIENTS and (remedy := quorum_remedy(job, status.clients.ready)):
+        return f"{condition.message[: MAX_MESSAGE - len(remedy) - 2]}; {remedy}"
     return condition.message
 
 
@@ -214,6 +218,33 @@ def num_available(context: Context) -> int:
     if has_on_demand_pods(context.spec):
         return len(context.pods.wanted) - len(context.pods.lost)
     return len(context.pods.ready)
+
+
+def refusing_members(context: Context) -> dict[int, Cause]:
+    """Return the members that keep refusing the job, with their reason."""
+    pods, patience = context.pods, max(context.platform.patience, UNREACHABLE_AFTER)
+    return {
+        index: refusal
+        for index in sorted(pods.joining)
+        if (refusal := refusal_of(pods.clients[index], context.seen, context.now, patience))
+    }
+
+
+def departed_members(context: Context) -> frozenset[int]:
+    """Return the members that have left, or came back and refuse the job."""
+    return context.pods.disconnected.union(refusing_members(context))
+
+
+def quorum_remedy(job: FederatedJob, available: int) -> str:
+    """Return the settings with which a job would go on without its missing members; nothing if there are none."""
+    spec = job.spec
+    needed = {"spec.minClients": min_clients(spec), "spec.roundPolicy.minReports": min_reports(spec)}
+    settings = [f"{name}: {available}" for name, count in needed.items() if count > available]
+    if not has_external(job) or not settings or not available:
+        return ""
+    if spec.strategy.name == "Newton":
+        return "strategy Newton needs all sites; to go on without one, start a new job that does not list it"
+    return f"the job continues when they return; a new job with {' and '.join(settings)} would go on without them"
 
 
 def missing_clients(context: Context) -> str:

@@ -27,6 +27,7 @@ from fedjob_operator.core.conditions import (
     is_suspended,
     missing_clients,
     num_available,
+    refusing_members,
     set_condition,
     unanswered_call,
     with_counts,
@@ -34,7 +35,6 @@ from fedjob_operator.core.conditions import (
 )
 from fedjob_operator.core.context import (
     LOCAL,
-    UNREACHABLE_AFTER,
     Context,
     Platform,
     Step,
@@ -43,12 +43,11 @@ from fedjob_operator.core.context import (
     client_title,
     creation_reason,
     has_external,
-    refusal_of,
 )
 from fedjob_operator.core.evaluation import completion, diverges
 from fedjob_operator.core.finished import look_after, notify_members, with_resume_hint
 from fedjob_operator.core.leadership import appointments, lead, leadership_condition, with_standbys
-from fedjob_operator.core.observed import Cause, Observed, PodPhase, PodRole, after
+from fedjob_operator.core.observed import Observed, PodPhase, PodRole, after
 from fedjob_operator.core.pods import (
     clients_on_cpu,
     listening,
@@ -244,7 +243,7 @@ def may_start(context: Context) -> tuple[bool, datetime | None]:
     over = after(since, job.spec.join_wait_seconds)
     if not has_external(job):
         return over <= now, over
-    is_joining = any(pods.clients[index].since <= over for index in pods.joining - _refusing(context).keys())
+    is_joining = any(pods.clients[index].since <= over for index in pods.joining - refusing_members(context).keys())
     over = after(over, JOIN_SECONDS if is_joining else NOTICE_SECONDS)
     return over <= now, over
 
@@ -277,23 +276,13 @@ def _unrecoverable(context: Context) -> tuple[Reason, str] | None:
     causes = [end for end in ends if end and end.reason in PERMANENT]
     if context.status.start_time is None and has_external(context.job):
         members = {index for index in pods.wanted if client_group(context.job, index).external is not None}
-        refusing = _refusing(context)
+        refusing = refusing_members(context)
         if refusing.keys() == members:  # as long as one does not refuse, the owners of the others can react
             causes += refusing.values()
     left = len(pods.wanted) - len(causes)
     if causes and left < min_clients(context.spec):
         return causes[0].reason, f"{len(causes)} clients cannot take part; {missing_clients(context)}"
     return None
-
-
-def _refusing(context: Context) -> dict[int, Cause]:
-    """Return the members that keep refusing the job, with their reason."""
-    pods, patience = context.pods, max(context.platform.patience, UNREACHABLE_AFTER)
-    return {
-        index: refusal
-        for index in sorted(pods.joining)
-        if (refusal := refusal_of(pods.clients[index], context.seen, context.now, patience))
-    }
 
 
 def _raised(context: Context) -> tuple[Reason, str] | None:

@@ -12,7 +12,7 @@ from math import fsum, sqrt
 from statistics import median
 from typing import Final
 
-from fedjob_operator.api.resolve import takes_mean, weight_limit
+from fedjob_operator.api.resolve import min_reports, takes_mean, weight_limit
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
     MAX_CONTRIBUTORS,
@@ -29,7 +29,7 @@ from fedjob_operator.api.status import (
 )
 from fedjob_operator.api.types import EvaluationMode, IntentState, ObjectiveMode
 from fedjob_operator.core.actions import Evaluate, RecordEvaluation
-from fedjob_operator.core.conditions import progressing
+from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
 from fedjob_operator.core.context import EVALUATOR, Context, Step, is_due, needs_evaluator
 from fedjob_operator.core.observed import MAX_MESSAGE, after
 from fedjob_protocol.aggregator_api import (
@@ -134,13 +134,22 @@ def _by_clients(context: Context, record: RoundRecord, task: EvaluateTask, limit
     ]
     # Clients without a pod are awaited only if their update is in the model: one may never start.
     expected = (pods.ready | {item.client for item in record.contributors}).intersection(pods.wanted)
-    pending = sorted(expected - pods.lost - {item.client for item in answers})
+    answered = {item.client for item in answers}
+    departed = (expected & departed_members(context)) - answered
+    remaining = len((expected - pods.lost - departed) | answered)
+    skipped = departed if remaining >= min_reports(context.spec) else frozenset()
+    pending = sorted(expected - pods.lost - skipped - answered)
     ready = (pods.clients[index] for index in pending if index in pods.ready)
     actions = tuple(Evaluate(pod=pod, task=task) for pod in ready)
     if pending and context.now < limit:
         progress = f"{len(answers)} of {len(answers) + len(pending)} clients have evaluated it"
+        if departed - skipped:
+            parts = [progress, missing_clients(context), quorum_remedy(context.job, remaining)]
+            progress = "; ".join(filter(None, parts))
         return Result(actions=actions, progress=progress)
-    result = combined(_limited(context.spec, answers), pending, takes_mean=takes_mean(context.spec.strategy))
+    result = combined(
+        _limited(context.spec, answers), sorted({*pending, *skipped}), takes_mean=takes_mean(context.spec.strategy)
+    )
     if result.metrics or non_finite_metrics(result.problem):
         return result
     return Result(

@@ -23,7 +23,7 @@ from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import OpenRound, ReportFailure, StartTask, WatchRound, task_key
-from fedjob_operator.core.conditions import failed, missing_clients, num_available, progressing
+from fedjob_operator.core.conditions import departed_members, failed, missing_clients, num_available, progressing
 from fedjob_operator.core.context import (
     UNREACHABLE_AFTER,
     Context,
@@ -253,7 +253,7 @@ def _await_participants(context: Context, current: CurrentRound) -> Step | None:
     have finished.
     """
     pods = context.pods
-    wanted = frozenset(pods.wanted) - pods.lost - pods.disconnected
+    wanted = frozenset(pods.wanted) - pods.lost - departed_members(context)
     not_ready = [index for index in current.selected if index in wanted and index not in pods.ready]
     starting = [index for index in not_ready if index not in pods.queued]
     num_ready = len(pods.ready.intersection(current.selected))
@@ -338,7 +338,7 @@ def _cause(context: Context, index: int, wanted: Collection[int]) -> tuple[Reaso
     pods = context.pods
     if index not in wanted:
         return Reason.CLIENT_LOST, "the job was scaled down"
-    if index in pods.disconnected:
+    if index in pods.disconnected or (index in pods.joining and index in departed_members(context)):
         return Reason.CLIENT_LOST, pods.not_ready[PodRole.CLIENT, index].message
     if index not in pods.lost:
         return None
