@@ -114,9 +114,10 @@ class Server:
 
         def is_over() -> bool:
             assert self.process.poll() is None, self.output()
-            return f"session {number} has finished" in self.output() and self.status().endswith("IDLE")
+            return f"session {number} has finished" in self.output()
 
         wait_until(is_over, lambda: f"the end of session {number}; it printed:\n{self.output()}")
+        assert self.status().endswith("IDLE"), "the next session can be requested at once"
         summaries: list[SessionSummary] = []
         for before in range(1, number + 1):
             job = FederatedJob.from_document(self.session(before).document())

@@ -263,6 +263,8 @@ class SessionServer:
         self._message = ""
         self._refused: str | None = None
         """Reason why the last request was refused, until it is reported."""
+        self._finished: str | None = None
+        """Line about the last session. It is printed once the next one can be requested."""
         self._is_waiting = False
         self._predictor: str | None = None
         """URL of a program that predicts with the last model."""
@@ -350,6 +352,9 @@ class SessionServer:
         await self._report()
         await self._load_model(self._history)
         self._state = SessionState.IDLE
+        if self._finished is not None:
+            await self._report()
+            say(self._finished)
         while True:
             instruction = await self._report(wait=WAIT_SECONDS)
             if instruction is None:
@@ -435,7 +440,7 @@ class SessionServer:
             self._note(session_summary(number, job, before), job.status)
         except CommandError as error:
             self._message = str(error)
-        say(f"session {number} has finished: {self._message}")
+        self._finished = f"session {number} has finished: {self._message}"
 
     def _note(self, summary: SessionSummary, status: FederatedJobStatus) -> None:
         self._history[-1] = summary

@@ -13,7 +13,7 @@ from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.follower import Follower, ReplicaStore, open_replica
 from fedjob_aggregator.http.access import Access
 from fedjob_aggregator.http.clients import clients_routes, member_routes
-from fedjob_aggregator.http.status_page import health_routes, page_routes, training_routes
+from fedjob_aggregator.http.status_page import health_routes, page_routes, roster_routes, training_routes
 from fedjob_aggregator.http.v1 import v1_routes
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.registrations import DEFAULT_MAX_CLIENTS, DEFAULT_MAX_PER_HOST, Group, Registrations, open_group
@@ -125,6 +125,7 @@ def create_app(settings: Settings, service: Service) -> Application:
         clients_routes(service),
         health_routes(service),
         *([page_routes(service, desk)] if is_for_people else []),
+        *([roster_routes(service)] if settings.groups and not is_for_people else []),
         *([] if desk is None else [training_routes(desk)]),
     ]
     access = Access(settings.token, settings.key, service.registrations.index_of)

@@ -263,6 +263,10 @@ class Registrations:
         if wanted is not None and not _same(wanted, shown):
             raise Refusal(ErrorCode.FORBIDDEN, "the credential belongs to another client")
 
+    def admits(self, shown: str | None) -> bool:
+        """Return whether a client with this token may register in some group."""
+        return any(group.accepts(shown) for group in self._groups)
+
     def peer_of(self, headers: Mapping[str, str], host: str) -> str:
         """Return the host that a request comes from, even if a standby forwarded it."""
         holder = None if self._key is None else holder_of(self._key, headers.get(PEER_HEADER, ""))

@@ -270,6 +270,24 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
     return router
 
 
+def roster_routes(service: Service) -> APIRouter:
+    """Return the list of a job's members. Its aggregator may be public, so the list needs a token."""
+    router, registrations = APIRouter(tags=["simple"]), service.registrations
+
+    @router.get(routes.REGISTER_PATH, **described(ListedClients))
+    async def clients(request: Request) -> Response:
+        """Return the registered clients without their addresses, to a caller that may register."""
+        token = request.headers.get(routes.TOKEN_HEADER)
+        if registrations.admits(None):
+            check_reader(request.headers)
+        elif not registrations.admits(token):
+            raise Refusal(ErrorCode.BAD_TOKEN, f"send a registration token in the header {routes.TOKEN_HEADER}")
+        hidden = {"client_url": None, "host": ""}
+        return answer(ListedClients(clients=[item.model_copy(update=hidden) for item in registrations.shown()]))
+
+    return router
+
+
 def training_routes(desk: TrainingDesk) -> APIRouter:
     """Return the routes of a server of training sessions."""
     router = APIRouter(tags=["training"])
