@@ -57,8 +57,8 @@ spec:
                 type: object
                 properties:
                   name:
-                    description: A built-in model (cnn, linear, logistic, mlp, softmax), or any name if all groups have a
-                      custom trainer.
+                    description: A built-in model (cnn, cox, linear, logistic, mlp, softmax), or any name if all groups have
+                      a custom trainer.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1
@@ -217,8 +217,8 @@ spec:
                 type: object
                 properties:
                   name:
-                    description: A built-in data set (cifar10, csv, digits, mnist, npz, synthetic-linear, synthetic-logistic),
-                      or any name if all groups have a custom trainer.
+                    description: A built-in data set (cifar10, csv, digits, mnist, npz, synthetic-linear, synthetic-logistic,
+                      table), or any name if all groups have a custom trainer.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1
@@ -450,7 +450,7 @@ spec:
                 properties:
                   name:
                     description: A built-in strategy (FedAdagrad, FedAdam, FedAvg, FedAvgM, FedProx, FedYogi, Krum, Median,
-                      MultiKrum, TrimmedMean), or one of a package in the aggregator's image. Default FedAvg.
+                      MultiKrum, Newton, TrimmedMean), or one of a package in the aggregator's image. Default FedAvg.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1
@@ -533,6 +533,12 @@ spec:
                         type: integer
                         minimum: 1
                         maximum: 1000
+                      ridge:
+                        description: 'Penalty: this times half the sum of the squared coefficients of the standardised inputs
+                          (Newton).'
+                        type: number
+                        minimum: 0
+                        maximum: 1000000000000.0
                       trimFraction:
                         description: Share of the values to leave out at each end; one half leaves the median (TrimmedMean).
                         type: number
@@ -542,17 +548,17 @@ spec:
                     default: {}
                 x-kubernetes-validations:
                 - rule: '!has(self.parameters.beta1) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''TrimmedMean''])'
+                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.beta1
                 - rule: '!has(self.parameters.beta2) || !(self.name in [''FedAdagrad'', ''FedAvg'', ''FedAvgM'', ''FedProx'',
-                    ''Krum'', ''Median'', ''MultiKrum'', ''TrimmedMean''])'
+                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.beta2
                 - rule: '!has(self.parameters.byzantine) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedProx'', ''FedYogi'', ''Median'', ''TrimmedMean''])'
+                    ''FedProx'', ''FedYogi'', ''Median'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.byzantine
@@ -560,17 +566,18 @@ spec:
                   message: is required for this strategy
                   reason: FieldValueRequired
                   fieldPath: .parameters.byzantine
-                - rule: '!has(self.parameters.clipNorm) || !(self.name in [''Krum'', ''Median'', ''MultiKrum'', ''TrimmedMean''])'
+                - rule: '!has(self.parameters.clipNorm) || !(self.name in [''Krum'', ''Median'', ''MultiKrum'', ''Newton'',
+                    ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.clipNorm
                 - rule: '!has(self.parameters.momentum) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedProx'',
-                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''TrimmedMean''])'
+                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.momentum
                 - rule: '!has(self.parameters.mu) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''TrimmedMean''])'
+                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.mu
@@ -578,23 +585,28 @@ spec:
                   message: is required for this strategy
                   reason: FieldValueRequired
                   fieldPath: .parameters.mu
+                - rule: '!has(self.parameters.ridge) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
+                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''TrimmedMean''])'
+                  message: is not a parameter of this strategy
+                  reason: FieldValueForbidden
+                  fieldPath: .parameters.ridge
                 - rule: '!has(self.parameters.select) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''TrimmedMean''])'
+                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.select
                 - rule: '!has(self.parameters.serverLearningRate) || !(self.name in [''FedAvg'', ''FedProx'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''TrimmedMean''])'
+                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.serverLearningRate
                 - rule: '!has(self.parameters.tau) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''TrimmedMean''])'
+                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.tau
                 - rule: '!has(self.parameters.trimFraction) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum''])'
+                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.trimFraction
@@ -876,7 +888,8 @@ spec:
                             reason: FieldValueForbidden
                             fieldPath: .shardsPerClient
                         parameters:
-                          description: 'All parameters of the data set. Default: those of `spec.data`.'
+                          description: 'All parameters of the data set. For `table`, those that differ. Default: those of
+                            `spec.data`.'
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         maxTrainSamples:
@@ -1191,7 +1204,8 @@ spec:
                   modes:
                     description: 'Evaluator (a client program with held-out data that does not train), Clients (each on its
                       own held-out data; the result is the mean weighted by examples), or both: then the clients'' metrics
-                      have names like `clients/accuracy`. An empty list disables evaluation. Default Evaluator.'
+                      have names like `clients/accuracy`. An empty list disables evaluation. Default Evaluator; the clients
+                      take its place if only they have tables.'
                     type: array
                     maxItems: 2
                     items:
@@ -1282,7 +1296,7 @@ spec:
                           reason: FieldValueForbidden
                           fieldPath: .shardsPerClient
                       parameters:
-                        description: 'All parameters of the data set. Default: those of `spec.data`.'
+                        description: 'All parameters of the data set. For `table`, those that differ. Default: those of `spec.data`.'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       maxTrainSamples:
@@ -2182,6 +2196,40 @@ spec:
                 - uid
                 - round
                 - digest
+              survey:
+                description: The survey of tables; unset for other data.
+                type: object
+                properties:
+                  clients:
+                    description: Indices of the clients that are asked, ascending.
+                    type: array
+                    maxItems: 10000
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    x-kubernetes-list-type: atomic
+                  digest:
+                    description: Digest of the result; unset until all have answered.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  notes:
+                    description: Guesses about the files, and what is left out.
+                    type: array
+                    maxItems: 40
+                    items:
+                      type: string
+                      maxLength: 1024
+                    x-kubernetes-list-type: atomic
+                  warnings:
+                    description: Differences between the sites that may be mistakes.
+                    type: array
+                    maxItems: 40
+                    items:
+                      type: string
+                      maxLength: 1024
+                    x-kubernetes-list-type: atomic
               serving:
                 description: The model servers; unset if none were requested.
                 type: object

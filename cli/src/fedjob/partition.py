@@ -39,7 +39,7 @@ def show_partition(file: Path, overrides: Sequence[str], *, plot: Path | None) -
         raise CommandError(f"{job.metadata.name}: all groups have their own trainer, which reads its own data")
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
-    done = run_module("fedjob_client.data.registry", folder=file.resolve().parent, task="reading the data", text=text)
+    done = run_module("fedjob_client.shares", folder=file.resolve().parent, task="reading the data", text=text)
     if done.returncode != 0:
         raise CommandError(done.stderr)
     try:
@@ -65,7 +65,11 @@ def survey_request(job: FederatedJob) -> tuple[SurveyRequest, list[str]]:
         for index in range(entry.first, entry.first + entry.count) if entry.group not in own else ():
             config = client_config(accepted, role=PodRole.CLIENT, index=index)
             clients.append(SurveyedClient(index=index, name=config.name, data=config.data))
-    return SurveyRequest(seed=job.spec.seed, clients=tuple(clients)), sorted(own)
+    return SurveyRequest(
+        model=None if job.spec.client_groups[0].trainer else job.spec.model.name,
+        seed=job.spec.seed,
+        clients=tuple(clients),
+    ), sorted(own)
 
 
 def _summary(survey: Survey) -> tuple[Table, str]:

@@ -51,7 +51,7 @@ from fedjob_protocol.aggregator_api import (
     ReplacedClients,
     RoundView,
 )
-from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, TaskView
+from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, SurveyView, TaskView
 from fedjob_protocol.concurrency import cancel_all, wait_while
 from fedjob_protocol.errors import ErrorCode, backoff_seconds
 
@@ -98,7 +98,7 @@ class Observations:
         """Replace some of the observations."""
         self._seen = replace(self._seen, **fields)
 
-    def learn(self, action: Action, answer: Answer) -> None:
+    def learn(self, action: Action, answer: Answer) -> None:  # noqa: C901, PLR0912 - one case per answer
         """Record the answer to an action."""
         self._forget_failures(action)
         match action, answer:
@@ -118,6 +118,10 @@ class Observations:
             case actions.ListReplaced(), ReplacedClients():
                 self._learn_replaced(answer.clients)
                 self._learn_members(answer.members)
+            case actions.AskSummary(), SurveyView():
+                known = {key: view for key, view in self._seen.summaries.items() if key in self._seen.infos}
+                view = answer.model_copy(update={"question": action.task.question})
+                self.update(summaries={**known, action.pod.incarnation: view})
             case actions.Dismiss(), ClientInfo():
                 self.update(dismissed=self._seen.dismissed | {action.pod.incarnation})
             case ((actions.FetchInfo() | actions.ConfigureClient()), ClientInfo()):

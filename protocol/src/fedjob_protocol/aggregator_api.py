@@ -7,6 +7,9 @@ from typing import Annotated, Any, Final
 from pydantic import Field, model_validator
 
 from fedjob_protocol.round import RoundState
+from fedjob_protocol.sums import NamedSums
+from fedjob_protocol.tables.fit import Fit
+from fedjob_protocol.tables.summary import TableSurvey
 from fedjob_protocol.wire import (
     MAX_METRIC_NAME,
     MAX_METRICS,
@@ -22,6 +25,7 @@ from fedjob_protocol.wire import (
     ShortText,
     Url,
     Xxh3Digest,
+    is_absent,
 )
 
 SCALE_BITS = 30
@@ -219,6 +223,8 @@ class RoundSpec(Message):
     expects_evaluation: bool = False
     """Keep the record open for an evaluation after the commit."""
     max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
+    survey: TableSurvey | None = Field(default=None, exclude_if=is_absent)
+    """In round 0 of a job on tables, for its record."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "RoundSpec":
@@ -380,6 +386,8 @@ class EvaluationReport(Message):
     """Results of the first 1,000 clients, if clients evaluate."""
     spread: dict[Annotated[str, Field(max_length=MAX_METRIC_NAME)], Spread] = Field(default={}, max_length=MAX_METRICS)
     """Distribution over the clients, by metric."""
+    sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
+    """In a job on tables: the sums behind the metrics, see `fedjob_protocol.scores`."""
 
 
 class RoundRecord(Answer):
@@ -421,6 +429,12 @@ class RoundRecord(Answer):
     best: bool = False
     fingerprint: dict[str, str] = Field(default_factory=dict)
     """Versions in the aggregator that the bits of the result may depend on; see also `Contribution.machine`."""
+    survey: TableSurvey | None = Field(default=None, exclude_if=is_absent)
+    """In round 0 of a job on tables."""
+    fit: Fit | None = Field(default=None, exclude_if=is_absent)
+    """With the strategy Newton."""
+    sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
+    """In a job on tables: the sums behind the metrics, see `fedjob_protocol.scores`."""
 
 
 class RoundView(Answer):

@@ -5,7 +5,7 @@ Made by `make generate` from the classes and functions marked with `fedjob_proto
 
 from collections.abc import Mapping
 from pkgutil import resolve_name
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from pydantic import Field, field_validator
 
@@ -61,6 +61,13 @@ class MultiKrumParameters(ComparingParameters):
 
     most: Annotated[int, Whole(1, MAX_COMPARED)] | None = Field(default=None, alias="select")
     """Number of updates to average (MultiKrum)."""
+
+
+class NewtonParameters(Message):
+    """``strategy.parameters`` of Newton."""
+
+    ridge: Annotated[Number, Field(ge=0, le=1e12)] = 0.0
+    """Penalty: this times half the sum of the squared coefficients of the standardised inputs (Newton)."""
 
 
 class TrimmedMeanParameters(Message):
@@ -177,6 +184,64 @@ class LogisticDataParameters(SyntheticParameters):
     """True intercept."""
 
 
+Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
+"""A name or value as YAML reads it: ``no`` without quotes is a boolean."""
+Cells: TypeAlias = Annotated[tuple[Cell, ...], Field(max_length=10_000)]
+
+
+class FileFormat(Message):
+    """Overrides of the reader's guesses."""
+
+    columns: Cells | None = None
+    """Names of all columns, for files without a header."""
+    header: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Line with the names of the columns, from 1; 0 if there is none."""
+    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    decimal: Literal[".", ","] | None = None
+    encoding: Annotated[str, Field(max_length=40)] | None = None
+    sheet: Annotated[str, Field(max_length=253)] | None = None
+    missing_values: Cells | None = None
+    """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
+
+
+TableClasses: TypeAlias = Annotated[
+    Annotated[int, Field(ge=2, le=1000, strict=True)] | Annotated[Cells, Field(min_length=2, max_length=1000)] | None,
+    either("the number of classes, 2 to 1000, or the list of their names"),
+]
+ClassWeights: TypeAlias = Annotated[
+    Literal["Balanced"] | dict[str, Annotated[float, Field(gt=0, le=1e6)]] | None,
+    either("Balanced, or a weight above 0 for each class"),
+]
+
+
+class TableParameters(FileFormat):
+    """``data.parameters`` of ``table``."""
+
+    label: Cell | None = None
+    """Name of the column to predict, or its number from 0; absent: the last one."""
+    positive: Annotated[Cells, Field(min_length=1, max_length=1000)] | None = None
+    """The labels, or events, that count as yes; all others count as no."""
+    classes: TableClasses = None
+    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    time: Cell | None = None
+    """For ``cox``: the column with the time until the event, or until the end of the observation."""
+    event: Cell | None = None
+    """For ``cox``: the column that says whether the event was observed."""
+    ignore: Cells = ()
+    categorical: Cells = ()
+    """Columns with categories, although they look like numbers, identifiers or text."""
+    numeric: Cells = ()
+    """Columns with numbers, although they look like identifiers or dates."""
+    missing: Literal["Fill", "Drop"] = "Fill"
+    """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""
+    held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
+    """Share of the rows that are held out. With 0, metrics are those of the training rows."""
+    test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    """A file with the held-out rows, instead of a share."""
+    class_weights: ClassWeights = None
+    """Weight of each class in the training; Balanced makes all classes count the same."""
+
+
 BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "FedAdagrad": (FedAdagradParameters, "fedjob_protocol.strategies.adaptive:FedAdagrad"),
     "FedAdam": (AdaptiveParameters, "fedjob_protocol.strategies.adaptive:FedAdam"),
@@ -187,8 +252,10 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "Krum": (ComparingParameters, "fedjob_protocol.strategies.krum:Krum"),
     "Median": (NoParameters, "fedjob_protocol.strategies.trimmed_mean:Median"),
     "MultiKrum": (MultiKrumParameters, "fedjob_protocol.strategies.krum:MultiKrum"),
+    "Newton": (NewtonParameters, "fedjob_protocol.strategies.newton:Newton"),
     "TrimmedMean": (TrimmedMeanParameters, "fedjob_protocol.strategies.trimmed_mean:TrimmedMean"),
     "cnn": (CnnParameters, "fedjob_client.models.cnn:Cnn"),
+    "cox": (NoParameters, "fedjob_client.models.cox:CoxRegression"),
     "linear": (NoParameters, "fedjob_client.models.linear:LinearRegression"),
     "logistic": (NoParameters, "fedjob_client.models.logistic:LogisticRegression"),
     "mlp": (MlpParameters, "fedjob_client.models.mlp:Mlp"),
@@ -200,6 +267,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "npz": (NpzParameters, "fedjob_client.data.npz:npz"),
     "synthetic-linear": (LinearDataParameters, "fedjob_client.data.synthetic:synthetic_linear"),
     "synthetic-logistic": (LogisticDataParameters, "fedjob_client.data.synthetic:synthetic_logistic"),
+    "table": (TableParameters, "fedjob_client.data.table:table"),
 }
 """Parameters, and ``module:name`` of the implementation."""
 
@@ -216,4 +284,4 @@ def _parameters(package: str) -> Mapping[str, type[Message]]:
 STRATEGIES: Final = _parameters("fedjob_protocol.strategies")
 MODELS: Final = _parameters("fedjob_client.models")
 DATA_SETS: Final = _parameters("fedjob_client.data")
-DATA_SETS_WITH_PATH: Final = frozenset(["csv", "npz"])
+DATA_SETS_WITH_PATH: Final = frozenset(["csv", "npz", "table"])

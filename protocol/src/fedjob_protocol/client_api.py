@@ -7,8 +7,22 @@ from pydantic import Field
 
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
 from fedjob_protocol.config import DataConfig
+from fedjob_protocol.sums import NamedSums
+from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.summary import Question, SiteSummary
 from fedjob_protocol.training import TrainingConfig
-from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, RoundNumber, Sha256Digest, ShortText, Url
+from fedjob_protocol.wire import (
+    Answer,
+    ClientIndex,
+    Line,
+    Message,
+    Name,
+    RoundNumber,
+    Sha256Digest,
+    ShortText,
+    Url,
+    is_absent,
+)
 
 
 class Destination(Message):
@@ -70,6 +84,24 @@ class InitTask(Message):
     destination: Destination
     origin: ModelOrigin | None = None
     """The existing model, if the job starts with one."""
+    preparation: Preparation | None = Field(default=None, exclude_if=is_absent)
+    """The result of the survey of tables, to store with the model."""
+
+
+class SurveyTask(Message):
+    """Body of ``POST /v1/survey``: summarise the table. Idempotent."""
+
+    job_uid: Name
+    question: Question = Question()
+
+
+class SurveyView(Answer):
+    """Answer of ``POST /v1/survey``: the summary, or why there is none."""
+
+    question: Question
+    summary: SiteSummary | None = None
+    reason: Line | None = None
+    message: ShortText | None = None
 
 
 class Dismissal(Message):
@@ -142,6 +174,8 @@ class EvaluationView(Answer):
     reason: Line | None = None
     message: Line | None = None
     """Error, or the names of metrics that are not finite."""
+    sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
+    """For metrics over the examples of all clients, see `fedjob_protocol.scores`."""
 
 
 class ClientInfo(Answer):
@@ -156,6 +190,8 @@ class ClientInfo(Answer):
     """Number of training examples; the median over the clients limits the weight of updates."""
     labels: LabelCounts | None = None
     """Training examples of each class, if the clients share one data set; absent for a client's own data."""
+    has_table: bool = Field(default=False, exclude_if=is_absent)
+    """True if the client needs a survey before it can train."""
 
 
 class SurveyedClient(Message):
@@ -171,6 +207,8 @@ class SurveyRequest(Message):
 
     seed: Annotated[int, Field(ge=0, le=2**63 - 1)]
     clients: tuple[SurveyedClient, ...]
+    model: Name | None = None
+    """The built-in model, which decides whether the labels of a table are classes."""
 
 
 class ClientShare(Answer):

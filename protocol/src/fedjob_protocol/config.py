@@ -23,6 +23,7 @@ from fedjob_protocol.wire import (
     TensorPattern,
     Url,
     Whole,
+    is_absent,
 )
 
 CONFIG_VARIABLE = "FEDJOB_CONFIG"
@@ -107,7 +108,7 @@ class DataOverride(Message):
     """Partition of the data among the clients. Default: each client trains on all the data it
     finds."""
     parameters: FreeForm | None = None
-    """All parameters of the data set. Default: those of `spec.data`."""
+    """All parameters of the data set. For `table`, those that differ. Default: those of `spec.data`."""
     max_train_samples: Amount | None = None
     """Maximum number of training examples, before partitioning. Default: all."""
     max_test_samples: Amount | None = None
@@ -171,6 +172,8 @@ class ClientConfig(Message):
     """Size limit of the model to start with."""
     epochs: int | None = Field(default=None, ge=1)
     """Epochs per round, for the policy of a member's site."""
+    newton: bool = Field(default=False, exclude_if=is_absent)
+    """True if a training is to send the sums for a step of Newton's method."""
 
 
 class Termination(Message):

@@ -62,6 +62,7 @@ class Reason(StrEnum):
     ROUNDS_COMPLETED = "RoundsCompleted", "All rounds are committed."
     TARGET_REACHED = "TargetReached", "The objective reached `stop.target`."
     NO_IMPROVEMENT = "NoImprovement", "The objective did not improve for `stop.patienceRounds` evaluations."
+    CONVERGED = "Converged", "The strategy Newton has found the estimates."
     CLIENTS_READY = "ClientsReady", "Enough clients are ready."
     AGGREGATOR_READY = "AggregatorReady", "The aggregator is ready."
     AGGREGATOR_RELEASED = (
@@ -378,6 +379,26 @@ class Reason(StrEnum):
             "Start a new job with a lower `learningRate`, from the best model if there is one: `initFrom`, "
             "`checkpoint: Best`."
         ),
+    )
+    TABLE_MISMATCH = (
+        "TableMismatch",
+        "The survey found that the tables do not fit together; nothing was trained.",
+        "Correct the file or the setting in the message, and start a new job. `fedjob survey` lists all findings.",
+    )
+    COLLINEAR_COLUMNS = (
+        "CollinearColumns",
+        "Some columns follow from one another, so Newton cannot tell their effects apart.",
+        "Start a new job with one of them in `data.parameters.ignore`, or with `strategy.parameters.ridge`.",
+    )
+    SEPARATION = (
+        "Separation",
+        "Some columns predict the outcome of some rows perfectly, so Newton's estimates have no limit.",
+        "Start a new job with them in `data.parameters.ignore`, or with `strategy.parameters.ridge`.",
+    )
+    NOT_CONVERGED = (
+        "NotConverged",
+        "Newton's estimates were still changing in the last round.",
+        "Start a new job with more `rounds`, or with `strategy.parameters.ridge`.",
     )
     INITIAL_MODEL_LOST = (
         "InitialModelLost",

@@ -60,7 +60,9 @@ def pooled_metrics(sums: Mapping[str, int]) -> dict[str, float]:
         "specificity": ("trueNo", "no"),
         "concordance": ("concordant", "pairs"),
     }
-    found = {name: of[part] / of[whole] for name, (part, whole) in shares.items() if part in of and of.get(whole, 0) >= 1}
+    found = {
+        name: of[part] / of[whole] for name, (part, whole) in shares.items() if part in of and of.get(whole, 0) >= 1
+    }
     if of.get("yes", 0) >= 1 and of.get("no", 0) >= 1:
         found["auc"] = (ordered_pairs(bins(sums)) + of.get("unbinned", 0)) / (of["yes"] * of["no"])
     if found.get("loss", -1) >= 0 and {"y", "yy"} <= of.keys():

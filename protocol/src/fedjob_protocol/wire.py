@@ -56,6 +56,11 @@ class Answer(Message):
     model_config = ConfigDict(extra="ignore")
 
 
+def is_absent(value: object) -> bool:
+    """Return whether to leave a newer field out of a message, so that programs of a release still accept it."""
+    return value is None or value is False
+
+
 def integral(value: object) -> object:
     """Convert a float without a fraction to an integer; return other values unchanged."""
     return int(value) if isinstance(value, float) and value.is_integer() else value

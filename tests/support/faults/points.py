@@ -94,6 +94,7 @@ POINTS: Final[Mapping[str, Point]] = {
     "answer": Point(AGGREGATOR, "starlette.responses:Response.__call__", flushes=True),
     # A client
     "fetch": Point(CLIENT, "fedjob_client.transfer:Transfer.fetch"),
+    "survey": Point(CLIENT, "fedjob_client.service:Service.survey"),
     "train": Point(CLIENT, "fedjob_client.task_runner:train"),
     "epoch": Point(CLIENT, "fedjob_client.training:TrainingProgress.on_epoch"),
     "upload": Point(CLIENT, "fedjob_client.transfer:Transfer.upload", flushes=True),

@@ -2,7 +2,8 @@
 
 import numpy as np
 
-from fedjob_client.data.registry import load_dataset, load_labels, survey
+from fedjob_client.data.registry import load_dataset, load_labels
+from fedjob_client.shares import survey
 from fedjob_protocol.client_api import SurveyedClient, SurveyRequest
 from fedjob_protocol.config import DataConfig
 

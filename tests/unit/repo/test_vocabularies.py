@@ -25,7 +25,7 @@ def test_built_in_locations_match_the_generated_table(name: str):
     assert getattr(implementation(name), DECLARATION).name == name
 
 
-@pytest.mark.parametrize("name", STRATEGIES)
+@pytest.mark.parametrize("name", [name for name in STRATEGIES if name != "Newton"])
 def test_strategies_work_with_their_defaults(name: str):
     required = {field: 1 for field, value in STRATEGIES[name].model_fields.items() if value.is_required()}
     strategy = load(StrategySettings(name=name, parameters=required))

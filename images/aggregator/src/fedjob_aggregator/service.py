@@ -12,6 +12,7 @@ from typing import Any, Final, assert_never
 
 from fedjob_aggregator.aggregation.folding import UnusableModelError, VerifiedUpload
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round
+from fedjob_aggregator.aggregation.summing import expected_sums
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.registrations import Registrations
 from fedjob_aggregator.replica import Replica
@@ -65,6 +66,7 @@ from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.process import program_fields
 from fedjob_protocol.round import RoundState
+from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.wire import MAX_MESSAGE
 
 ACKNOWLEDGE_SECONDS: Final = 5.0
@@ -208,7 +210,9 @@ class Service:
             if self._replica is not None and self._replica.hides(round_number, self.state):
                 return self.view(round_number)
             if round_number == self.state.committed + 1:
-                load_for_round(spec)  # may refuse it
+                strategy = load_for_round(spec)  # may refuse it
+                if isinstance(strategy, Newton) and round_number > 0:
+                    self._receiver.sums = expected_sums(self.store)
             event = Open(round=round_number, spec=spec, now=time.monotonic(), at=self._wall_clock())
             await self._await_steps(self._apply(event))
             program_fields["round"] = round_number

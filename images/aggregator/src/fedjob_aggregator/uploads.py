@@ -22,10 +22,13 @@ from fedjob_aggregator.aggregation.accumulator import INFINITY_BITS, KernelChoic
 from fedjob_aggregator.aggregation.folding import VerifiedUpload
 from fedjob_aggregator.rounds.machine import Attempt, TaskReference, weight
 from fedjob_aggregator.storage.disk import Sink, StagingArea
+from fedjob_protocol import sums
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.fixed_point import LARGEST, MAX_LARGE, fitting
 from fedjob_protocol.routes import EXAMPLES_HEADER, SAFETENSORS_MEDIA_TYPE
+from fedjob_protocol.tables.fit import NEWTON
+from fedjob_protocol.tables.preparation import PREPARATION_KEY, preparation_of
 from fedjob_protocol.tensors import (
     ALIGNMENT,
     LENGTH_BYTES,
@@ -168,6 +171,10 @@ class InitialCheck:
         """Refuse an empty model, and tensors that are not aligned."""
         if header.schema.elements == 0:
             raise Refusal(ErrorCode.MALFORMED_WEIGHTS, "the initial model has no values")
+        try:
+            preparation_of(header.metadata)
+        except ValueError:
+            raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"the metadata {PREPARATION_KEY} are not valid") from None
         for placement in header.placements:
             if placement.begin % placement.spec.dtype.bytes:
                 raise Refusal(
@@ -189,7 +196,28 @@ class InitialCheck:
                     raise _non_finite(header, first + placement.spec.dtype.bytes * element, values[element])
 
 
-Check: TypeAlias = DeltaCheck | InitialCheck
+class SumsCheck:
+    """Requires the sums of Newton's method, within the range that can be added."""
+
+    limit = math.inf
+
+    def __init__(self, expected: TensorSchema) -> None:
+        self.max_header_bytes = max_header_bytes(expected)
+        self._expected = expected
+
+    def header(self, header: Header) -> None:
+        """Refuse unexpected tensors."""
+        compare_schema(self._expected, header.schema)
+
+    def values(self, header: Header, begin: int, data: memoryview) -> None:
+        """Refuse bad values; ``begin`` is an offset in the data section."""
+        values = np.frombuffer(data, dtype="<f8")
+        for element in np.flatnonzero(~(np.abs(values) <= sums.LARGEST))[:1].tolist():
+            name, index = _where(header, begin + 8 * element)
+            raise Refusal(ErrorCode.VALUE_OUT_OF_RANGE, f"the sum {name} has the value {values[element]} at {index}")
+
+
+Check: TypeAlias = DeltaCheck | InitialCheck | SumsCheck
 
 
 class Verifier:
@@ -397,6 +425,8 @@ class UploadReceiver:
         self._incoming: dict[int, Incoming] = {}
         self._delta: TensorSchema | None = None
         self._max_delta_bytes = 0
+        self.sums: TensorSchema | None = None
+        """Tensors of an upload for the strategy Newton."""
 
     def expect(self, tensors: TensorSchema) -> None:
         """Prepare for updates of this model."""
@@ -419,6 +449,7 @@ class UploadReceiver:
             Refusal: A header or the body is wrong, or the upload was interrupted.
         """
         most = attempt.spec.max_model_bytes if attempt.round == 0 else self._max_delta_bytes
+        most += self.sums.total_bytes if self.sums else 0
         length, examples = _check_headers(headers, most)
         older = self._incoming.get(client)
         if older is not None:
@@ -454,6 +485,8 @@ class UploadReceiver:
     def _check(self, spec: RoundSpec, examples: int) -> Check:
         if self._delta is None:
             return InitialCheck()
+        if spec.strategy.name == NEWTON and self.sums is not None:
+            return SumsCheck(self.sums)
         limit = fitting(weight(spec, examples), len(spec.participants), spec.scale_bits)
         return DeltaCheck(self._delta, self._kernels.current, limit)
 

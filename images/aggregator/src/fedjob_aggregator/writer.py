@@ -17,11 +17,13 @@ import numpy as np
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
 from fedjob_aggregator.aggregation.folding import Folding, Spooling, VerifiedUpload, initial_data
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round
+from fedjob_aggregator.aggregation.summing import Summing
 from fedjob_aggregator.rounds.machine import Attempt, Fold
 from fedjob_aggregator.rounds.views import make_record
-from fedjob_aggregator.storage.checkpoints import CheckpointStore
+from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
 from fedjob_protocol.routes import __version__
+from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.strategies.strategy import RobustStrategy, Strategy
 
 FINGERPRINT: Final = {
@@ -43,7 +45,7 @@ class Writer:
         self._kernels = kernels
         self._wall_clock = wall_clock
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="writer")
-        self._updates: Folding | Spooling | None = None
+        self._updates: Folding | Spooling | Summing | None = None
         self._initial: VerifiedUpload | None = None
         self._num_waiting = 0
         """Steps that the thread has not finished."""
@@ -103,7 +105,8 @@ class Writer:
     def _sum(self, action: Callable[[], None]) -> "asyncio.Future[None]":
         """Run a step on the sums: at once if it is short and no other step is waiting."""
         tensors = self._store.tensors
-        if self._num_waiting or (tensors is not None and 4 * tensors.elements >= SMALL_MODEL_BYTES):
+        is_large = tensors is not None and 4 * tensors.elements >= SMALL_MODEL_BYTES
+        if self._num_waiting or is_large or isinstance(self._updates, Summing):
             return self.perform(action)
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         try:
@@ -120,9 +123,13 @@ class Writer:
 
     # In the thread, or on the event loop while the thread is idle
 
-    def _reset(self, strategy: Strategy, scale_bits: int) -> None:
+    def _reset(self, strategy: Strategy | Newton, scale_bits: int) -> None:
         tensors = self._store.tensors
         if tensors is None:
+            return
+        if isinstance(strategy, Newton):
+            self._drop()
+            self._updates = Summing(self._store, strategy)
             return
         if isinstance(strategy, RobustStrategy):
             self._drop()
@@ -157,17 +164,21 @@ class Writer:
                 commit_seconds=time.monotonic() - started,
                 fingerprint=FINGERPRINT,
                 judgements=[] if self._updates is None or attempt.round == 0 else self._updates.judgements,
+                fit=self._updates.fit if isinstance(self._updates, Summing) else None,
             )
 
         tensors, wanted = self._store.tensors, attempt.spec.base
         if tensors is None:
             assert self._initial is not None
-            data = initial_data(self._initial)
-            return self._store.commit(attempt.round, self._initial.header.schema, data, record, term=term)
+            data, extra = initial_data(self._initial), inheritable(self._initial.header.metadata)
+            return self._store.commit(attempt.round, self._initial.header.schema, data, record, term=term, extra=extra)
         assert wanted is not None
         base = self._store.find(str(wanted.round))
         assert base is not None
         assert base.digest == wanted.digest
         assert self._updates is not None
         data, state = self._updates.next_model(attempt.round, base)
-        return self._store.commit(attempt.round, tensors, data, record, term=term, state=state, base=wanted)
+        extra = self._updates.metadata if isinstance(self._updates, Summing) else {}
+        return self._store.commit(
+            attempt.round, tensors, data, record, term=term, state=state, base=wanted, extra=extra
+        )

@@ -13,15 +13,19 @@ from fedjob_client.cuda.choice import TrainOnGpu, gpu_training
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.models.cnn import Cnn
+from fedjob_client.models.cox import CoxRegression
 from fedjob_client.models.linear import Gram, LinearRegression, gram_pays
 from fedjob_client.models.logistic import FusedGradient, LogisticRegression, kernel_pays
 from fedjob_client.models.model import Gradient, GradientDescent, Model, Shapes, Sums, descend
+from fedjob_client.models.ranking import class_metrics, class_sums, concordance_sums
 from fedjob_client.models.softmax import known_classes
+from fedjob_client.models.weighted import weighted_gradient
 from fedjob_client.parameters import read_parameters
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol.aggregator_api import MAX_LABELS
 from fedjob_protocol.builtin import MODELS, implementation
 from fedjob_protocol.config import Device, Role
+from fedjob_protocol.tables.preparation import Preparation
 
 EVALUATION_ROWS: Final = 4096
 """Examples that are evaluated at a time."""
@@ -56,6 +60,12 @@ class BuiltinTrainer:
         validates: Report metrics over the held-out examples after each epoch.
     """
 
+    _preparation: Preparation | None = None
+    _min_cell = 1
+    """Fewest examples of a table that a metric or a bin is about."""
+    evaluation_sums: Mapping[str, float] | None = None
+    """The sums behind the last evaluation, see `fedjob_protocol.scores`."""
+
     def __init__(
         self,
         model: Model,
@@ -83,7 +93,11 @@ class BuiltinTrainer:
         model = make_model(context.model.name, context.model.parameters)
         device = context.device if context.role is Role.TRAINER else Device.CPU
         trainer = cls(model, context.load_data(), device=device, threads=context.threads, validates=context.is_member)
+        trainer._preparation = context.preparation
+        if isinstance(model, CoxRegression) and context.preparation is None:
+            raise SettingsError("model cox: needs the data set table")
         if context.role is Role.TRAINER:
+            trainer._min_cell = context.disclosure.min_cell if context.disclosure else 1
             trainer._check_size(context.max_model_bytes)
             _warn_of_scales(trainer.dataset.train)
         if device is not Device.CPU:
@@ -129,7 +143,7 @@ class BuiltinTrainer:
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train with mini-batches, or with full batches if the batch size is at least the number of examples."""
         self._check_shapes(params)
-        validate = self._validate if self._validates and len(self._test) else None
+        validate = self._validate if self._validates and len(self._test) >= self._min_cell else None
         with np.errstate(over="ignore", invalid="ignore", divide="ignore"):  # the result is checked as a whole
             if self._gpu is not None:
                 trained, metrics = self._gpu(params, config, validate)
@@ -143,12 +157,14 @@ class BuiltinTrainer:
         return {f"validation_{name}": value for name, value in self.evaluate(params, EvalConfig(round=0)).items()}
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:  # noqa: ARG002 - nothing to configure
-        """Return loss and accuracy, or loss, rmse and r2, over the held-out examples."""
+        """Return the loss over the held-out examples, with the metrics of classes, values or survival times."""
         test = self._test
         if len(test) == 0:
             raise DataError("evaluation: there are no held-out examples")
         self._check_fit(params, test.x, "evaluation: the held-out examples")
         model = self._model_for(len(test) // EVALUATION_SHARE)
+        if isinstance(model, CoxRegression):
+            return self._survival_metrics(params, test)
         loss, correct = 0.0, 0
         for begin in range(0, len(test), EVALUATION_ROWS):
             rows = slice(begin, begin + EVALUATION_ROWS)
@@ -156,10 +172,35 @@ class BuiltinTrainer:
             loss += sums.loss
             correct += sums.correct
         if self._model.is_classifier:
-            return {"loss": loss / len(test), "accuracy": correct / len(test)}
-        spread = float(((test.y - test.y.mean()) ** 2).sum())
+            self.evaluation_sums = {"rows": len(test), "loss": loss, "correct": correct} if self._preparation else None
+            return {"loss": loss / len(test), "accuracy": correct / len(test)} | self._ranking(model, params, test)
+        y = test.y
+        if self._preparation:  # in the units of the files, but centred
+            y, loss = y * self._preparation.scale, loss * self._preparation.scale**2
+            self.evaluation_sums = {"rows": len(y), "loss": loss, "y": float(y.sum()), "yy": float(y @ y)}
+        spread = float(((y - y.mean()) ** 2).sum())
         metrics = {"loss": loss / len(test), "rmse": float(np.sqrt(loss / len(test)))}
         return metrics | ({"r2": 1 - loss / spread} if spread > 0 else {})
+
+    def _ranking(self, model: Model, params: Params, test: Split) -> Metrics:
+        """Return AUC, sensitivity and specificity: of two classes, and of more if the examples are not images."""
+        if self.dataset.num_classes != 2 and (self.dataset.image or (self.dataset.num_classes or 0) > MAX_LABELS):
+            return {}
+        parts = (test.x[begin : begin + EVALUATION_ROWS] for begin in range(0, len(test), EVALUATION_ROWS))
+        probabilities = np.concatenate([model.outputs(params, part) for part in parts])
+        if not np.isfinite(probabilities).all():
+            self.evaluation_sums = None
+            return {}
+        if probabilities.shape[1] == 2 and len(test) >= self._min_cell:
+            self.evaluation_sums = {**(self.evaluation_sums or {}), **class_sums(probabilities, test.y, self._min_cell)}
+        return class_metrics(probabilities, test.y, self._min_cell if self._preparation else 1)
+
+    def _survival_metrics(self, params: Params, test: Split) -> Metrics:
+        loss = self._model.score(params, test.x, test.y).loss
+        sums = concordance_sums(self._model.outputs(params, test.x), test.y)
+        self.evaluation_sums = {"rows": len(test), "loss": loss, **sums}
+        is_told = sums["pairs"] > 0 and (test.y > 0).sum() >= self._min_cell
+        return {"loss": loss / len(test)} | ({"concordance": sums["concordant"] / sums["pairs"]} if is_told else {})
 
     def predict(self, params: Params, inputs: Array) -> Array:
         """Return one output per row of ``inputs``. A flat list of numbers is one feature each."""
@@ -184,6 +225,10 @@ class BuiltinTrainer:
     @cached_property
     def _gpu(self) -> TrainOnGpu | None:
         """Training on the GPU, which keeps the examples over rounds; ``None`` to use the CPU."""
+        if self._preparation and self._preparation.class_weights:
+            if self._device is Device.GPU:
+                raise SettingsError("device is GPU, but data.parameters.classWeights work on the CPU only")
+            return None
         return gpu_training(self._device, self._model, self._train, self.dataset.num_classes)
 
     @cached_property
@@ -196,6 +241,8 @@ class BuiltinTrainer:
         """Return the fastest way to compute the gradient."""
         x, y = self._train.x, self._train.y
         model = self._model_for(len(y) * config.epochs)
+        if self._preparation and self._preparation.class_weights:
+            return weighted_gradient(model, x, y, self._preparation.class_weights)
         pays = (type(model) is LinearRegression and gram_pays(x.shape[1], config.epochs)) or (
             type(model) is LogisticRegression and kernel_pays(x.size, config.epochs)
         )
@@ -230,7 +277,7 @@ class BuiltinTrainer:
 
     def _fitting(self, split: Split) -> Split:
         """Convert examples to the model's shape and type, and check the labels."""
-        shape = split.image if self._model.takes_images and split.image is not None else (-1,)
+        shape = split.image if self._model.takes_images and split.image is not None else (math.prod(split.x.shape[1:]),)
         x = np.ascontiguousarray(split.x.reshape(len(split.x), *shape), dtype=self._model.dtype)
         if not self._model.is_classifier:
             return Split(x=x, y=split.y.astype(np.float64))

@@ -22,6 +22,14 @@ class DataError(ClientError):
     reason = Reason.DATA_ERROR
 
 
+class ColumnError(DataError):
+    """A table does not fit the job. ``public`` says so without quoting the file, so that a server may read it."""
+
+    def __init__(self, message: str, public: str | None = None) -> None:
+        super().__init__(message)
+        self.public = public or message
+
+
 class TrainerError(ClientError):
     """A trainer cannot be loaded, raised an exception or returned an invalid result."""
 
@@ -88,6 +96,11 @@ _LIBRARIES: Final = (
     "<",
 )
 """Prefixes of file names that are not user code."""
+
+
+def public_message(error: BaseException) -> str | None:
+    """Return what the server of a member may read of an error; ``None`` if it could quote the data."""
+    return error.public if isinstance(error, ColumnError) else str(error) if isinstance(error, RefusedError) else None
 
 
 def raised_by_user(error: BaseException) -> BaseException | None:

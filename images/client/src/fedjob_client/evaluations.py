@@ -7,12 +7,15 @@ from typing import Final
 
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.site import Note, Site
+from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.task_machine import TrainerFailed
 from fedjob_client.training import evaluate
 from fedjob_client.transfer import Transfer, TransferError
 from fedjob_client.worker import Loaded, Worker
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluateTask, EvaluationState, EvaluationView
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.scores import pooled_metrics
+from fedjob_protocol.sums import to_fixed
 
 _log = logging.getLogger(__name__)
 
@@ -91,7 +94,23 @@ class Evaluations:
             seconds=time.perf_counter() - began,
             reason=Reason.NON_FINITE_METRIC if left_out else None,
             message=NON_FINITE_METRICS + ", ".join(left_out) if left_out else None,
+            sums=self._sums(),
         )
+
+    def _sums(self) -> dict[str, int] | None:
+        """Return the sums of a built-in model, if the site allows statistics and every metric that they tell."""
+        trainer, is_allowed = self._job.current_trainer, self._job.context.disclosure is not None
+        found = getattr(trainer, "evaluation_sums", None) if is_allowed and self._job.config.trainer is None else None
+        if not found:
+            return None
+        if isinstance(trainer, TableTrainer) and not trainer.site.holds_out:
+            found = {**found, "trained": found["rows"]}
+        try:
+            sums = {name: to_fixed(value) for name, value in found.items()}
+        except ValueError:  # the model has diverged, which its metrics show
+            return None
+        told = pooled_metrics(sums) | ({"auc": 0.0} if "yes" in sums else {})
+        return sums if self._site.shown(told) == told else None
 
 
 def _failed(task: EvaluateTask, reason: Reason, message: str) -> EvaluationView:

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final, Literal
 
 import numpy as np
@@ -21,10 +21,13 @@ from fedjob_client.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predic
 from fedjob_client.parameters import first_error
 from fedjob_client.pictures import WRITING, parse_size, read_pictures, uploaded_files
 from fedjob_client.service import Service
+from fedjob_client.tables.prediction import predict_held_out, predict_rows, read_rows
+from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.task_runner import TaskRunner
 from fedjob_client.trainer import Array
 from fedjob_client.training import announced_examples, trainer_backend
-from fedjob_client.worker import Loaded
+from fedjob_client.transfer import LoadedModel
+from fedjob_client.worker import Loaded, Result
 from fedjob_protocol import routes
 from fedjob_protocol.client_api import (
     ClientInfo,
@@ -32,6 +35,8 @@ from fedjob_protocol.client_api import (
     EvaluateTask,
     EvaluationView,
     InitTask,
+    SurveyTask,
+    SurveyView,
     TaskView,
     TrainTask,
 )
@@ -96,6 +101,13 @@ async def evaluate(request: Request) -> Response:
     return answer(await service.evaluations.post(task, wait_seconds=wait_seconds(request)))
 
 
+@job_router.post(routes.SURVEY_PATH, **described(SurveyView, takes=SurveyTask))
+async def survey(request: Request) -> Response:
+    """Summarise the client's table, within the limits of its site."""
+    service, task = service_of(request), await read_message(request, SurveyTask)
+    return answer(await service.survey(_check_job(service, task.job_uid), task))
+
+
 @job_router.get(routes.INFO_PATH, **described(ClientInfo))
 async def info(request: Request) -> Response:
     """Describe this client: its job, identity and data."""
@@ -157,7 +169,7 @@ def _examples(loaded: Loaded) -> dict[str, Any]:
     trainer, config = loaded.trainer, loaded.config
     if config.role is not Role.TRAINER:
         return {}
-    found: dict[str, Any] = {"examples": announced_examples(trainer)}
+    found: dict[str, Any] = {"examples": announced_examples(trainer), "has_table": isinstance(trainer, TableTrainer)}
     if config.data.partition is not None and isinstance(trainer, BuiltinTrainer):
         found["labels"] = trainer.label_counts  # never of a client's own data
     return found
@@ -194,7 +206,7 @@ class PredictRequest(Message):
     model_config = ConfigDict(json_schema_extra={"example": {"inputs": [1.0, 2.0]}})
 
     inputs: Any = None
-    """One entry per prediction: a number, or a list of features."""
+    """One entry per prediction: a number, or a list of features; for tables, an object with a row's cells."""
     samples: int | None = Field(default=None, ge=1, le=MAX_PREDICTED_SAMPLES)
     """Predict this many held-out examples, and return their ``labels``. Requires the client's token, if it has one."""
 
@@ -210,6 +222,10 @@ class PredictAnswer(BaseModel):
     """Probabilities of each class; classification only."""
     labels: list[Any] | None = None
     """True outputs of ``samples``."""
+    classes: list[Any] | None = None
+    """For tables: the labels, in the order of the probabilities."""
+    notes: list[str] | None = None
+    """For tables: guesses about the file, and cells that were replaced."""
 
 
 @simple_router.get(routes.HEALTH_PATH, **described(Status))
@@ -262,11 +278,15 @@ async def predict(request: Request) -> Response:
     Pictures can be sent as a form: ``curl -F file=@seven.png``. For custom trainers, add their size: ``?size=28x28``.
     ``?invert=1`` swaps black and white; for digits, this is automatic if most of a picture is light.
 
+    A model of tables takes a file as it is, in the same way.
+
     Other inputs are divided by ``data.parameters.scale`` of the job, as the features of its files are.
     """
     service = service_of(request)
     content_type, body = request.headers.get("Content-Type", ""), await read_body(request)
     is_form = content_type.startswith("multipart/form-data")
+    if is_form and service.loaded and isinstance(service.loaded.trainer, TableTrainer):
+        return await _predict_for_table(service, service.loaded, PredictRequest(), uploaded_files(content_type, body))
     if is_form:
         wanted = PredictRequest(inputs=_pictures(service, request, uploaded_files(content_type, body)))
     else:
@@ -285,6 +305,8 @@ async def predict(request: Request) -> Response:
             raise Refusal(
                 ErrorCode.BAD_TOKEN, f"held-out examples require the client's token in the header {routes.TOKEN_HEADER}"
             )
+    if isinstance(service.loaded.trainer, TableTrainer):
+        return await _predict_for_table(service, service.loaded, wanted, {})
     return await _predict_for_job(service, service.loaded, wanted, scale=1.0 if is_form else _scale(service.loaded))
 
 
@@ -309,9 +331,7 @@ def _scale(loaded: Loaded) -> float:
 
 
 async def _predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequest, *, scale: float) -> Response:
-    model = service.transfer.model
-    if model is None:
-        raise Refusal(ErrorCode.UNAVAILABLE, "this client has no model yet; try again after the first round")
+    model = _last_model(service)
     if not callable(getattr(loaded.trainer, "predict", None)):
         raise Refusal(ErrorCode.NOT_FOUND, f"trainer {type(loaded.trainer).__name__} has no method predict")
     inputs = None if wanted.inputs is None else _numbers(wanted.inputs) / scale
@@ -329,9 +349,38 @@ async def _predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequ
         rows = slice(0, wanted.samples)
         return np.asarray(loaded.trainer.predict(model.params, test.x[rows])), test.y[rows].tolist()
 
+    outputs, labels = await _in_worker(service, work)
+    return _outputs(outputs, round_number=model.round, labels=labels)
+
+
+async def _predict_for_table(
+    service: Service, loaded: Loaded, wanted: PredictRequest, files: Mapping[str, bytes]
+) -> Response:
+    model, trainer = _last_model(service), loaded.trainer
+
+    def work() -> dict[str, Any]:
+        prepare(trainer, model.preparation)
+        assert isinstance(trainer, TableTrainer)
+        assert model.preparation is not None
+        if wanted.samples is not None:
+            return predict_held_out(trainer, model.params, wanted.samples)
+        rows = read_rows(wanted.inputs, files, loaded.config.data.parameters, model.preparation)
+        return predict_rows(trainer, model.params, rows)
+
+    return JSONResponse({**await _in_worker(service, work), "round": model.round})
+
+
+def _last_model(service: Service) -> LoadedModel:
+    model = service.transfer.model
+    if model is None:
+        raise Refusal(ErrorCode.UNAVAILABLE, "this client has no model yet; try again after the first round")
+    return model
+
+
+async def _in_worker(service: Service, work: Callable[[], Result]) -> Result:
     try:
         async with asyncio.timeout(PREDICT_SECONDS):
-            outputs, labels = await service.worker.run(work)
+            return await service.worker.run(work)
     except TimeoutError:
         raise Refusal(ErrorCode.UNAVAILABLE, "this client is training; try again later") from None
     except Refusal:
@@ -340,7 +389,6 @@ async def _predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequ
         raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
     except Exception as error:
         raise Refusal(ErrorCode.BAD_REQUEST, f"the model cannot predict these inputs: {one_line(error)}") from error
-    return _outputs(outputs, round_number=model.round, labels=labels)
 
 
 def _outputs(outputs: Array, *, round_number: int | None, labels: list[Any] | None) -> Response:

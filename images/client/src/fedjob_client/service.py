@@ -3,27 +3,35 @@
 import asyncio
 import logging
 import uuid
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import aiohttp
 
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.errors import ClientError, ModelError, SettingsError
+from fedjob_client.data.disclosure import OWN_CLIENT
+from fedjob_client.data.table import NotSurveyedError
+from fedjob_client.errors import ClientError, ModelError, RefusedError, SettingsError, TrainerError, public_message
 from fedjob_client.evaluations import Evaluations
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.personal import Folder, Personal, Store, forget_old_jobs
 from fedjob_client.settings import Settings
 from fedjob_client.site import AuditLog, Entry, TaskKind, permitted
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.task_machine import TrainerFailed
 from fedjob_client.task_runner import TaskRunner
 from fedjob_client.trainer import ClientContext, Trainer, load_trainer, make_trainer
 from fedjob_client.training import announced_examples
 from fedjob_client.transfer import LoadedModel, Transfer, TransferError, open_session, read_model_file
 from fedjob_client.worker import Loaded, Worker
-from fedjob_protocol.client_api import ClientInfo, ModelOrigin
+from fedjob_protocol.client_api import ClientInfo, ModelOrigin, SurveyTask, SurveyView
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.process import utc_now
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.wire import MAX_MESSAGE
 
 _log = logging.getLogger(__name__)
 
@@ -55,6 +63,7 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
         is_member=bool(settings.server_urls),
         threads=settings.threads,
         max_model_bytes=config.max_model_bytes,
+        disclosure=settings.site.statistics if settings.server_urls else OWN_CLIENT,
     )
     own = config.trainer
     factory = BuiltinTrainer.from_context if own is None else load_trainer(own, config.trainer_path)
@@ -63,20 +72,42 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
     if settings.state_dir is not None and is_trainer:
         store = Folder(settings.state_dir / config.job_uid / f"client-{config.index}")
 
-    def make() -> Trainer:
-        trainer = make_trainer(factory, context)
-        if config.model.exclude:
-            trainer = Personal(trainer, config.model.exclude, seed=config.seed, store=store)
-        if is_trainer:
-            announced_examples(trainer)
-        return trainer
-
     model = None
     if config.model_file is not None:
         model = read_model_file(config.model_file, config.model_digest)
     elif config.role is Role.SERVER:
         model = asyncio.run(_model_to_serve(config, settings.aggregator_token))
+
+    def make() -> Trainer:
+        if not _has_table(config, model):
+            with suppress(NotSurveyedError):  # which shows that a custom trainer means our data set by that name
+                trainer = make_for(context)
+                if config.newton:
+                    raise RefusedError("data: Newton needs a table; offer the file as one in the site's policy")
+                return trainer
+        if context.disclosure is None:
+            raise RefusedError(
+                "statistics: a table needs a survey; allow it with `statistics: {}` in the site's policy"
+            )
+        return TableTrainer(config, context, make_for, context.disclosure)
+
+    def make_for(context: ClientContext) -> Trainer:
+        trainer = make_trainer(factory, context)
+        if config.model.exclude:
+            trainer = Personal(trainer, config.model.exclude, seed=config.seed, store=store)
+        if is_trainer:
+            announced_examples(trainer)
+        elif config.role is Role.EVALUATOR and config.data.name == TABLE and context.dataset is None:
+            with suppress(TrainerError):
+                announced_examples(trainer)  # a TorchTrainer asks for its data only now
+        return trainer
+
     return Loaded(config, context, make, model)
+
+
+def _has_table(config: ClientConfig, model: LoadedModel | None) -> bool:
+    """Return whether a model server has a model of tables; its job may know the data by a member's name only."""
+    return config.role is Role.SERVER and model is not None and model.preparation is not None
 
 
 async def _model_to_serve(config: ClientConfig, token: str | None) -> LoadedModel:
@@ -169,7 +200,10 @@ class Service:
             except ClientError as error:
                 _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
                 # The message may quote the client's files.
-                raise Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: the client's log has the details") from error
+                why = (public_message(error) or "the client's log has the details")[:MAX_REFUSAL]
+                if isinstance(error, RefusedError):
+                    self._note(config.job_name, "join", None, why)
+                raise Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}") from error
             await self.close()
             if self.settings.state_dir is not None:
                 await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
@@ -185,6 +219,24 @@ class Service:
             config.data.name,
             "an unknown number of" if examples is None else examples,
         )
+
+    async def survey(self, job: Loaded, task: SurveyTask) -> SurveyView:
+        """Answer the survey of tables.
+
+        Raises:
+            Refusal: ``not-found``: this client has no table.
+        """
+        trainer, refused = job.trainer, None
+        if not isinstance(trainer, TableTrainer):
+            raise Refusal(ErrorCode.NOT_FOUND, "this client has no table")
+        found = await self.worker.call_trainer(partial(trainer.summary, task.question), "the survey")
+        if isinstance(found, TrainerFailed):
+            view = SurveyView(question=task.question, reason=found.reason, message=found.message[:MAX_MESSAGE])
+            refused = found.message if found.reason is Reason.REFUSED_BY_SITE else None
+        else:
+            view = SurveyView(question=task.question, summary=found)
+        self._note(job.config.job_name, "survey", None, refused, len(view.model_dump_json(by_alias=True)))
+        return view
 
     async def keep_model(self, model: ModelOrigin) -> None:
         """Fetch the final model of a member's job, for predictions."""

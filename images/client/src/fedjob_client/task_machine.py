@@ -48,7 +48,7 @@ class Task:
     def work(self) -> tuple[object, ...]:
         """Identity of the training: everything that its result depends on."""
         posted = self.posted
-        settings = posted.config if isinstance(posted, TrainTask) else posted.seed
+        settings = posted.config if isinstance(posted, TrainTask) else (posted.seed, posted.preparation)
         return self.round, posted.job_uid, posted.origin and posted.origin.digest, settings
 
 

@@ -112,7 +112,9 @@ class TaskRunner:
     async def _perform(self, task: task_machine.Task, pause: float) -> task_machine.Event:
         """Run the step that the state of the task requires."""
         target = task.posted.destination
-        kind: TaskKind = "train" if isinstance(task.posted, TrainTask) else "init"
+        kind: TaskKind = (
+            "init" if isinstance(task.posted, InitTask) else "newton" if self._job.config.newton else "train"
+        )
         try:
             await asyncio.sleep(pause)
             seconds = task.deadline - _now()

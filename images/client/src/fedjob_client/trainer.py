@@ -12,10 +12,12 @@ from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
 from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
+from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.registry import load_dataset
 from fedjob_client.errors import ClientError, TrainerError, one_line
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import DataConfig, Device, ModelConfig, Role
+from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.training import TrainingConfig
 
 Params: TypeAlias = dict[str, Array]
@@ -119,10 +121,16 @@ class ClientContext:
     """True if the client was started by hand, so that its owner may watch the log."""
     max_model_bytes: int = DEFAULT_MAX_MODEL_BYTES
     """Largest initial model in bytes."""
+    disclosure: Disclosure | None = OWN_CLIENT
+    """Limits on the statistics that leave this client; ``None`` if none may."""
+    preparation: Preparation | None = None
+    """For the data set ``table``: its inputs and classes, as the survey found them."""
+    dataset: Dataset | None = None
+    """For the data set ``table``: the prepared rows, which `load_data` returns."""
 
     def load_data(self) -> Dataset:
         """Read this client's part of the manifest's data set; raise `DataError` if it cannot be used."""
-        return load_dataset(self.data, seed=self.seed, index=self.index, role=self.role)
+        return self.dataset or load_dataset(self.data, seed=self.seed, index=self.index, role=self.role)
 
 
 def check_shapes(given: Mapping[str, Any], model: Mapping[str, Any], problem: str) -> None:

@@ -23,6 +23,8 @@ from fedjob_client.errors import (
     one_line,
 )
 from fedjob_client.personal import Personal
+from fedjob_client.tables.preprocessing import continued
+from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update, check_shapes
 from fedjob_client.transfer import EncodedUpdate, LoadedModel, encode_update, evenly_spaced
 from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, TrainingReport
@@ -125,6 +127,12 @@ def train(
         Exception: The trainer raised it.
     """
     began = time.perf_counter()
+    prepare(trainer, base.preparation)
+    if isinstance(trainer, TableTrainer) and trainer.is_newton:
+        sums = trainer.derivatives(base.params)
+        _log.info("round %d: summed score and information over %d rows", round_number, sums["rows"])
+        report = TrainingReport(train_seconds=round(time.perf_counter() - began, 6), machine=hardware("cpu"))
+        return encode_update(sums, int(sums["rows"]), report)
     # Copies, because the delta is taken to the original arrays, and the trainer may change its arguments.
     params = {name: np.array(array) for name, array in base.params.items()}
     config = task.config
@@ -172,14 +180,19 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
         Exception: The trainer raised it.
     """
     began = time.perf_counter()
+    preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
+    prepare(trainer, preparation)
     checked = checked_params(trainer.init(task.seed))
     if given is not None:
         arrays = checked_params(given.params, what="the checkpoint")
-        checked = _fitting(trainer.shared(arrays) if isinstance(trainer, Personal) else arrays, checked)
+        if preparation is not None:  # Newton's models are float64, also where other strategies use float32
+            arrays = {name: array.astype(checked.get(name, array).dtype) for name, array in arrays.items()}
+        inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+        checked = _fitting(inner.shared(arrays) if isinstance(inner, Personal) else arrays, checked)
     params = {name: np.array(array) for name, array in checked.items()}  # the trainer may reuse its arrays
     seconds = time.perf_counter() - began
     report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
-    return encode_update(params, announced_examples(trainer) or 1, report)
+    return encode_update(params, announced_examples(trainer) or 1, report, preparation)
 
 
 def _fitting(given: Params, own: Params) -> Params:
@@ -201,6 +214,7 @@ def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[
     """
     if not callable(getattr(trainer, "evaluate", None)):
         raise TrainerError(f"trainer {type(trainer).__name__} has no method evaluate")
+    prepare(trainer, model.preparation)
     params = {name: np.array(array) for name, array in model.params.items()}
     config = EvalConfig(round=task.base.round, batch_size=task.batch_size, parameters=task.parameters)
     return finite_metrics(trainer.evaluate(params, config), what="evaluate")

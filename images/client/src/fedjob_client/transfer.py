@@ -35,6 +35,7 @@ from fedjob_protocol.aggregator_api import ROUND_KEY, FailureReport, TrainingRep
 from fedjob_protocol.client_api import Destination, ModelOrigin
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails, Refusal
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.tables.preparation import PREPARATION_KEY, Preparation, preparation_of
 from fedjob_protocol.tensors import Block, Digest, decode, encode_chunks, sha256_of, xxh3_of
 
 EXPECT_BYTES: Final = 1 << 20
@@ -84,9 +85,11 @@ class EncodedUpdate:
     report: TrainingReport
 
 
-def encode_update(arrays: Params, examples: int, report: TrainingReport) -> EncodedUpdate:
+def encode_update(
+    arrays: Params, examples: int, report: TrainingReport, preparation: Preparation | None = None
+) -> EncodedUpdate:
     """Encode arrays, which must not change as long as the update is used."""
-    blocks = tuple(encode_chunks(arrays))
+    blocks = tuple(encode_chunks(arrays, preparation.metadata if preparation else None))
     size = sum(len(block) for block in blocks)
     return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
 
@@ -99,6 +102,7 @@ class LoadedModel:
     round: int | None
     """The round that committed it, if known."""
     params: Params
+    preparation: Preparation | None = None
 
 
 class Transfer:
@@ -478,4 +482,8 @@ def _decoded(data: Block, digest: str, round_number: int | None) -> LoadedModel:
     number = metadata.get(ROUND_KEY, "")
     if round_number is None and number.isascii() and number.isdigit() and len(number) <= 9:
         round_number = int(number)
-    return LoadedModel(digest=digest, round=round_number, params=dict(params))
+    try:
+        preparation = preparation_of(metadata)
+    except ValueError:
+        raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"the metadata {PREPARATION_KEY} are not valid") from None
+    return LoadedModel(digest=digest, round=round_number, params=dict(params), preparation=preparation)

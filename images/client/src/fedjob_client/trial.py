@@ -7,7 +7,7 @@ import time
 from contextlib import redirect_stdout
 from typing import Any, Final
 
-from fedjob_client.errors import TrainerError, explained
+from fedjob_client.errors import DataError, SettingsError, TrainerError, explained
 from fedjob_client.settings import Settings, prepare_environment, read_config
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import log_to_stderr
@@ -54,6 +54,8 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     """
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client.service import load_job  # noqa: PLC0415
+    from fedjob_client.tables.rehearsal import survey_here  # noqa: PLC0415
+    from fedjob_client.tables.trainer import TableTrainer  # noqa: PLC0415
     from fedjob_client.trainer import EvalConfig, TrainConfig  # noqa: PLC0415
     from fedjob_client.training import (  # noqa: PLC0415
         checked_params,
@@ -62,7 +64,13 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
         metrics_text,
     )
 
-    trainer = load_job(config, Settings()).trainer
+    trainer = load_job(config.model_copy(update={"newton": False}), Settings()).trainer
+    if isinstance(trainer, TableTrainer):
+        survey, preparation = survey_here({config.group: trainer})
+        for line in (*survey.notes, *survey.warnings):
+            print(f"note: {line}")
+        if preparation is None:
+            raise DataError(f"{survey.errors[0]} (`try` sees one client; `fedjob survey` sees all)")
     base = checked_params(trainer.init(config.seed))
     values = sum(array.size for array in base.values())
     print(f"init: {len(base)} arrays, {values} values")
@@ -83,4 +91,7 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except (DataError, SettingsError) as error:  # a traceback would only show our code
+        sys.exit(f"fedjob: {error}")

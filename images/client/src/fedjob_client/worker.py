@@ -14,10 +14,10 @@ from fedjob_client.errors import (
     Cancelled,
     ClientError,
     GpuFailedError,
-    RefusedError,
     end_of_traceback,
     explained,
     one_line,
+    public_message,
     raised_by_user,
 )
 from fedjob_client.task_machine import TrainerFailed
@@ -142,8 +142,8 @@ class Worker:
         reason = error.reason if isinstance(error, ClientError) else Reason.TRAINER_ERROR
         raised = raised_by_user(error)
         _log.error("%s: %s", what, one_line(error) if raised else error, exc_info=raised)
-        if self.hides_details and not isinstance(error, RefusedError):
-            return TrainerFailed(reason=reason, message=type(raised or error).__name__)
+        if self.hides_details:
+            return TrainerFailed(reason=reason, message=public_message(error) or type(raised or error).__name__)
         traceback = end_of_traceback(raised) if raised else ""
         return TrainerFailed(reason=reason, message=explained(error), traceback=traceback)
 

@@ -15,7 +15,7 @@ from fedjob_operator.core.actions import AnyCall, Call
 from fedjob_operator.ports import CallError
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundView
-from fedjob_protocol.client_api import ClientInfo, EvaluationView, InitTask, TaskView
+from fedjob_protocol.client_api import ClientInfo, EvaluationView, InitTask, SurveyView, TaskView
 from fedjob_protocol.credentials import credential
 from fedjob_protocol.errors import ErrorCode, ProblemDetails, Refusal
 from fedjob_protocol.routes import check_protocol
@@ -34,7 +34,7 @@ ANSWER_SECONDS: Final = 10.0
 MAX_ANSWER_BYTES: Final = 8 << 20
 """Size limit of an aggregator's answer; a round with 10,000 contributors takes half of it."""
 MAX_CLIENT_BYTES: Final = 1 << 20
-_OF_CLIENTS: Final = (ClientInfo, TaskView, EvaluationView)
+_OF_CLIENTS: Final = (ClientInfo, TaskView, EvaluationView, SurveyView)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +147,8 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
         case actions.StartTask():
             path = routes.TRAIN_PATH.format(round_number=action.round)
             return _HttpCall("POST", path, TaskView, action.task)
+        case actions.AskSummary():
+            return _HttpCall("POST", routes.SURVEY_PATH, SurveyView, action.task, wait=LOAD_SECONDS)
         case actions.Evaluate():
             path = f"{routes.EVALUATE_PATH}?wait={EVALUATE_WAIT_SECONDS}"
             return _HttpCall("POST", path, EvaluationView, action.task, wait=EVALUATE_WAIT_SECONDS)

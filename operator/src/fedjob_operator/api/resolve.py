@@ -19,10 +19,12 @@ from pydantic import Field
 
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
 from fedjob_operator.api.status import LayoutEntry
-from fedjob_operator.api.types import ClientPods, NumRounds, count_of
+from fedjob_operator.api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import MeanParameters
+from fedjob_protocol.tables.fit import NEWTON
+from fedjob_protocol.tables.summary import TABLE
 from fedjob_protocol.wire import Message, Number
 
 
@@ -79,10 +81,29 @@ def has_on_demand_pods(spec: FederatedJobSpec) -> bool:
     return spec.client_pods is ClientPods.PER_ROUND
 
 
+def is_newton(spec: FederatedJobSpec) -> bool:
+    """Return whether the job is an exact regression."""
+    return spec.strategy.name == NEWTON
+
+
+def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether a group reads the data set ``table``. A custom trainer may mean its own data by that name."""
+    name = (group.data.name if group.data else None) or (spec.data.name if spec.data else None)
+    return name == TABLE and group.trainer is None
+
+
+def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
+    """Return who evaluates: the clients instead of an evaluator if only they have tables."""
+    has_data = spec.evaluation.data is not None or (spec.data is not None and spec.data.path is not None)
+    if spec.evaluation.modes and not has_data and (is_newton(spec) or reads_table(spec, spec.client_groups[0])):
+        return (EvaluationMode.CLIENTS,)
+    return spec.evaluation.modes
+
+
 def takes_mean(strategy: Strategy) -> bool:
     """Return whether a strategy computes a mean of the updates, as custom ones do, and so trusts its clients."""
     parameters = STRATEGIES.get(strategy.name)
-    return parameters is None or issubclass(parameters, MeanParameters)
+    return parameters is None or strategy.name == NEWTON or issubclass(parameters, MeanParameters)
 
 
 def weight_limit(strategy: Strategy, announced: Iterable[int | None]) -> int | None:

@@ -15,6 +15,7 @@ from fedjob_operator.api.resolve import (
     SCHEDULES,
     CosineSchedule,
     clients_per_round,
+    evaluation_modes,
     group_capacity,
     has_on_demand_pods,
     min_reports,
@@ -24,6 +25,7 @@ from fedjob_operator.api.resolve import (
 )
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.status import LayoutEntry
+from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import MAX_CLIENTS, Checkpoint, EvaluationMode, LateJoiners, as_object, dump, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES
@@ -83,7 +85,7 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     readers = list(overrides.values())
     if spec.client_groups[0].trainer is None:  # the evaluator uses the trainer of the first group
         overrides["spec.evaluation.data"] = spec.evaluation.data
-        readers += [spec.evaluation.data] if EvaluationMode.EVALUATOR in spec.evaluation.modes else []
+        readers += [spec.evaluation.data] if EvaluationMode.EVALUATOR in evaluation_modes(spec) else []
     if spec.data is not None and any(own is None or own.name is None for own in readers):
         is_read = any(own is None or (own.name is None and own.parameters is None) for own in readers)
         if spec.data.name not in DATA_SETS and all(group.external is not None for group in spec.client_groups):
@@ -346,6 +348,7 @@ def local_notes(job: FederatedJob) -> list[Problem]:
 def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> Iterator[Problem]:
     """Yield the features that neither the operator nor `fedjob run` supports; ``None`` allows all strategies."""
     yield from training_problems(spec)
+    yield from table_problems(spec)
     if strategies is not None and spec.strategy.name not in strategies:
         yield not_built_in("spec.strategy.name", spec.strategy.name, strategies)
     external = [index for index, group in enumerate(spec.client_groups) if group.external is not None]

@@ -268,7 +268,7 @@ class Evaluation(Message):
     modes: tuple[EvaluationMode, ...] = Field(default=(EvaluationMode.EVALUATOR,), max_length=2)
     """Evaluator (a client program with held-out data that does not train), Clients (each on its own held-out data; the
     result is the mean weighted by examples), or both: then the clients' metrics have names like `clients/accuracy`. An
-    empty list disables evaluation. Default Evaluator."""
+    empty list disables evaluation. Default Evaluator; the clients take its place if only they have tables."""
     deadline_seconds: Seconds = 600
     """Time limit of an evaluation in seconds. After that, training continues unless `stop` needs the result. May be
     changed. Default 600."""

@@ -263,6 +263,19 @@ class Divergence(Answer):
     """The round that began from the best model, if any."""
 
 
+class SurveyStatus(Answer):
+    """The survey of the clients' tables. The record of round 0 has all of it."""
+
+    clients: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
+    """Indices of the clients that are asked, ascending."""
+    digest: Digest | None = None
+    """Digest of the result; unset until all have answered."""
+    notes: tuple[Text, ...] = Field(default=(), max_length=40)
+    """Guesses about the files, and what is left out."""
+    warnings: tuple[Text, ...] = Field(default=(), max_length=40)
+    """Differences between the sites that may be mistakes."""
+
+
 class Serving(Answer):
     """The model servers of a complete job."""
 
@@ -369,6 +382,8 @@ class FederatedJobStatus(Answer):
     """The newest committed model."""
     origin: Origin | None = None
     """With `model.initFrom.federatedJob`: the checkpoint of the other job."""
+    survey: SurveyStatus | None = None
+    """The survey of tables; unset for other data."""
     serving: Serving | None = None
     """The model servers; unset if none were requested."""
     aggregator: AggregatorStatus | None = None

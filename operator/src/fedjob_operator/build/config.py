@@ -1,6 +1,7 @@
 """The configuration that client programs and the aggregator are started with."""
 
-from fedjob_operator.api.spec import ClientGroup
+from fedjob_operator.api.resolve import is_newton, reads_table
+from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
 from fedjob_operator.core.context import client_group, client_indices, client_name, needs_evaluator
@@ -15,6 +16,7 @@ from fedjob_protocol.config import (
     PartitionConfig,
     Role,
 )
+from fedjob_protocol.group_data import effective_data, united_parameters
 
 
 def client_config(
@@ -40,7 +42,9 @@ def client_config(
         pydantic.ValidationError: The spec has values that no client accepts.
     """
     is_evaluator, group, spec = role is PodRole.EVALUATOR, client_group(job, index), job.spec
-    data = _effective_data(spec.data, spec.evaluation.data if is_evaluator else group.data)
+    data = effective_data(spec.data, spec.evaluation.data if is_evaluator else group.data)
+    if reads_table(spec, group):
+        data = _table_data(spec, data, spec.evaluation.data if is_evaluator else group.data)
     partition = None if is_evaluator or data.partition is None else _partition(job, data.partition, group, index)
     return ClientConfig(
         job_uid=job.metadata.uid,
@@ -59,6 +63,7 @@ def client_config(
         model_digest=model_digest,
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.epochs if group.external else None,
+        newton=is_newton(spec),
     )
 
 
@@ -79,14 +84,14 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     return config.model_copy(update=update)
 
 
-def _effective_data(data: DataSpec | None, override: DataOverride | None) -> DataSpec:
-    """Return the job's data with an override; one with a name replaces all of them."""
+def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride | None) -> DataSpec:
+    """Add the job's parameters to those of a site. All rows of a file that only the evaluator has are held out."""
     if override is None:
-        return data or DataSpec(name="own")
-    given = {name: getattr(override, name) for name in override.model_fields_set if getattr(override, name) is not None}
-    if override.name is not None or data is None:
-        return DataSpec(**{"name": "own", **given})
-    return data.model_copy(update=given)
+        return data
+    parameters = united_parameters(spec.data, override)
+    if data.path and all(effective_data(spec.data, group.data).path != data.path for group in spec.client_groups):
+        parameters["testPath"] = (override.parameters or {}).get("testPath", data.path)
+    return data.model_copy(update={"parameters": parameters})
 
 
 def _partition(job: FederatedJob, partition: Partition, group: ClientGroup, index: int) -> PartitionConfig:

@@ -13,7 +13,7 @@ from fedjob_operator.api.spec import JobCheckpoint
 from fedjob_operator.api.status import Origin
 from fedjob_operator.core.observed import PodRole, PodView
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, Leadership, RoundSpec
-from fedjob_protocol.client_api import Dismissal, EvaluateTask, InitTask, TrainTask
+from fedjob_protocol.client_api import Dismissal, EvaluateTask, InitTask, SurveyTask, TrainTask
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import pod_holder
 from fedjob_protocol.registration import ExternalGroups
@@ -208,6 +208,14 @@ class Evaluate(Call):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AskSummary(Call):
+    """Ask a client for the summary of its table."""
+
+    KEY = "survey/{0.pod.incarnation}"
+    task: SurveyTask
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RecordEvaluation(Call):
     """Send the evaluation of a round to the aggregator, which completes the record."""
 
@@ -228,6 +236,7 @@ AnyCall = (
     | StartTask
     | ReportFailure
     | Evaluate
+    | AskSummary
     | RecordEvaluation
 )
 Action = CreatePod | DeletePod | CheckPods | DeleteJob | FindOrigin | ServeModel | AnyCall

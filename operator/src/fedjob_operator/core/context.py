@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Final, Self
 
-from fedjob_operator.api.resolve import group_size, has_on_demand_pods
+from fedjob_operator.api.resolve import evaluation_modes, group_capacity, group_size, has_on_demand_pods
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.status import FederatedJobStatus, Images, LayoutEntry
@@ -34,7 +34,7 @@ PodSlot = tuple[PodRole, int]
 
 def needs_evaluator(job: FederatedJob) -> bool:
     """Return whether the job has an evaluator."""
-    return EvaluationMode.EVALUATOR in job.spec.evaluation.modes
+    return EvaluationMode.EVALUATOR in evaluation_modes(job.spec)
 
 
 def pod_name(job_name: str, role: PodRole, index: int, ordinal: int) -> str:
@@ -45,6 +45,12 @@ def pod_name(job_name: str, role: PodRole, index: int, ordinal: int) -> str:
 def client_name(job: FederatedJob, index: int) -> str:
     """Return the name of a client: that of a member, or its group and its index in the job."""
     return member_name(job, index) or f"{client_group(job, index).name}-{index}"
+
+
+def site_name(job: FederatedJob, index: int) -> str:
+    """Return the name of a client in a study: that of its group, if it is alone in it."""
+    group = client_group(job, index)
+    return member_name(job, index) or (group.name if group_capacity(group) == 1 else client_name(job, index))
 
 
 def client_title(job: FederatedJob, index: int) -> str:

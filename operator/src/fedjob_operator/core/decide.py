@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Final
 
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import has_on_demand_pods, layout, min_clients, num_clients
+from fedjob_operator.api.resolve import has_on_demand_pods, is_newton, layout, min_clients, num_clients
 from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
 from fedjob_operator.api.status import AggregatorStatus, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
@@ -210,6 +210,8 @@ def _next(context: Context, step: Step) -> Step:
     if is_finished(step.status):
         return step
     if done := completion(context.spec, step.status):
+        if is_newton(context.spec):  # spec.rounds was lowered between two steps
+            return failed(context, step.status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence")
         return Step(status=finish(step.status, failed=False, reason=done[0], message=done[1], now=context.now))
     if failure := _too_few_left(context):
         return failed(context, step.status, *failure)
@@ -526,6 +528,8 @@ def _layout_problems(job: FederatedJob) -> list[Problem]:
             problems.append(Problem(path, f'group "{group.name}" was added after the job was accepted; remove it'))
         elif group.external is None and (group.replicas or 0) > count:
             problems.append(Problem(f"{path}.replicas", f"{group.replicas} is more than maxReplicas ({count})"))
+        elif is_newton(job.spec) and group.external is None and (group.replicas or 0) < count:
+            problems.append(Problem(f"{path}.replicas", f"Newton needs all {count} clients in each step; restore it"))
     return problems
 
 

@@ -6,13 +6,13 @@ the job fails.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from math import fsum, sqrt
 from statistics import median
 from typing import Final
 
-from fedjob_operator.api.resolve import min_reports, takes_mean, weight_limit
+from fedjob_operator.api.resolve import evaluation_modes, is_newton, min_reports, takes_mean, weight_limit
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
     MAX_CONTRIBUTORS,
@@ -47,6 +47,8 @@ from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluateTask, Evaluat
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import model_path
+from fedjob_protocol.scores import NAMES, pooled_metrics
+from fedjob_protocol.sums import added
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS, MAX_SAFE_INTEGER
 
 CLIENTS_PREFIX: Final = "clients/"
@@ -71,6 +73,7 @@ class Result:
     progress: str = ""
     clients: tuple[ClientEvaluation, ...] = ()
     spread: Mapping[str, Spread] = field(default_factory=dict)
+    sums: dict[str, int] | None = None
 
 
 def evaluate(context: Context, record: RoundRecord) -> Step:
@@ -83,7 +86,7 @@ def evaluate(context: Context, record: RoundRecord) -> Step:
         batch_size=context.spec.training.batch_size,
     )
     limit = _time_limit(context, record)
-    by_clients = EvaluationMode.CLIENTS in context.spec.evaluation.modes
+    by_clients = EvaluationMode.CLIENTS in evaluation_modes(context.spec)
     results = [_by_evaluator(context, task, limit)] if needs_evaluator(context.job) or not by_clients else []
     results += [_by_clients(context, record, task, limit)] if by_clients else []
     problem = next((result.problem for result in results if result.metrics is None and result.problem), None)
@@ -113,7 +116,7 @@ def _time_limit(context: Context, record: RoundRecord) -> datetime:
 def _by_evaluator(context: Context, task: EvaluateTask, limit: datetime) -> Result:
     answer, evaluator = context.seen.evaluation, context.pods.evaluator
     if answer and answer.base == task.base and answer.state is EvaluationState.DONE:
-        return Result(metrics=answer.metrics, examples=answer.examples, problem=answer.message)
+        return Result(metrics=answer.metrics, examples=answer.examples, problem=answer.message, sums=answer.sums)
     if answer and answer.base == task.base and answer.state is EvaluationState.FAILED:
         # It is not repeated until another evaluator takes over.
         return Result(problem=f"evaluation failed: {answer.reason}: {answer.message}")
@@ -151,10 +154,21 @@ def _by_clients(context: Context, record: RoundRecord, task: EvaluateTask, limit
         _limited(context.spec, answers), sorted({*pending, *skipped}), takes_mean=takes_mean(context.spec.strategy)
     )
     if result.metrics or non_finite_metrics(result.problem):
-        return result
+        return _pooled(context.spec, result, [view for view in views.values() if view.state is EvaluationState.DONE])
     return Result(
         problem=f"no client evaluated it: {result.problem or 'no client has held-out examples'}", actions=actions
     )
+
+
+def _pooled(spec: FederatedJobSpec, result: Result, views: Sequence[EvaluationView]) -> Result:
+    """Replace means over the clients by metrics over all their examples, if every client has sent its sums."""
+    vectors = [view.sums for view in views if view.sums and view.sums.keys() <= NAMES]
+    if not vectors or len(vectors) < len(views) or not takes_mean(spec.strategy):
+        return result
+    sums = added(vectors)
+    if any(total.bit_length() > 255 for total in sums.values()):
+        return result
+    return replace(result, metrics={**(result.metrics or {}), **pooled_metrics(sums)}, sums=sums)
 
 
 def _answer(spec: FederatedJobSpec, index: int, view: EvaluationView) -> ClientEvaluation:
@@ -253,6 +267,7 @@ def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) 
         problem=problem[:MAX_MESSAGE] if problem else None,
         clients=tuple(item for result in results for item in result.clients),
         spread=dict(spread),
+        sums=first.sums if context.status.survey else None,
     )
     action = RecordEvaluation(pod=context.leader, round=record.round, evaluation=evaluation)
     return Step(status=context.status, actions=(action,))
@@ -344,7 +359,7 @@ def improves(
     if spec.objective is None or spec.objective.metric not in metrics:
         return False
     value = metrics[spec.objective.metric]
-    if best is None:
+    if best is None or is_newton(spec):  # only its last model is the estimate
         return True
     gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
     return gain > min_delta
@@ -393,7 +408,7 @@ def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Re
 
 def _loss_name(spec: FederatedJobSpec) -> str | None:
     """Return the metric that is watched for divergence: the objective's if less is better, else ``loss``."""
-    if spec.objective is None:
+    if spec.objective is None or is_newton(spec):
         return None
     return spec.objective.metric if spec.objective.mode is ObjectiveMode.MIN else DEFAULT_LOSS
 

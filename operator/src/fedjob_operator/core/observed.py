@@ -12,7 +12,7 @@ from typing import Final, Self
 
 from fedjob_operator.api.status import Origin
 from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundView
-from fedjob_protocol.client_api import ClientInfo, EvaluationView
+from fedjob_protocol.client_api import ClientInfo, EvaluationView, SurveyView
 from fedjob_protocol.config import Termination
 from fedjob_protocol.reasons import REPORTED, Reason
 
@@ -207,6 +207,8 @@ class Observed:
     """Last answer of the evaluator."""
     client_evaluations: Mapping[int, EvaluationView] = field(default_factory=dict)
     """Last evaluation by client index."""
+    summaries: Mapping[str, SurveyView] = field(default_factory=dict)
+    """Last answer to the survey, by incarnation."""
     pod_check: PodCheck | None = None
     origin: OriginSeen | None = None
     model_wanted_at: datetime | None = None

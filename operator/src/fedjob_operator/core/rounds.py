@@ -12,6 +12,7 @@ from typing import Any, Final
 from fedjob_operator.api.resolve import (
     clients_per_round,
     has_on_demand_pods,
+    is_newton,
     learning_rate,
     min_clients,
     min_reports,
@@ -35,12 +36,14 @@ from fedjob_operator.core.context import (
     member_name,
     permanent_reason,
 )
+from fedjob_operator.core.convergence import with_fit
 from fedjob_operator.core.evaluation import adopted, describe_divergence, evaluate, missing_objective, recovered
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
 from fedjob_operator.core.pods import with_overdue
 from fedjob_operator.core.selection import draw, init_seed, training_seed
 from fedjob_operator.core.startup import await_model_url, initial_model, model_origin
+from fedjob_operator.core.survey import conduct, intended_survey, pooled
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     FailureReport,
@@ -155,7 +158,7 @@ def _with_attempt(context: Context, status: FederatedJobStatus, current: Current
 
 def _started(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status of a job that starts now. Clients that are not ready are late joiners."""
-    update: dict[str, object] = {"start_time": context.now, "startup": None}
+    update: dict[str, object] = {"start_time": context.now, "startup": None, "survey": intended_survey(context)}
     if context.spec.late_joiners is LateJoiners.REFUSE:
         late = tuple(index for index in client_indices(status.layout) if index not in context.pods.ready)
         update["clients"] = status.clients.model_copy(update={"late_indices": late})
@@ -194,6 +197,8 @@ def drive(context: Context, current: CurrentRound, state: AggregatorState) -> St
     if current.boot_id != state.boot_id:
         # The aggregator was restarted and lost its sums. No client trains again: each still has its update.
         return Step(status=_repeat_attempt(context, status, current))
+    if current.number == 0 and (surveying := _survey(context, current)):
+        return surveying
     if view is not None and view.attempt > current.attempt:
         return Step(status=_repeat_attempt(context, status, current, attempt=view.attempt + 1))
     if view is not None and view.attempt == current.attempt:
@@ -202,6 +207,15 @@ def drive(context: Context, current: CurrentRound, state: AggregatorState) -> St
         if view.term == status.term:
             return _collect(context, current, view)
     return _open(context, current, view)
+
+
+def _survey(context: Context, current: CurrentRound) -> Step | None:
+    """Return the next step of the survey. Another result needs another attempt: the first may have been sent."""
+    step, before = conduct(context, current), context.status.survey
+    if step is None or step.status.current_round is None or before is None or step.status.survey is None:
+        return step
+    is_new = before.digest not in (None, step.status.survey.digest)
+    return Step(status=_repeat_attempt(context, step.status, current)) if is_new else step
 
 
 def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step:
@@ -393,7 +407,7 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
     status = with_overdue(context, adopted(context, record), current, record.failed)
     if status.best is None and (problem := missing_objective(context.spec, record)):
         return failed(context, status, Reason.INVALID_SPEC, problem)
-    return Step(status=status)
+    return Step(status=status if record.fit is None else with_fit(context, status, record.fit))
 
 
 # The failed attempt
@@ -508,12 +522,13 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         strategy=StrategySettings(name=spec.strategy.name, parameters=dict(spec.strategy.parameters)),
         expects_evaluation=is_due(spec, current.number),
         max_model_bytes=spec.model.max_bytes,
+        survey=pooled(context)[0] if is_init else None,
     )
     return OpenRound(pod=context.leader, round=current.number, spec=body)
 
 
 def _weighting(spec: FederatedJobSpec) -> Weighting:
-    return spec.strategy.weighting if takes_mean(spec.strategy) else Weighting.UNIFORM
+    return spec.strategy.weighting if takes_mean(spec.strategy) and not is_newton(spec) else Weighting.UNIFORM
 
 
 def max_weight(context: Context, current: CurrentRound) -> int | None:
@@ -590,7 +605,9 @@ def start_task(context: Context, current: CurrentRound, *, client: PodView, view
         if client.relay is not None and context.spec.model.init_from is not None:  # it only reaches its aggregator
             origin = ModelOrigin(model_url=root + model_path(INITIAL), max_model_bytes=job.spec.model.max_bytes)
         seed = init_seed(seed=job.spec.seed)
-        task = InitTask(job_uid=job.metadata.uid, seed=seed, destination=destination, origin=origin)
+        task = InitTask(
+            job_uid=job.metadata.uid, seed=seed, destination=destination, origin=origin, preparation=pooled(context)[1]
+        )
     else:
         task = TrainTask(
             job_uid=job.metadata.uid,

@@ -154,7 +154,9 @@ def _left_out(column: BySite) -> str:
 
 def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design) -> str | None:
     if absent := [site.name for site in sites if site.name not in column]:
-        return f"of {_sites(column, bool)} is missing at {shortened(absent, 5)}; name it alike in all files, or {_IGNORE}"
+        return (
+            f"of {_sites(column, bool)} is missing at {shortened(absent, 5)}; name it alike in all files, or {_IGNORE}"
+        )
     words = _sites(column, lambda part: part.kind is Kind.CATEGORY)
     known = level_rows(part for part in column.values() if part.kind is Kind.CATEGORY)
     # Yes and no are numbers at a site that has no third answer.
@@ -191,7 +193,7 @@ def _differences(column: BySite) -> Iterator[str]:
         flat = varies and _sites(column, lambda part: part.counted and not part.is_masked and not spread([part])[1])
         yield from _far_numbers(column)
     if flat:
-        yield f"{flat}: column {name} is constant there, but not in all sites together; if the value stands for a gap, empty it"
+        yield f"{flat}: column {name} is constant there; if its value stands for a gap, empty it"
 
 
 def _far_numbers(column: BySite) -> Iterator[str]:

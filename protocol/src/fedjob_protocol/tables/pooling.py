@@ -46,7 +46,7 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
     findings, preparation = mismatches.compare(sites, model), None
     columns = [column for column in by_column(sites).values() if not is_left_out(column)]
     if not findings.errors and len(columns) <= MAX_COLUMNS:
-        preparation = _preparation(sites, columns, model)
+        preparation = _preparation(sites, columns, model).model_copy(update={"width": sites[0].summary.width})
         if flat := [item.key for item in preparation.features if item.levels is not None and len(item.levels) < 2]:
             findings.notes.append(f"left out, as they have one value or only rare ones: {shortened(flat, 20)}")
         if not 1 <= (inputs := len(preparation.terms)) <= MAX_INPUTS:
@@ -79,7 +79,9 @@ def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model
         for site in sites:
             if len(told := site.summary.outcome.levels) == 1:
                 counts[classes[told[0].key == classes[0]]] += max(site.summary.rows - told[0].rows, 0)
-    return Preparation(design=design, features=features, classes=classes, class_weights=_weights(design, classes, counts))
+    return Preparation(
+        design=design, features=features, classes=classes, class_weights=_weights(design, classes, counts)
+    )
 
 
 def _weights(design: Design, classes: Sequence[str], counts: Counter[str]) -> tuple[float, ...] | None:

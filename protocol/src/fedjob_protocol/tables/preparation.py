@@ -54,6 +54,8 @@ class Preparation(Answer):
     mean: float = 0.0
     """With `scale`: standardises the values that the model ``linear`` predicts."""
     scale: float = Field(default=1.0, gt=0)
+    width: int | None = None
+    """Columns of the sites' files, if they have no names."""
 
     @property
     def terms(self) -> list[Term]:

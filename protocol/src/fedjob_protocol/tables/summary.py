@@ -117,6 +117,8 @@ class SiteSummary(Answer):
     min_cell: Count = MIN_CELL
     is_partition: bool = False
     """True if the site is a part of a file that all clients share."""
+    width: Count | None = None
+    """Columns of the file, if they have no names."""
     label: ColumnSummary
     """As in the file."""
     outcome: ColumnSummary

@@ -13,6 +13,7 @@ from fedjob_protocol.builtin import STRATEGIES, implementation
 from fedjob_protocol.declaration import ENTRY_POINTS, MAX_COMPARED, ComparingParameters
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.http_application import describe
+from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy, Strategy
 
 MAX_ARRAYS: Final = 8
@@ -26,7 +27,7 @@ def offered() -> Mapping[str, EntryPoint]:
     return {entry.name: entry for entry in entry_points(group=ENTRY_POINTS)}
 
 
-def load(settings: StrategySettings) -> Strategy:
+def load(settings: StrategySettings) -> Strategy | Newton:
     """Create a strategy.
 
     Raises:
@@ -41,7 +42,7 @@ def load(settings: StrategySettings) -> Strategy:
     return _custom(entry, settings.parameters)
 
 
-def load_for_round(spec: RoundSpec) -> Strategy:
+def load_for_round(spec: RoundSpec) -> Strategy | Newton:
     """Create the strategy of a round.
 
     Raises:
@@ -63,13 +64,13 @@ def load_for_round(spec: RoundSpec) -> Strategy:
     return strategy
 
 
-def _built_in(settings: StrategySettings) -> Strategy:
+def _built_in(settings: StrategySettings) -> Strategy | Newton:
     make = implementation(settings.name)
     try:
         parameters = STRATEGIES[settings.name].model_validate(settings.parameters)
     except ValidationError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, f"strategy {settings.name}: {describe(error)}") from None
-    strategy: Strategy = make(**dict(parameters))
+    strategy: Strategy | Newton = make(**dict(parameters))
     return strategy
 
 

@@ -528,6 +528,7 @@ def _evaluate(state: State, event: Evaluate) -> Step:
             "best": evaluation.best,
             "client_evaluations": list(evaluation.clients),
             "spread": dict(evaluation.spread),
+            "sums": evaluation.sums,
         }
     )
     if last.is_complete:

@@ -19,6 +19,7 @@ from fedjob_protocol.aggregator_api import (
 )
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.routes import __version__
+from fedjob_protocol.tables.fit import Fit
 
 MAX_JUDGEMENTS: Final = 1000
 """Maximum number of judgements in one record."""
@@ -85,6 +86,7 @@ def make_record(
     commit_seconds: float,
     fingerprint: dict[str, str],
     judgements: Iterable[Judgement] = (),
+    fit: Fit | None = None,
 ) -> RoundRecord:
     """Return the record of a committed attempt; ``judgements`` are the strategy's."""
     spec = attempt.spec
@@ -112,6 +114,8 @@ def make_record(
         close_reason=attempt.closing,
         expects_evaluation=spec.expects_evaluation,
         fingerprint=fingerprint,
+        survey=spec.survey,
+        fit=fit,
     )
 
 

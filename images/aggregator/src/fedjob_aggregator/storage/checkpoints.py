@@ -52,6 +52,7 @@ from fedjob_protocol.stored import (
     line_ends,
     with_checksum,
 )
+from fedjob_protocol.tables.preparation import PREPARATION_KEY
 from fedjob_protocol.tensors import Digest, TensorSchema, header_bytes
 
 MAX_PAGE_BYTES: Final = 4 << 20
@@ -211,6 +212,7 @@ class CheckpointStore:
 
     def __init__(self, folder: Path, disk: Disk | None = None, *, job_uid: str | None = None) -> None:
         self.folder = folder
+        self._inherited: tuple[str, dict[str, str]] = "", {}
         self._disk = disk or Disk()
         self.staging_folder = folder / CHECKPOINT_FOLDER
         """Folder of the checkpoints; uploads may be staged there, too."""
@@ -274,6 +276,20 @@ class CheckpointStore:
         size = int(metadata[STATE_BYTES_KEY])
         return CheckpointInfo(round=info.round, digest=metadata[STATE_KEY], parent=None, bytes=size)
 
+    def inherited(self) -> dict[str, str]:
+        """Return the metadata that every checkpoint takes over from round 0.
+
+        Raises:
+            OSError: The committed checkpoint cannot be read.
+        """
+        committed = self.manifest.committed
+        if committed is None:
+            return {}
+        if self._inherited[0] != committed.digest:
+            with self.open(checkpoint_name(committed.round)) as file:
+                self._inherited = committed.digest, inheritable(file_header(file, committed.bytes).metadata)
+        return self._inherited[1]
+
     def claim(self, job_uid: str, term: int) -> None:
         """Store the owner of the folder and the highest term seen.
 
@@ -301,6 +317,7 @@ class CheckpointStore:
         term: int | None = None,
         base: ModelReference | None = None,
         state: NewState | None = None,
+        extra: Mapping[str, str] | None = None,
     ) -> RoundRecord:
         """Make the next model durable together with its record.
 
@@ -312,6 +329,7 @@ class CheckpointStore:
             term: Term in which this aggregator leads; ``None`` without standbys.
             base: Model that the round started from; ``None`` in round 0.
             state: The strategy's state. It is written before ``data`` is read, so that the data may depend on it.
+            extra: Further metadata.
 
         Raises:
             OSError: The storage failed; nothing changed, and it may be tried again.
@@ -325,6 +343,7 @@ class CheckpointStore:
             self.log.append(self.manifest.pending)  # a record leaves the manifest only after it is in the log
         parent = None if committed is None else committed.digest
         metadata = {ROUND_KEY: str(round_number)} | ({} if parent is None else {PARENT_KEY: parent})
+        metadata |= {**self.inherited(), **(extra or {})}
         if base is not None and base.digest != parent:
             metadata[BASE_KEY] = base.digest
         if state is not None:
@@ -335,7 +354,7 @@ class CheckpointStore:
         info = CheckpointInfo(round=round_number, digest=digest, parent=parent, bytes=total_bytes)
         record = make_record(info)
         self._update_manifest(committed=info, previous=committed, pending=record, stamp=self.manifest.term)
-        self.tensors = tensors
+        self.tensors, self._inherited = tensors, (digest, inheritable(metadata))
         self._prune()
         return record
 
@@ -422,6 +441,11 @@ class CheckpointStore:
                 self._disk.remove(path)
             except OSError as error:  # harmless: tried again at the next commit
                 _log.warning("cannot remove %s: %s", path, error)
+
+
+def inheritable(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return the part of a model's metadata that stays with it in all rounds."""
+    return {name: text for name, text in metadata.items() if name == PREPARATION_KEY}
 
 
 def _locked(path: Path) -> FileLock:

@@ -1,21 +1,15 @@
-"""Load the data set of a manifest, or count the examples of each client without training.
+"""Load the data set of a manifest."""
 
-``fedjob partition`` runs this module as a program. It reads a `SurveyRequest` as JSON from standard input, and writes a
-`Survey` to standard output. If data cannot be read, it exits with code 1 and a line on standard error.
-"""
-
-import sys
 from functools import cache, partial
 from typing import Final
 
 import numpy as np
 
 from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_generator
-from fedjob_client.data.partition import held_out_part, owners, partition
+from fedjob_client.data.partition import held_out_part, partition
 from fedjob_client.errors import DataError
 from fedjob_client.parameters import read_parameters
 from fedjob_protocol.builtin import DATA_SETS, implementation
-from fedjob_protocol.client_api import ClientShare, Survey, SurveyRequest
 from fedjob_protocol.config import DataConfig, Role
 
 LIMIT_SEED: Final = 20_160_217
@@ -44,17 +38,17 @@ def load_dataset(config: DataConfig, *, seed: int = 0, index: int = 0, role: Rol
 
     def train() -> Split:
         whole = source.train()
-        rows = _limited(len(whole), config.max_train_samples)
+        rows = limited(len(whole), config.max_train_samples)
         if config.partition is not None:
             rows = np.arange(len(whole))[rows][partition(whole.y[rows], config.partition)]
         return source.part(whole, rows)
 
     def test() -> Split:
         whole = source.test()
-        rows = _limited(len(whole), config.max_test_samples)
+        rows = limited(len(whole), config.max_test_samples)
         if config.partition is not None:
             labels = source.train().y
-            labels = labels[_limited(len(labels), config.max_train_samples)]
+            labels = labels[limited(len(labels), config.max_train_samples)]
             rows = np.arange(len(whole))[rows][held_out_part(labels, whole.y[rows], config.partition)]
         return source.part(whole, rows)
 
@@ -68,7 +62,7 @@ def load_labels(config: DataConfig, *, seed: int, index: int) -> tuple[Array, in
     """Return labels or values of all training examples, limited but not divided, and the number of classes."""
     source = _source(config, seed, index)
     labels = source.train().y
-    return labels[_limited(len(labels), config.max_train_samples)], source.count_classes()
+    return labels[limited(len(labels), config.max_train_samples)], source.count_classes()
 
 
 def _source(config: DataConfig, seed: int, index: int) -> Source:
@@ -80,43 +74,8 @@ def _source(config: DataConfig, seed: int, index: int) -> Source:
     return source
 
 
-def _limited(count: int, limit: int | None) -> Array | slice:
+def limited(count: int, limit: int | None) -> Array | slice:
     """Choose at most ``limit`` rows at random, in ascending order."""
     if limit is None or limit >= count:
         return slice(None)
     return np.sort(random_generator(LIMIT_SEED).permutation(count)[:limit])
-
-
-def survey(request: SurveyRequest) -> Survey:
-    """Count the training examples of every client by class. A divided data set is read only once."""
-    divided: dict[str, tuple[Array, int | None, Array]] = {}
-    """Labels, number of classes and owners by data set and partition."""
-    shares: list[ClientShare] = []
-    for client in request.clients:
-        data = client.data
-        if data.partition is None:
-            labels, classes = load_labels(data, seed=request.seed, index=client.index)
-        else:
-            key = data.model_dump_json(exclude={"partition": {"index"}})
-            if key not in divided:
-                labels, classes = load_labels(data, seed=request.seed, index=client.index)
-                divided[key] = labels, classes, owners(labels, data.partition)
-            labels, classes, owner = divided[key]
-            labels = labels[owner == data.partition.index]
-        counts = None if classes is None else tuple(int(count) for count in np.bincount(labels, minlength=classes))
-        shares.append(ClientShare(index=client.index, name=client.name, examples=len(labels), labels=counts))
-    return Survey(clients=tuple(shares))
-
-
-def main() -> None:
-    """Run the program."""
-    request = SurveyRequest.model_validate_json(sys.stdin.buffer.read())
-    try:
-        found = survey(request)
-    except DataError as error:
-        sys.exit(str(error))
-    print(found.model_dump_json(by_alias=True))  # noqa: T201 - the program's output
-
-
-if __name__ == "__main__":
-    main()

@@ -1,0 +1,90 @@
+"""Predict for raw rows with a model of tables."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+
+from fedjob_client.data.reading.keys import name_key
+from fedjob_client.data.reading.options import FileFormat
+from fedjob_client.data.reading.reader import read_table, table_of
+from fedjob_client.data.reading.table import Table
+from fedjob_client.errors import DataError
+from fedjob_client.tables.preprocessing import inputs, substitutions, wanted_by
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import Array, Params
+from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.summary import Outcome
+
+
+def read_rows(given: Any, files: Mapping[str, bytes], parameters: Mapping[str, Any], preparation: Preparation) -> Table:
+    """Return the rows of one file, or of a list of objects; ``parameters`` are those of the job's data.
+
+    Raises:
+        DataError: They cannot be read.
+    """
+    # The other settings describe how a site saved its file, not this one.
+    shared = {name: parameters[name] for name in ("missingValues", "columns") if name in parameters}
+    settings, wanted = FileFormat.model_validate(shared), wanted_by(preparation)
+    unnamed = settings.model_copy(update={"columns": None})
+    if not files:
+        if not (isinstance(given, list) and given and all(isinstance(row, dict) for row in given)):
+            example = preparation.terms[0].feature.key
+            raise DataError(f'inputs: this model matches columns by name: send a file, or [{{"{example}": …}}]')
+        return table_of(given, unnamed, wanted)
+    if len(files) > 1:
+        raise DataError(f"expected one file, got {len(files)}")
+    ((name, content),) = files.items()
+    table = read_table(content, unnamed, wanted, name=name)
+    if table.has_header:
+        return table
+    names = _names(settings, preparation, len(table.keys))
+    return (
+        table
+        if names is None
+        else read_table(content, settings.model_copy(update={"columns": names}), wanted, name=name)
+    )
+
+
+def _names(settings: FileFormat, preparation: Preparation, width: int) -> tuple[Any, ...] | None:
+    """Return the names for a file without a header: those of the sites' files, with or without the outcome."""
+    names, outcome = settings.columns, {preparation.design.label, preparation.design.time}
+    if names is None and preparation.width is not None:
+        names = tuple(map(str, range(preparation.width)))
+    if names is None or len(names) == width:
+        return names
+    return tuple(name for name in names if name_key(name) not in outcome)
+
+
+def predict_rows(trainer: TableTrainer, params: Params, table: Table) -> dict[str, Any]:
+    """Return the fields of the answer for some rows."""
+    preparation = trainer.preparation
+    assert preparation is not None
+    x = inputs(table, np.arange(table.rows), preparation)
+    x = x.astype(np.float32) if preparation.design.outcome is Outcome.CLASSES else x
+    notes = [*table.notes, *substitutions(table, preparation)]
+    return _answer(np.asarray(trainer.predict(params, x)), preparation) | ({"notes": notes} if notes else {})
+
+
+def predict_held_out(trainer: TableTrainer, params: Params, count: int) -> dict[str, Any]:
+    """Return the fields of the answer for the first held-out rows, with their labels."""
+    preparation, dataset = trainer.preparation, trainer.dataset
+    assert preparation is not None
+    assert dataset is not None
+    x, y = dataset.test.x[:count], dataset.test.y[:count]
+    found = _answer(np.asarray(trainer.predict(params, x)), preparation)
+    return found if preparation.design.time else found | {"labels": _answer(y, preparation)["outputs"]}
+
+
+def _answer(outputs: Array, preparation: Preparation) -> dict[str, Any]:
+    if not np.isfinite(outputs).all():
+        raise DataError("the model's outputs for these inputs are not finite numbers")
+    if preparation.design.outcome is not Outcome.CLASSES:
+        return {"outputs": (preparation.mean + preparation.scale * outputs).tolist()}
+    classes: list[Any] = list(preparation.classes)
+    classes = [*map(int, classes)] if all(name.removeprefix("-").isdecimal() for name in classes) else classes
+    if outputs.shape[1:] == (len(classes),):
+        best = outputs.argmax(axis=1)
+        return {"outputs": [classes[at] for at in best], "classes": classes, "probabilities": outputs.tolist()}
+    is_class = outputs.ndim == 1 and outputs.dtype.kind in "iu"
+    return {"outputs": [classes[at] for at in outputs] if is_class else outputs.tolist(), "classes": classes}

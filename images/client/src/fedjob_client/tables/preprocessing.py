@@ -1,0 +1,96 @@
+"""Turn rows into examples, as a model's preparation says."""
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array, Split
+from fedjob_client.data.reading.options import Wanted
+from fedjob_client.data.reading.table import Column, Table
+from fedjob_client.errors import ArchitectureError, ColumnError
+from fedjob_client.models.cox import survival_labels
+from fedjob_client.tables.cells import as_category, column_of, gaps
+from fedjob_client.tables.site_table import Rows
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.preparation import OTHER, Feature, Preparation
+from fedjob_protocol.tables.summary import Kind, Outcome
+
+
+def needed(preparation: Preparation) -> list[Feature]:
+    """Return the columns that give inputs."""
+    return [feature for feature in preparation.features if feature.levels is None or len(feature.levels) > 1]
+
+
+def wanted_by(preparation: Preparation) -> Wanted:
+    """Return the settings that read the model's columns, and no others."""
+    keys = frozenset(feature.key for feature in needed(preparation))
+    numeric = frozenset(feature.key for feature in preparation.features if feature.levels is None)
+    names = frozenset(key for key in keys if not key.isdecimal())
+    return Wanted(expected=names, only=keys, numeric=numeric, categorical=keys - numeric)
+
+
+def inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
+    """Return the inputs of some rows in float64; raise `ColumnError` if a column is missing or of another kind."""
+    x, at = np.zeros((len(rows), len(preparation.terms))), 0
+    for feature in needed(preparation):
+        column = column_of(table, feature.key, "that the model needs")
+        if feature.levels is not None:
+            codes = _positions(as_category(column), feature)[rows]
+            coded = np.flatnonzero(codes)
+            x[coded, at + codes[coded] - 1] = 1
+            at += len(feature.levels) - 1
+        elif column.kind in (Kind.NUMBER, Kind.EMPTY):
+            x[:, at] = np.nan_to_num((column.values[rows] - feature.mean) / feature.scale, copy=False)
+            at += 1
+        else:
+            raise ColumnError(f"column {feature.key!r} has no numbers, unlike at the other sites; code it alike")
+    return x
+
+
+def _positions(column: Column, feature: Feature) -> Array:
+    """Return each row's position among the model's levels."""
+    position = {level: number for number, level in enumerate(feature.levels or ())}
+    usual = position.get(feature.usual or "", 0)
+    unknown = position.get(OTHER, usual)
+    return np.asarray(np.array([*(position.get(level, unknown) for level in column.levels), usual])[column.values])
+
+
+def substitutions(table: Table, preparation: Preparation) -> Iterator[str]:
+    """Say which cells `inputs` replaces."""
+    for feature in needed(preparation):
+        column = table.columns[feature.key]
+        filler = f"the mean, {feature.mean:.4g}" if feature.levels is None else repr(feature.usual)
+        if count := int(gaps(column).sum()):
+            yield f"column {column.name!r}: {count} of {table.rows} cells are missing, and count as {filler}"
+        if feature.levels and (new := [repr(key) for key in as_category(column).levels if key not in feature.levels]):
+            instead = "the category of rare values" if OTHER in feature.levels else filler
+            yield f"column {column.name!r}: the model does not know {shortened(new, 5)}, and uses {instead}"
+
+
+def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating]) -> Split:
+    """Return the examples of some rows; raise `ColumnError` if a label is not one of the model's."""
+    design, y = preparation.design, rows.outcome.values[rows.numbers]
+    if design.outcome is Outcome.VALUES:
+        y = (y - preparation.mean) / preparation.scale
+    else:
+        position = {name: number for number, name in enumerate(preparation.classes)}
+        y = np.array([position.get(level, -1) for level in rows.outcome.levels], dtype=np.int64)[y]
+        rows.refuse(rows.label, y < 0, f"is not among the model's labels ({shortened(preparation.classes, 8)})")
+    if design.time is not None:
+        y = survival_labels(rows.table.columns[design.time].values[rows.numbers], y == 1)
+    x = inputs(rows.table, rows.numbers, preparation).astype(dtype, copy=False)
+    return Split(x=x, y=y, names=tuple(term.name for term in preparation.terms))
+
+
+def continued(stored: Preparation | None, surveyed: Preparation | None) -> Preparation | None:
+    """Return the inputs of the model that a job starts from, with this job's settings."""
+    if stored is None or surveyed is None:
+        return stored
+    inputs, found = ({term.feature.key for term in each.terms} for each in (stored, surveyed))
+    if other := sorted((found - inputs) | (inputs - {feature.key for feature in surveyed.features})):
+        problem = f"only one of its model and the tables has the columns {shortened(other, 8)}"
+        raise ArchitectureError(f"model.initFrom: {problem}; use the same data.parameters.ignore")
+    if (stored.design.outcome, stored.classes) != (surveyed.design.outcome, surveyed.classes):
+        problem = f"its model has the classes {list(stored.classes)}, the tables {list(surveyed.classes)}"
+        raise ArchitectureError(f"model.initFrom: {problem}; use the same model and data.parameters.classes")
+    return stored.model_copy(update={"design": surveyed.design, "class_weights": surveyed.class_weights})

@@ -1,0 +1,224 @@
+"""A site's table with the job's settings: its label, and which of its rows are trained on or held out."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import numpy as np
+
+from fedjob_client.data.csv_table import SPLIT_SEED
+from fedjob_client.data.dataset import Array, path_of, random_generator
+from fedjob_client.data.partition import held_out_part, partition
+from fedjob_client.data.reading.keys import name_key, value_key
+from fedjob_client.data.reading.options import Cell, Wanted
+from fedjob_client.data.reading.reader import read_table
+from fedjob_client.data.reading.table import Column, Table
+from fedjob_client.data.registry import limited
+from fedjob_client.data.table import TableParameters
+from fedjob_client.errors import ColumnError, DataError, SettingsError
+from fedjob_client.parameters import read_parameters
+from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
+from fedjob_protocol.config import DataConfig
+from fedjob_protocol.tables.columns import in_order
+from fedjob_protocol.tables.summary import NO, YES, Design, Kind, Outcome
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rows:
+    """Some rows of a file."""
+
+    table: Table
+    label: Column
+    outcome: Column
+    """The label after ``positive`` was applied."""
+    numbers: Array
+    """Ascending, from 0."""
+
+    def complete(self, keys: Iterable[str]) -> "Rows":
+        """Return the rows without gaps in some columns."""
+        has_gap = np.zeros(self.table.rows, dtype=bool)
+        for key in keys:
+            has_gap |= gaps(column_of(self.table, key, "that the model needs"))
+        return replace(self, numbers=self.numbers[~has_gap[self.numbers]])
+
+    def refuse(self, column: Column, is_wrong: Array, problem: str) -> None:
+        """Raise `ColumnError` for the first of these rows that is wrong, given a flag for each."""
+        if is_wrong.any():
+            row = int(self.numbers[is_wrong.argmax()])
+            cell = column.spellings[column.values[row]] if column.kind is Kind.CATEGORY else f"{column.values[row]:g}"
+            where = f"{self.table.source}: line {self.table.line_of(row)}, column {column.name!r}"
+            raise ColumnError(f"{where}: {cell[:40]!r} {problem}", f"a value in column {column.key!r} {problem}")
+
+
+def table_settings(config: DataConfig) -> TableParameters:
+    """Return the parameters of a table; raise `DataError` if one is wrong."""
+    return read_parameters(TableParameters, config.parameters, where="data.parameters", error=DataError)
+
+
+class SiteTable:
+    """Reads a client's files.
+
+    Args:
+        config: The data set, and this client's part of it.
+        model: Name of the built-in model; ``None`` for a custom trainer.
+        kinds: Columns whose kind the model has fixed already.
+
+    Raises:
+        ClientError: A file cannot be read, or does not fit the settings.
+    """
+
+    def __init__(self, config: DataConfig, model: str | None, kinds: Wanted | None = None) -> None:
+        self.config, self.settings = config, table_settings(config)
+        _check_settings(self.settings, model)
+        table, self.design = _read(path_of(config), self.settings, model, kinds or Wanted())
+        self.features = [
+            item for key, item in table.columns.items() if key not in (self.design.label, self.design.time)
+        ]
+        train = test = self._labelled(table)
+        self.without_label = table.rows - len(train.numbers)
+        if self.settings.test_path is not None:
+            test = self._labelled(read_table(Path(self.settings.test_path), self.settings, _like(table)))
+            self.without_label += test.table.rows - len(test.numbers)
+        else:
+            is_held_out = np.zeros(table.rows, dtype=bool)
+            count = int(table.rows * self.settings.held_out + 1e-9)
+            is_held_out[random_generator(SPLIT_SEED).permutation(table.rows)[:count]] = True
+            train = replace(train, numbers=train.numbers[~is_held_out[train.numbers]])
+            test = replace(test, numbers=test.numbers[is_held_out[test.numbers]])
+        self.train, self.test = self._own_part(train, test)
+        if config.partition is not None and config.partition.index:
+            self.without_label = 0  # the first client counts them
+
+    @property
+    def holds_out(self) -> bool:
+        """False if metrics are those of the training rows."""
+        return self.settings.test_path is not None or self.settings.held_out > 0
+
+    def used(self, keys: Iterable[str]) -> tuple[Rows, Rows]:
+        """Return the training and held-out rows for a model of these columns."""
+        needed = list(keys) if self.design.drops_missing else []
+        train, test = self.train.complete(needed), self.test.complete(needed)
+        if not len(train.numbers):
+            worst = max(needed, key=lambda key: gaps(train.table.columns[key]).sum(), default=self.design.label)
+            problem = f"has no complete row to train on; most gaps are in column {worst!r}"
+            problem += "; list it in data.parameters.ignore, or use missing: Fill" if needed else ""
+            raise ColumnError(f"{train.table.source}: {problem}", f"its table {problem}")
+        return train, test
+
+    def _labelled(self, table: Table) -> Rows:
+        design = self.design
+        label = column_of(table, design.label, "for the label")
+        label = label if design.outcome is Outcome.VALUES else as_category(label)
+        outcome = label if design.positive is None else as_yes_or_no(label, design.positive)
+        rows = Rows(table=table, label=label, outcome=outcome, numbers=np.flatnonzero(~gaps(label)))
+        allowed, problem = design.classes, "is not in data.parameters.classes; correct it, or add it there"
+        if design.time is not None:
+            time = column_of(table, design.time, "for the time")
+            rows = rows.complete([design.time])
+            rows.refuse(time, time.values[rows.numbers] < 0, "is a negative time; correct it")
+            if design.positive is None:
+                allowed, problem = (NO, YES), "is neither yes nor no; list the events in data.parameters.positive"
+        if allowed is not None:
+            rows.refuse(label, ~np.isin(label.levels, allowed)[label.values[rows.numbers]], problem)
+        return rows
+
+    def _own_part(self, train: Rows, test: Rows) -> tuple[Rows, Rows]:
+        config = self.config
+        first = train.numbers[limited(len(train.numbers), config.max_train_samples)]
+        second = test.numbers[limited(len(test.numbers), config.max_test_samples)]
+        if config.partition is not None:
+            levels = in_order({*train.outcome.levels, *test.outcome.levels})
+            labels, held_out = (coded(rows.outcome, levels, at) for rows, at in ((train, first), (test, second)))
+            first = first[partition(labels, config.partition)]
+            second = second[held_out_part(labels, held_out, config.partition)] if len(second) else second
+        return replace(train, numbers=first), replace(test, numbers=second)
+
+
+def coded(column: Column, levels: tuple[str, ...], rows: Array) -> Array:
+    """Return the labels of some rows: values, or positions among the levels."""
+    values = column.values[rows]
+    return np.array([*map(levels.index, column.levels)], dtype=np.int64)[values] if column.levels else values
+
+
+def _check_settings(settings: TableParameters, model: str | None) -> None:
+    is_survival = model == "cox" or settings.time is not None or settings.event is not None
+    if is_survival and (model != "cox" or None in (settings.time, settings.event) or settings.label is not None):
+        raise SettingsError("data.parameters: the model cox, and only that, needs time and event instead of label")
+    if model == "linear" and (settings.positive or settings.classes):
+        raise SettingsError("data.parameters: positive and classes are for classes, not for linear; use logistic")
+    if settings.class_weights and model in (None, "linear", "cox"):
+        raise SettingsError("data.parameters.classWeights: is only for the built-in classifiers; remove it")
+    if model == "cnn":
+        raise SettingsError("model cnn: needs images, not a table; use mlp, or the data set csv with image")
+
+
+def _keys(names: Iterable[Cell | None]) -> frozenset[str]:
+    return frozenset(name_key(name) for name in names if name is not None)
+
+
+def _read(path: Path, settings: TableParameters, model: str | None, kinds: Wanted) -> tuple[Table, Design]:
+    named = settings.label if settings.event is None else settings.event
+    has_classes = model not in (None, "linear") or bool(settings.positive or settings.classes)
+
+    def read(label: Cell | None) -> Table:
+        wanted = Wanted(
+            expected=_keys(name for name in (named, settings.time) if isinstance(name, str) and not name.isdecimal()),
+            ignored=_keys(settings.ignore),
+            categorical=kinds.categorical | _keys([*settings.categorical, label if has_classes else None]),
+            numeric=kinds.numeric | _keys([*settings.numeric, settings.time, label if model == "linear" else None]),
+        )
+        return read_table(path, settings, wanted)
+
+    table = read(named)
+    if named is None or (isinstance(named, int) and name_key(named) not in table.keys and 0 <= named < len(table.keys)):
+        key = table.keys[-1 if named is None else named]
+        table = read(key)
+        table = replace(table, notes=(*table.notes, f"the label is column {key!r} (data.parameters.label)"))
+    else:
+        key = name_key(named)
+    label = column_of(table, key, "for the label" if settings.event is None else "for the event")
+    for listed in sorted(_keys([*settings.categorical, *settings.numeric]) - _keys(settings.ignore)):
+        column_of(table, listed, "that categorical or numeric lists")
+    if model is None and not has_classes:
+        has_classes = label.kind is Kind.CATEGORY or (
+            key not in _keys(settings.numeric) and not (label.values % 1 > 0).any()
+        )
+    idle = (f"there is no column {name!r} to ignore" for name in sorted(_keys(settings.ignore) - set(table.keys)))
+    return replace(table, notes=(*table.notes, *idle)), _design(settings, label, has_classes=has_classes)
+
+
+def _design(settings: TableParameters, label: Column, *, has_classes: bool) -> Design:
+    spelt = {value_key(spelling): level for spelling, level in zip(label.spellings, label.levels, strict=True)}
+    if set(label.levels) <= {NO, YES}:  # the reader takes these letters for yes and no if a column has no others
+        spelt |= {"y": YES, "t": YES, "n": NO, "f": NO}
+
+    def key_of(cell: Cell) -> str:
+        return spelt.get(value_key(cell), value_key(cell))
+
+    given = range(settings.classes) if isinstance(settings.classes, int) else settings.classes
+    classes = None if given is None else tuple(map(key_of, given))
+    if classes is not None and len(set(classes)) < len(classes):
+        raise SettingsError("data.parameters.classes: two entries mean the same label; remove one")
+    weights = settings.class_weights if isinstance(settings.class_weights, dict) else {}
+    return Design(
+        outcome=Outcome.SURVIVAL if settings.time is not None else Outcome.CLASSES if has_classes else Outcome.VALUES,
+        label=label.key,
+        time=None if settings.time is None else name_key(settings.time),
+        positive=None if settings.positive is None else in_order({*map(key_of, settings.positive)}),
+        classes=classes,
+        drops_missing=settings.missing == "Drop",
+        is_balanced=settings.class_weights == "Balanced",
+        class_weights=dict(sorted((key_of(name), weight) for name, weight in weights.items())),
+    )
+
+
+def _like(table: Table) -> Wanted:
+    """Return the settings that read a second file with the kinds of the first."""
+    numeric, categorical, empty = (
+        frozenset(key for key, column in table.columns.items() if column.kind is kind)
+        for kind in (Kind.NUMBER, Kind.CATEGORY, Kind.EMPTY)
+    )
+    only = numeric | categorical | empty
+    return Wanted(
+        expected=only if table.has_header else frozenset(), only=only, numeric=numeric, categorical=categorical
+    )

@@ -1,0 +1,170 @@
+"""Summarise a site's training rows for the survey, within its limits of disclosure."""
+
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading.table import Column
+from fedjob_client.errors import ColumnError, RefusedError
+from fedjob_client.tables.site_table import Rows, SiteTable
+from fedjob_protocol.sums import power_sums
+from fedjob_protocol.tables.summary import (
+    MAX_COLUMNS,
+    MAX_KEY,
+    MAX_LEVELS,
+    MAX_NOTES,
+    NO,
+    UNUSABLE,
+    YES,
+    ColumnSummary,
+    Kind,
+    Leak,
+    Level,
+    Outcome,
+    Question,
+    SiteSummary,
+)
+
+LEAK_ROWS: Final = 20
+"""With fewer rows, a column may agree with the label by chance."""
+FIRST_ROWS: Final = 500
+"""These rule most findings out, so that few columns are scanned for them."""
+MAX_SUMMARY_BYTES: Final = 700_000
+"""The relay carries 1 MiB, in which the summary is quoted."""
+
+
+def check_rows(rows: int, limits: Disclosure) -> None:
+    """Raise `RefusedError` if the site has too few rows to take part."""
+    if rows < limits.min_rows:
+        raise RefusedError(f"statistics.minRows: this site has fewer than {limits.min_rows} rows to train on")
+
+
+def usable(site: SiteTable) -> list[Column]:
+    """Return the columns that could be inputs."""
+    return [column for column in site.features if column.kind in (Kind.NUMBER, Kind.CATEGORY)]
+
+
+def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSummary:
+    """Return all that the site tells.
+
+    Raises:
+        RefusedError: It has too few rows.
+        DataError: It has none, or too many columns, or numbers that are too large.
+    """
+    train, test = site.used(column.key for column in usable(site) if column.key not in question.left_out)
+    check_rows(len(train.numbers), limits)
+    design, cell = site.design, limits.min_cell
+    outcome = None if design.outcome is Outcome.SURVIVAL else train.outcome.values[train.numbers]
+
+    def told(column: Column, label: Array | None = None) -> ColumnSummary:
+        own = replace(column, values=column.values[train.numbers])
+        return _column(own, label, question.known.get(column.key, ()), cell)
+
+    summary = SiteSummary(
+        design=design,
+        rows=len(train.numbers),
+        held_out=len(test.numbers),
+        without_label=site.without_label,
+        incomplete=len(site.train.numbers) + len(site.test.numbers) - len(train.numbers) - len(test.numbers),
+        min_cell=cell,
+        is_partition=site.config.partition is not None,
+        width=None if train.table.has_header or site.settings.columns else len(train.table.keys),
+        label=_with_held_out(label := told(train.label), test, question),
+        outcome=label if design.positive is None else told(train.outcome),
+        time=None if design.time is None else told(train.table.columns[design.time]),
+        columns=tuple(told(column, outcome) for column in site.features[:MAX_COLUMNS]),
+        notes=tuple(dict.fromkeys([*train.table.notes, *test.table.notes]))[:MAX_NOTES],
+    )
+    if len(site.features) > MAX_COLUMNS or len(summary.model_dump_json()) > MAX_SUMMARY_BYTES:
+        found = f"a survey takes {MAX_COLUMNS} columns, and {MAX_SUMMARY_BYTES} bytes of names and values"
+        raise ColumnError(f"{found}; the table has {len(site.features)} columns; list some in data.parameters.ignore")
+    return summary
+
+
+def _with_held_out(label: ColumnSummary, test: Rows, question: Question) -> ColumnSummary:
+    """Count a label that only held-out rows have as a rare one."""
+    if label.kind is not Kind.CATEGORY:
+        return label
+    rare = {test.label.levels[code] for code in np.unique(test.label.values[test.numbers])}
+    rare -= {level.key for level in label.levels}
+    has_unknown = label.has_unknown or not rare.issubset(question.known.get(label.key, ()))
+    return label.model_copy(update={"has_rare": label.has_rare or bool(rare), "has_unknown": has_unknown})
+
+
+def _column(column: Column, label: Array | None, known: tuple[str, ...], cell: int) -> ColumnSummary:
+    found = ColumnSummary(key=column.key, name=column.name[:MAX_KEY], kind=column.kind)
+    if column.kind in UNUSABLE:
+        return found
+    values, is_category = column.values, column.kind is Kind.CATEGORY
+    is_gap = values < 0 if is_category else np.isnan(values)
+    if missing := int(np.count_nonzero(is_gap)):
+        values, label = values[~is_gap], None if label is None else label[~is_gap]
+    fields: dict[str, object] = {"missing": missing, "leak": None if label is None else _leak(values, label, cell)}
+    if is_category:
+        fields |= _levels(column, values, known, cell)
+    else:
+        fields |= _moments(column.key, values, cell)
+        if all(((part == 0) | (part == 1)).all() for part in (values[:FIRST_ROWS], values)):
+            fields |= _levels(replace(column, levels=(NO, YES), spellings=(NO, YES)), values.astype(int), known, cell)
+    return found.model_copy(update=fields)
+
+
+def _levels(column: Column, codes: Array, known: tuple[str, ...], cell: int) -> dict[str, object]:
+    counts = list(zip(column.levels, column.spellings, np.bincount(codes).tolist(), strict=False))
+    common = tuple(Level(key=key, name=name[:MAX_KEY], rows=rows) for key, name, rows in counts if rows >= cell)
+    if len(common) > MAX_LEVELS:
+        raise ColumnError(
+            f"column {column.key!r} has more than {MAX_LEVELS} values; list it in data.parameters.numeric"
+        )
+    rare = {key for key, _, rows in counts if 0 < rows < cell}
+    return {"levels": common, "has_rare": bool(rare), "has_unknown": not rare.issubset(known)}
+
+
+def _moments(key: str, values: Array, cell: int) -> dict[str, object]:
+    """Return count and sums, unless they would tell the few values that differ from all the others."""
+    if len(values) < cell:
+        return {"is_masked": len(values) > 0}
+    first, counts = np.unique(values[: 2 * cell], return_counts=True)
+    usual = float(first[counts.argmax()])
+    others = int(np.count_nonzero(values != usual)) if counts.max() >= cell else cell
+    if counts.max() < cell and len(first) <= 2:
+        return {"is_masked": True}
+    try:
+        with np.errstate(over="raise"):
+            mean = usual if others < cell else float(values.mean())
+            deviations = values - mean
+            squared = 0.0 if others < cell else float(np.square(deviations, out=deviations).sum())
+        total, squares = power_sums(len(values), mean, squared)
+    except (FloatingPointError, OverflowError, ValueError):
+        raise ColumnError(f"column {key!r} has numbers that are too large to add up; use a larger unit") from None
+    if others >= cell and squared < 1e-30 * len(values):
+        raise ColumnError(f"column {key!r} has numbers that differ by less than 1e-15; use a smaller unit")
+    return {"counted": len(values), "total": total, "squares": squares, "is_masked": 0 < others < cell}
+
+
+def _leak(values: Array, label: Array, cell: int) -> Leak | None:
+    if len(values) < max(LEAK_ROWS, 2 * cell):
+        return None
+    first = _relation(values[:FIRST_ROWS], label[:FIRST_ROWS], cell)
+    return first if first is Leak.NONE else _relation(values, label, cell)
+
+
+def _relation(values: Array, label: Array, cell: int) -> Leak | None:
+    """Return how far the values tell the label; ``None`` if one of them hardly varies."""
+    (kinds, codes), (classes, own) = np.unique(values, return_inverse=True), np.unique(label, return_inverse=True)
+    if len(kinds) < 2 or len(label) - np.bincount(own).max() < max(cell, LEAK_ROWS // 4):
+        return None
+    is_function = len(np.unique(codes * len(classes) + own)) == len(kinds)
+    if is_function and 4 * len(kinds) <= len(values):
+        return Leak.REPEATS if len(kinds) == len(classes) else Leak.SEPARATES
+    if values.dtype.kind != "f":
+        return Leak.NONE
+    if label.dtype.kind == "f":
+        with np.errstate(all="ignore"):
+            unexplained = 1 - abs(np.corrcoef(values, label)[0, 1])
+        return Leak.REPEATS if unexplained < 1e-12 else Leak.SEPARATES if unexplained < 1e-4 else Leak.NONE
+    changes = np.count_nonzero(np.diff(own[np.argsort(values)]))
+    return Leak.SEPARATES if is_function and changes < len(classes) else Leak.NONE

@@ -1,0 +1,182 @@
+"""Stands in for the trainer of a table, which can only be created once a model says how rows become examples."""
+
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from functools import cache, cached_property
+from typing import Any
+
+import numpy as np
+
+from fedjob_client.data.dataset import Dataset
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading.reader import load_libraries
+from fedjob_client.errors import ArchitectureError, ColumnError, DataError
+from fedjob_client.gpu import cuda_available
+from fedjob_client.tables.cells import gaps
+from fedjob_client.tables.derivatives import check_disclosure, derivatives
+from fedjob_client.tables.preprocessing import examples, needed, substitutions, wanted_by
+from fedjob_client.tables.site_table import SiteTable
+from fedjob_client.tables.statistics import check_rows, summarise, usable
+from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
+from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_protocol.strategies.newton import as_vector
+from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.summary import UNUSABLE, Kind, Outcome, Question, SiteSummary
+
+_log = logging.getLogger(__name__)
+
+
+class TableTrainer:
+    """Answers the survey; after `prepare`, passes every call on to the job's trainer.
+
+    Args:
+        config: The job.
+        context: For the trainer.
+        make: Creates the trainer.
+        limits: On the statistics that leave this client.
+
+    Raises:
+        ClientError: The table cannot be read, or the limits do not allow the job.
+    """
+
+    def __init__(
+        self, config: ClientConfig, context: ClientContext, make: Callable[[ClientContext], Trainer], limits: Disclosure
+    ) -> None:
+        self._config, self._context, self._make, self.limits = config, context, make, limits
+        self.model_name = None if config.trainer else config.model.name
+        self.is_newton = config.newton
+        self.preparation: Preparation | None = None
+        self.dataset: Dataset | None = None
+        self._trainer: Trainer | None = None
+        self._answered: tuple[Question, SiteSummary] | None = None
+        self.num_examples: int | None = None
+        load_libraries()
+        if config.role is Role.EVALUATOR:
+            self.site  # noqa: B018 - reports errors at the start
+        if config.role is Role.TRAINER:
+            self.num_examples = self.summary(Question()).rows
+            if self.is_newton and context.is_member:  # the job waits for a site that refuses now, but not in a round
+                self._check_own_columns()
+
+    def __getattr__(self, name: str) -> Any:
+        """Return an optional attribute of the trainer."""
+        return getattr(self._trainer, name)
+
+    @cached_property
+    def site(self) -> SiteTable:
+        """The client's table; most model servers have none."""
+        return SiteTable(self._config.data, self.model_name)
+
+    @property
+    def backend(self) -> str:
+        """The device that trains, or before the survey the one that is expected to."""
+        if self._trainer is not None:
+            return getattr(self._trainer, "backend", "cpu")
+        return "gpu" if not self.is_newton and self._config.device is not Device.CPU and cuda_available() else "cpu"
+
+    def summary(self, question: Question) -> SiteSummary:
+        """Answer the survey."""
+        if self._answered is None or self._answered[0] != question:
+            self._answered = question, summarise(self.site, question, self.limits)
+        return self._answered[1]
+
+    def prepare(self, preparation: Preparation) -> None:
+        """Create the trainer for a model's preparation, unless it exists.
+
+        Raises:
+            ClientError: The table does not fit it, or the limits do not allow it.
+        """
+        if preparation == self.preparation:
+            return
+        has_classes = preparation.design.outcome is Outcome.CLASSES
+        dtype = np.float32 if has_classes and not self.is_newton else np.float64
+        rows = cache(lambda: self._fitting(preparation).used(feature.key for feature in preparation.features))
+        dataset = Dataset(
+            train=lambda: examples(rows()[0], preparation, dtype),
+            test=lambda: examples(rows()[self.site.holds_out], preparation, dtype),
+            count_classes=lambda: len(preparation.classes) if has_classes else None,
+        )
+        if self._config.role is Role.TRAINER:
+            check_rows(len(dataset.train), self.limits)
+            if self.is_newton:
+                parameters = len(preparation.terms) + (preparation.design.time is None)
+                check_disclosure(len(dataset.train), parameters, _groups(dataset, preparation), self.limits)
+            for line in substitutions(self.site.train.table, preparation):
+                _log.info("%s", line)
+        device = Device.CPU if self.is_newton else self._context.device
+        self._trainer = self._make(replace(self._context, dataset=dataset, preparation=preparation, device=device))
+        self.preparation, self.dataset = preparation, dataset
+
+    def _fitting(self, preparation: Preparation) -> SiteTable:
+        """Return the table, after the checks that a site which missed the survey still needs."""
+        columns = self.site.train.table.columns
+        if any(item.key in columns and columns[item.key].kind in UNUSABLE for item in needed(preparation)):
+            self.site = SiteTable(self._config.data, self.model_name, wanted_by(preparation))
+        for name in ("outcome", "label", "time", "positive"):
+            own, theirs = getattr(self.site.design, name), getattr(preparation.design, name)
+            if own != theirs:
+                raise ColumnError(f"data.parameters: {name} is {own} here, but {theirs} in the model; use the same")
+        return self.site
+
+    def _check_own_columns(self) -> None:
+        columns = usable(self.site)
+        train, _ = self.site.used(column.key for column in columns)
+        cells = {item.key: item.values[train.numbers[~gaps(item)[train.numbers]]] for item in [*columns, train.outcome]}
+        told = {item.key: len(item.levels) + item.has_rare - 1 for item in self.summary(Question()).columns}
+        inputs = sum(1 if item.kind is Kind.NUMBER else max(told[item.key], 0) for item in columns)
+        check_disclosure(len(train.numbers), inputs + (self.site.design.time is None), cells.items(), self.limits)
+
+    @property
+    def prepared(self) -> Trainer:
+        """The job's trainer."""
+        if self._trainer is None:
+            raise DataError("data table: there was no survey yet")
+        return self._trainer
+
+    def init(self, seed: int) -> Params:
+        """Create the initial model; for Newton in float64."""
+        params = self.prepared.init(seed)
+        return {name: array.astype(np.float64) for name, array in params.items()} if self.is_newton else params
+
+    def train(self, params: Params, config: TrainConfig) -> Update:
+        """Train on the prepared rows."""
+        return self.prepared.train(params, config)
+
+    def derivatives(self, params: Mapping[str, Array]) -> Params:
+        """Return the sums for a step of Newton's method."""
+        assert self.dataset is not None
+        assert self.preparation is not None
+        return derivatives(self.dataset.train, as_vector(params), self.preparation)
+
+    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
+        """Evaluate on the prepared rows; a site with too few of them tells nothing."""
+        assert self.dataset is not None
+        if self._config.role is Role.TRAINER and len(self.dataset.test) < self.limits.min_cell:
+            raise ColumnError(f"fewer than {self.limits.min_cell} rows are held out, so their metrics stay here")
+        return self.prepared.evaluate(params, config)
+
+    def predict(self, params: Params, inputs: Array) -> Array:
+        """Predict for prepared rows."""
+        return self.prepared.predict(params, inputs)
+
+
+def _groups(dataset: Dataset, preparation: Preparation) -> Iterator[tuple[str, Array]]:
+    """Yield each column as the sums see it: a category as codes, a number as it is."""
+    x, y, at = dataset.train.x, dataset.train.y, 0
+    for feature in needed(preparation):
+        width = 1 if feature.levels is None else len(feature.levels) - 1
+        part = x[:, at : at + width] @ np.arange(1, width + 1)
+        yield feature.key, part if feature.levels is None else part.astype(int)
+        at += width
+    yield preparation.design.label, y if preparation.design.time is None else y > 0
+
+
+def prepare(trainer: Trainer, preparation: Preparation | None) -> None:
+    """Make a trainer ready for a model; raise `ArchitectureError` if only one of the two is for tables."""
+    if isinstance(trainer, TableTrainer) and preparation is not None:
+        trainer.prepare(preparation)
+    elif isinstance(trainer, TableTrainer):
+        raise ArchitectureError("the model was not trained on the data set table, so its columns are not known")
+    elif preparation is not None:
+        raise ArchitectureError("the model was trained on the data set table, but this client has another one")

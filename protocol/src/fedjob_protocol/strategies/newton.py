@@ -1,0 +1,129 @@
+"""Exact regression by Newton's method, from the sums of all sites' scores and information matrices.
+
+The likelihood of the pooled rows is the product of the sites' likelihoods, so each step is the one that a program with
+all rows would take (McCullagh and Nelder, "Generalized Linear Models", 1989, section 2.5). Coefficients are those of
+the standardised inputs, with the intercept last.
+"""
+
+from collections.abc import Mapping
+from typing import Annotated, Final, NamedTuple
+
+import numpy as np
+from pydantic import Field
+
+from fedjob_protocol.declaration import built_in
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.strategies.strategy import Floats
+from fedjob_protocol.tables.fit import Estimate, Fit, FitState
+from fedjob_protocol.tables.preparation import INTERCEPT, Preparation
+from fedjob_protocol.tables.summary import Outcome
+from fedjob_protocol.tensors import DType, TensorSchema, TensorSpec
+from fedjob_protocol.wire import Message, Number
+
+SINGULAR: Final = 1e-11
+"""Smallest eigenvalue of the information, scaled to a diagonal of ones, that counts as more than 0."""
+CONVERGED: Final = 1e-16
+"""Squared length of a step in standard errors below which the estimates are final."""
+FLAT: Final = 1e-6
+"""Below this squared length, steps of `LONG_STEP` that do not shrink mean that the maximum is at infinity."""
+LONG_STEP: Final = 0.1
+
+
+class NewtonParameters(Message):
+    """``strategy.parameters`` of Newton."""
+
+    ridge: Annotated[Number, Field(ge=0, le=1e12)] = 0.0
+    """Penalty: this times half the sum of the squared coefficients of the standardised inputs (Newton)."""
+
+
+class Accepted(Message):
+    """The last coefficients that lowered the loss. A checkpoint keeps them, to halve a step that went too far."""
+
+    coefficients: tuple[float, ...]
+    loss: float
+    step: float
+
+
+class Step(NamedTuple):
+    """Result of a round."""
+
+    coefficients: Floats
+    accepted: Accepted | None
+    fit: Fit
+
+
+def sums_schema(parameters: int, preparation: Preparation) -> TensorSchema:
+    """Return the tensors that a site sends. ``variance``, that of the score, is only needed with class weights."""
+    shapes = {"rows": (), "loss": (), "score": (parameters,), "information": (parameters, parameters)}
+    shapes |= {"variance": (parameters, parameters)} if preparation.class_weights else {}
+    return TensorSchema.of(TensorSpec(name=name, dtype=DType.F64, shape=shape) for name, shape in shapes.items())
+
+
+def as_vector(params: Mapping[str, np.ndarray]) -> Floats:
+    """Return the coefficients of a regression's tensors."""
+    return np.concatenate([params[name] for name in ("w", "b") if name in params], dtype=np.float64)
+
+
+@built_in("Newton", NewtonParameters)
+class Newton(NewtonParameters):
+    """Fit `linear`, `logistic` or `cox` to tables as if their rows were pooled, and stop at convergence."""
+
+    def step(self, at: Floats, sums: Mapping[str, Floats], before: Accepted | None, preparation: Preparation) -> Step:
+        """Return the next coefficients, given the sums of all sites at the current ones."""
+        names = [*(term.name for term in preparation.terms), INTERCEPT]
+        penalty = self.ridge * (np.arange(len(at)) < len(names) - 1)
+        loss = float(sums["loss"] + penalty @ at**2 / 2)
+        if before is not None and loss > before.loss + 1e-10 * (1 + abs(before.loss)):
+            half = (at - before.coefficients) / 2
+            return Step(at - half, before, Fit(state=FitState.MOVING, message=_largest(half, names)))
+        score, information = sums["score"] - penalty * at, sums["information"] + np.diag(penalty)
+        if (flat := _flat_directions(information)).any():
+            state = FitState.COLLINEAR if before is None else FitState.SEPARATED
+            return Step(at, before, Fit(state=state, message=_largest(flat, names, 1e-3)))
+        step = np.linalg.solve(information, score)
+        gain, length = float(score @ step), float(np.abs(step).max())
+        fit = Fit(state=FitState.MOVING, message=_largest(step, names))
+        if gain < CONVERGED and length < LONG_STEP:
+            fit = _converged(at + step, information, sums, preparation)
+        elif gain < FLAT and not self.ridge and before is not None and length > max(LONG_STEP, before.step / 2):
+            fit = Fit(state=FitState.SEPARATED, message=fit.message)
+        return Step(at + step, Accepted(coefficients=tuple(at), loss=loss, step=length), fit)
+
+
+def _flat_directions(information: Floats) -> Floats:
+    """Return the share of each coefficient in the directions about which the rows say nothing."""
+    diagonal = np.diagonal(information)
+    is_known = diagonal > 1e-14 * max(diagonal.max(), 1.0)
+    scale = is_known / np.sqrt(np.where(is_known, diagonal, 1.0))
+    values, vectors = np.linalg.eigh(information * np.outer(scale, scale))
+    return np.asarray(np.linalg.norm(vectors[:, values < SINGULAR], axis=1))
+
+
+def _largest(sizes: Floats, names: list[str], share: float = 0.1) -> str:
+    """Name the inputs with the largest values first, and the intercept only if it is alone."""
+    sizes = np.abs(sizes)
+    large = [names[at] for at in np.argsort(-sizes.round(6), kind="stable") if sizes[at] >= share * sizes.max()]
+    return shortened([name[:60] for name in large if name != INTERCEPT] or large, 12)
+
+
+def _converged(coefficients: Floats, information: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
+    covariance, freedom, terms = np.linalg.inv(information), None, preparation.terms
+    if "variance" in sums:  # weights are not counts of rows: White, Econometrica 50, 1982, theorem 3.2
+        covariance = covariance @ sums["variance"] @ covariance
+    if preparation.design.outcome is Outcome.VALUES:
+        fitted = float(np.trace(covariance @ sums["information"]))  # with a penalty, less than the parameters
+        freedom = round(float(sums["rows"]) - fitted)
+        if freedom < 1:
+            return Fit(state=FitState.COLLINEAR, message="all of them, as there are no more rows than parameters")
+        covariance *= 2 * sums["loss"] / freedom
+    has_intercept = len(coefficients) > len(terms)
+    to_units = np.diag([*(1 / term.feature.scale for term in terms), *[1.0] * has_intercept])
+    to_units[len(terms) :, : len(terms)] = [-term.feature.mean / term.feature.scale for term in terms]
+    errors = preparation.scale * np.sqrt(np.maximum(np.diagonal(to_units @ covariance @ to_units.T), 0))
+    values = preparation.in_units(coefficients[: len(terms)].tolist(), coefficients[-1] if has_intercept else None)
+    places = [*((term.feature.key, term.level) for term in terms), *[(None, None)] * has_intercept]
+    estimates = tuple(
+        Estimate(column=column, level=level, estimate=value, standard_error=error)
+        for (column, level), value, error in zip(places, values, errors, strict=True)
+    )
+    return Fit(state=FitState.CONVERGED, estimates=estimates, degrees_of_freedom=freedom)

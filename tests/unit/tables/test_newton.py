@@ -1,0 +1,78 @@
+"""Newton's method over sites equals the regression on their pooled rows, or names what prevents it."""
+
+import numpy as np
+import pytest
+from sklearn.linear_model import LogisticRegression
+
+from fedjob_client.tables.rehearsal import fit_here, survey_here
+from fedjob_protocol.strategies.newton import Newton
+from tests.support.cohorts import OUTCOMES, cohorts, trainers
+from tests.support.pooled_fit import assert_equals_statsmodels
+
+
+def fitted(folder, sites, model="logistic", ridge=0.0, **parameters):
+    loaded = trainers(folder, sites, model, **parameters)
+    survey, preparation = survey_here(loaded)
+    assert survey.errors == ()
+    return fit_here(loaded, preparation, Newton(ridge=ridge))
+
+
+@pytest.mark.parametrize("missing", ["Fill", "Drop"])
+@pytest.mark.parametrize("model", OUTCOMES)
+def test_estimates_and_errors_equal_those_of_statsmodels(tmp_path, model, missing):
+    sites = cohorts(model)
+    sites["north"]["weight"][::7] = np.nan
+    sites["south"]["ward"] = np.array(["west"] * 2 + ["east", "main"] * 79)  # too rare to be told there
+    assert_equals_statsmodels(fitted(tmp_path, sites, model, missing=missing), sites, model, drops=missing == "Drop")
+
+
+@pytest.mark.filterwarnings("ignore:cov_type not fully supported")
+def test_class_weights_give_robust_errors(tmp_path):
+    fit = fitted(tmp_path, cohorts(), classWeights={"yes": 3})
+    assert_equals_statsmodels(fit, cohorts(), "logistic", weights=(1.0, 3.0))
+
+
+def test_the_penalty_is_that_of_scikit_learn(tmp_path):
+    loaded = trainers(tmp_path, cohorts())
+    _, preparation = survey_here(loaded)
+    x, y = (np.concatenate([getattr(each.dataset.train, name) for each in loaded.values()]) for name in "xy")
+    pooled = LogisticRegression(C=1 / 20, solver="newton-cholesky", tol=1e-12).fit(x, y)
+    found = [item.estimate for item in fit_here(loaded, preparation, Newton(ridge=20)).estimates]
+    assert found == pytest.approx(preparation.in_units(pooled.coef_[0], pooled.intercept_[0]), rel=1e-6)
+
+
+@pytest.mark.parametrize("model", OUTCOMES)
+def test_collinear_columns_are_named_and_a_penalty_helps(tmp_path, model):
+    sites = {name: site | {"born": site["year"] - site["age"]} for name, site in cohorts(model).items()}
+    fit = fitted(tmp_path, sites, model)
+    assert (fit.state, set(fit.message.split(", "))) == ("Collinear", {"born", "year", "age"})
+    assert fitted(tmp_path, sites, model, ridge=1).state == "Converged"
+
+
+def test_a_column_that_only_tells_the_stratum_is_named(tmp_path):
+    sites = {name: site | {"beds": site["age"] * 0 + len(site["age"])} for name, site in cohorts("cox").items()}
+    fit = fitted(tmp_path, sites, "cox")
+    assert (fit.state, fit.message) == ("Collinear", "beds")
+
+
+@pytest.mark.parametrize(
+    ("model", "marker"),
+    [
+        ("logistic", lambda site: site["ill"] * (site["weight"] > 85)),
+        ("logistic", lambda site: site["ill"] * 9 + np.sin(np.arange(len(site["ill"])))),
+        ("cox", lambda site: (1 - site["died"]) * (site["weight"] > 85)),
+    ],
+)
+def test_separation_is_named_and_a_penalty_helps(tmp_path, model, marker):
+    sites = {name: site | {"marker": marker(site)} for name, site in cohorts(model).items()}
+    fit = fitted(tmp_path, sites, model)
+    assert (fit.state, fit.message.split(", ")[0]) == ("Separated", "marker")
+    assert fitted(tmp_path, sites, model, ridge=1).state == "Converged"
+
+
+def test_a_step_that_goes_too_far_is_halved(tmp_path):
+    sites = {"north": cohorts()["north"]}
+    loaded = trainers(tmp_path, sites)
+    _, preparation = survey_here(loaded)
+    loaded["north"].init = lambda _: {"w": np.full(len(preparation.terms) + 1, -2.0)}
+    assert_equals_statsmodels(fit_here(loaded, preparation, Newton()), sites, "logistic")
