@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.cohorts import cohort, study
+from tests.support.cohorts import cohort, study, write_table
 from tests.support.faults.local import Job, LiveJob
 from tests.support.faults.points import Fault
 
@@ -44,3 +44,14 @@ def test_a_study_ends_with_the_same_survey_estimates_and_digest(
 ):
     job, expected = baseline
     assert results(programs, tmp_path, job, Fault(program=program, point=point, when=when, nth=nth)) == expected
+
+
+def test_a_table_that_changes_during_the_fit_gives_no_estimates(programs, tmp_path):
+    job = Job(name="study", spec=study(tmp_path, {"north": cohort(0)})["spec"])
+    fault = Fault(program="fedjob", point="call", when="after", nth=14)
+    live = LiveJob(programs, tmp_path, job, (fault,), lambda _: write_table(tmp_path / "north.csv", cohort(0, 200)))
+    try:
+        assert live.finish() == 1, live.output
+    finally:
+        live.stop()
+    assert "the sites have 160 rows, but had 120 in the survey" in live.folder.status().message

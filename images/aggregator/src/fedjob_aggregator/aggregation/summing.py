@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_aggregator.aggregation.folding import VerifiedUpload, named, narrowed
+from fedjob_aggregator.aggregation.folding import UnusableModelError, VerifiedUpload, named, narrowed
 from fedjob_aggregator.storage.checkpoints import CheckpointStore
 from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement, checkpoint_name
 from fedjob_protocol.errors import ErrorCode, Refusal
@@ -59,7 +59,7 @@ class Summing:
 
         Raises:
             OSError: The checkpoint cannot be read.
-            UnusableModelError: A value is not finite.
+            UnusableModelError: A value is not finite, or the rows are not those of the survey.
         """
         params, metadata = decode((self._store.folder / checkpoint_name(base.round)).read_bytes())
         preparation = preparation_of(metadata)
@@ -67,6 +67,11 @@ class Summing:
         before = Accepted.model_validate_json(metadata[ACCEPTED_KEY]) if ACCEPTED_KEY in metadata else None
         rounded = np.frompyfunc(from_fixed, 1, 1)
         sums = {name: np.array(rounded(total), dtype=np.float64) for name, total in self._sums.items()}
+        first = self._store.log.record(0)
+        surveyed = sum(site.summary.rows for site in first.survey.sites) if first and first.survey else None
+        if surveyed not in (None, float(sums["rows"])):
+            found = f"the sites have {sums['rows']:.0f} rows, but had {surveyed} in the survey"
+            raise UnusableModelError(f"{found}: a table has changed; start a new job")
         with named(self._strategy):
             coefficients, accepted, self.fit = self._strategy.step(as_vector(params), sums, before, preparation)
         self.metadata = {ACCEPTED_KEY: accepted.model_dump_json()} if accepted else {}
