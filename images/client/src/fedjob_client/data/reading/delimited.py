@@ -164,7 +164,8 @@ def _wrong_width(line: int, cells: Sequence[str], layout: Layout, width: int, de
     column = repr(layout.names[place].strip()[:40]) if layout.names else place
     if len(cells) < width:
         return f"{found}: it ends before column {column}; write an empty cell for each gap, or delete the line"
-    return f"{found}: it goes on after column {column}; put cells that contain {delimiter!r} in quotes, or name all columns"
+    remedy = f"put cells that contain {delimiter!r} in quotes, or name all columns"
+    return f"{found}: it goes on after column {column}; {remedy}"
 
 
 def _parse(content: memoryview, delimiter: str, width: int, *, has_quotes: bool) -> list[Arrow]:

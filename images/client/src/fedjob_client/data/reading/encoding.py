@@ -28,7 +28,7 @@ def as_utf8(content: bytes, encoding: str | None, notes: list[str]) -> bytes:
             notes.append(f"the encoding is taken to be {encoding} (data.parameters.encoding)")
     if encoding != "UTF-8" or not content.isascii():
         try:
-            content = content.decode(encoding).lstrip("\ufeff").encode()
+            content = content.decode(encoding).replace("\ufeff", "").encode()
         except UnicodeDecodeError as error:
             line = content.count(b"\n", 0, error.start) + 1
             raise DataError(

@@ -6,7 +6,7 @@ import pyarrow as pa
 
 from fedjob_client.data.reading.delimited import read_delimited
 from fedjob_client.data.reading.grid import Grid, tidied
-from fedjob_client.data.reading.limits import MAX_FILE_BYTES, check_limit
+from fedjob_client.data.reading.limits import MAX_FILE_BYTES, check_limit, upload_limit
 from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.data.reading.parquet import read_parquet
 from fedjob_client.data.reading.workbook import read_workbook
@@ -19,10 +19,11 @@ def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes:
     """Return the cells of a file, and add the guesses to ``notes``; raise `DataError` without the file's name."""
     try:
         content = _content(source) if isinstance(source, Path) else source
+        most = MAX_FILE_BYTES if isinstance(source, Path) else min(MAX_FILE_BYTES, upload_limit(len(content)))
         if content.startswith(b"PK\x03\x04"):
-            grid = read_workbook(content, settings, wanted.expected, notes)
+            grid = read_workbook(content, most, settings, wanted.expected, notes)
         elif content.startswith(b"PAR1\x15"):
-            grid = read_parquet(content, wanted)
+            grid = read_parquet(content, most, wanted)
         else:
             grid = read_delimited(content, settings, wanted.expected, notes)
         return tidied(grid, settings, notes)

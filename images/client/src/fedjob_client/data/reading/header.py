@@ -46,7 +46,7 @@ def find_layout(sample: Sequence[Row], settings: FileFormat, expected: frozenset
         if start:
             notes.append(f"the lines above line {sample[start].line} are taken for a title (data.parameters.header)")
         if not has_header and not given:
-            notes.append("no header was found, so the columns are numbered from 0 (data.parameters.header, columns)")
+            notes.append("no header was found, so the columns are numbered from 0 (data.parameters.header)")
     else:
         lines, has_header = [row.line for row in sample], settings.header > 0
         if has_header and settings.header not in lines:
@@ -89,18 +89,27 @@ def _is_word(cell: str, gaps: frozenset[str]) -> bool:
     return cell not in gaps and any(map(str.isalpha, cell)) and not NUMERAL.fullmatch(cell)
 
 
+def _are_numbers(column: list[str]) -> bool:
+    return 2 * sum(bool(NUMERAL.fullmatch(cell)) for cell in column) > len(column)
+
+
 def _has_names(row: list[str], below: list[list[str]], gaps: frozenset[str], *, is_named: bool) -> bool:
     """Return whether a row differs from the rows below it as names differ from values."""
     below = [other for other in below if other != row]
-    has_numbers, recurring = any(map(NUMERAL.fullmatch, row)), 0
+    has_numbers, recurring, symbols = any(map(NUMERAL.fullmatch, row)), 0, 0
     for place, cell in enumerate(row):
         column = [other[place] for other in below if other[place] and other[place] not in gaps]
         if cell in column:
             recurring += 1
-        elif _is_word(cell, gaps) and 2 * sum(bool(NUMERAL.fullmatch(other)) for other in column) > len(column):
-            return True
-    if len(row) > 4 and row[:_EDGE] == [str(place) for place in range(len(row[:_EDGE]))]:  # as pandas numbers them
-        return bool(below) and all(other[-1] != row[-1] for other in below)
+        elif cell and cell not in gaps and not NUMERAL.fullmatch(cell) and _are_numbers(column):
+            symbols += 1  # such as 0-9, or a date
+            if _is_word(cell, gaps) or 2 * symbols > len(row):
+                return True
+    counted = row[:_EDGE] if row[0] else row[1:_EDGE]
+    if len(counted) > (4 if row[0] else 2) and counted == [str(place) for place in range(len(counted))]:  # by pandas
+        return (
+            bool(below) and (not row[0] or all(other[-1] != row[-1] for other in below)) and row[-1] not in counted[:-1]
+        )
     if has_numbers or not any(_is_word(cell, gaps) for cell in row):
         return is_named and not recurring
     return 2 * recurring < len(row) if is_named else not recurring

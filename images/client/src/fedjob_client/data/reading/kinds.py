@@ -24,7 +24,8 @@ _MONTH: Final = r"(jan|feb|m[aä]r|apr|ma[iy]|jun|jul|aug|sep|o[ck]t|nov|de[cz])
 _TIME: Final = r"([01]?\d|2[0-4]):[0-5]\d(:\d\d([.,]\d+)?)? ?([ap]m)? ?(z|utc|[-+]\d\d:?(\d\d)?)?"
 _DATE: Final = re.compile(
     rf"([a-z]+,? )?(\d{{4}}[-/.]\d\d?[-/.]\d\d?|\d\d?[-/.] ?\d\d?[-/.] ?(\d\d){{1,2}}|(19|20)\d\d[-/](0\d|1[0-2])"
-    rf"|\d\d?/(19|20)\d\d|\d\d?[-./ ]*{_MONTH}[-/ ,]*\d{{2,4}}|{_MONTH}[- ](\d\d?[a-z]*,? )?\d{{2,4}})(,?[ t]{_TIME})?|{_TIME}",
+    rf"|\d\d?/(19|20)\d\d|\d\d?[-./ ]*{_MONTH}[-/ ,]*\d{{2,4}}|{_MONTH}[- ](\d\d?[a-z]*,? )?\d{{2,4}})"
+    rf"(,?[ t]{_TIME})?|{_TIME}",
     re.IGNORECASE,
 )
 

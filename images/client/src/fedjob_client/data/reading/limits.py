@@ -17,6 +17,11 @@ MAX_LINE_BYTES: Final = 16 << 20
 MAX_CELL_BYTES: Final = 1 << 17
 
 
+def upload_limit(size: int) -> int:
+    """Return the bytes that a file in a request may unpack to. A cell counts as 8."""
+    return max(64 << 20, 100 * size)
+
+
 def check_limit(found: int, limit: int, unit: str, remedy: str) -> None:
     """Raise `DataError` if a limit is exceeded."""
     if found > limit:

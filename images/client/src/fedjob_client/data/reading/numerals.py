@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading.grid import Arrow, Grid, as_numpy, is_text
-from fedjob_client.data.reading.keys import GAPS, GAPS_AMONG_NUMBERS, folded, value_key
+from fedjob_client.data.reading.keys import GAPS, GAPS_AMONG_NUMBERS, folded
 from fedjob_client.data.reading.options import FileFormat
 
 _SAMPLE: Final = 1000
@@ -56,7 +56,11 @@ class Numerals:
     def __init__(self, grid: Grid, settings: FileFormat, notes: list[str]) -> None:
         self._grid, self._decimal, self._notes = grid, settings.decimal, notes
         given = settings.missing_values
-        self._gaps = GAPS | GAPS_AMONG_NUMBERS if given is None else {folded(str(cell)) for cell in given}
+        self._gaps = (
+            GAPS | GAPS_AMONG_NUMBERS
+            if given is None
+            else {fold(str(cell)) for cell in given for fold in (folded, str.lower)}
+        )
         self._codes = [float(key) for key in self._gaps if re.fullmatch(r"-?[0-9]+(\.[0-9]+)?", key)]
         self._guesses_gaps = given is None
 
@@ -74,7 +78,7 @@ class Numerals:
 
     def is_gap(self, text: str) -> bool:
         """Return whether a text among numbers stands for a gap."""
-        return not (key := value_key(text)) or key in self._gaps
+        return not (key := folded(text)) or key in self._gaps
 
     def note_gaps(self) -> None:
         """Note that cells which are not empty were taken for gaps."""
@@ -105,7 +109,9 @@ class Numerals:
         ):
             return None
         trimmed = pc.utf8_trim_whitespace(cells)
-        is_gap = pc.is_in(pc.ascii_lower(trimmed), pa.array(["", *self._gaps]))
+        is_gap = pc.is_in(
+            (pc.ascii_lower if self._guesses_gaps else pc.utf8_lower)(trimmed), pa.array(["", *self._gaps])
+        )
         texts = pc.if_else(is_gap, None, trimmed)
         values = _floats(texts) if self._trusts_points(texts) else None
         if values is None:

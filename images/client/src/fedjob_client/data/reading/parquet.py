@@ -6,24 +6,24 @@ import pyarrow.parquet
 
 from fedjob_client.data.reading.grid import Arrow, Grid
 from fedjob_client.data.reading.keys import name_key
-from fedjob_client.data.reading.limits import MAX_FILE_BYTES, MAX_PARQUET_CELLS, MAX_ROWS, check_limit
+from fedjob_client.data.reading.limits import MAX_PARQUET_CELLS, MAX_ROWS, check_limit
 from fedjob_client.data.reading.options import Wanted
 from fedjob_client.errors import DataError, one_line
 
 
-def read_parquet(content: bytes, wanted: Wanted) -> Grid:
+def read_parquet(content: bytes, most_bytes: int, wanted: Wanted) -> Grid:
     """Return the cells of a file, whose rows count as lines from 1; raise `DataError`."""
     try:
         metadata = pyarrow.parquet.read_metadata(pa.BufferReader(content))
         groups = [metadata.row_group(number) for number in range(metadata.num_row_groups)]
         values = sum(group.column(place).num_values for group in groups for place in range(group.num_columns))
         check_limit(metadata.num_rows, MAX_ROWS, "rows", "divide it")
-        check_limit(values, MAX_PARQUET_CELLS, "cells", "divide it")
-        check_limit(sum(group.total_byte_size for group in groups), MAX_FILE_BYTES, "bytes unpacked", "divide it")
+        check_limit(values, min(most_bytes // 8, MAX_PARQUET_CELLS), "cells", "divide it")
+        check_limit(sum(group.total_byte_size for group in groups), most_bytes, "bytes unpacked", "divide it")
         # A text that repeats is stored once, so the metadata do not tell the size of all.
         file = pyarrow.parquet.ParquetFile(pa.BufferReader(content), read_dictionary=range(metadata.num_columns))
         table = file.read(use_threads=False)
-        check_limit(sum(map(_text_bytes, table.columns)), MAX_FILE_BYTES, "bytes unpacked", "divide it")
+        check_limit(sum(map(_text_bytes, table.columns)), most_bytes, "bytes unpacked", "divide it")
     except (pa.ArrowException, OSError, ValueError) as error:
         raise DataError(f"cannot be read as parquet; write it again ({one_line(error)})") from None
     table = table.drop_columns([name for name in table.column_names if name.startswith("__index_level_")])  # of pandas

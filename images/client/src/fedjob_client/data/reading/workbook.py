@@ -24,10 +24,12 @@ _FILLED_CELL: Final = re.compile(rb"""r\s*=\s*["']([A-Za-z]{1,7})([0-9]{1,10})["
 _BLOCK: Final = 1 << 22
 
 
-def read_workbook(content: bytes, settings: FileFormat, expected: frozenset[str], notes: list[str]) -> Grid:
+def read_workbook(
+    content: bytes, most_bytes: int, settings: FileFormat, expected: frozenset[str], notes: list[str]
+) -> Grid:
     """Return the cells of the one filled sheet, or of the one that is named; raise `DataError`."""
     try:
-        _check_size(content)
+        _check_size(content, min(most_bytes, MAX_WORKBOOK_BYTES), min(most_bytes // 8, MAX_SHEET_CELLS))
         with CalamineWorkbook.from_filelike(io.BytesIO(content)) as workbook:
             values = _sheet(workbook, settings.sheet).to_python(skip_empty_area=False)
     except (CalamineError, zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, ValueError) as error:
@@ -44,13 +46,13 @@ def read_workbook(content: bytes, settings: FileFormat, expected: frozenset[str]
     )
 
 
-def _check_size(content: bytes) -> None:
+def _check_size(content: bytes, most_bytes: int, most_cells: int) -> None:
     """Check the limits first: calamine allocates the rectangle around all cells, and aborts if it cannot."""
     with zipfile.ZipFile(io.BytesIO(content)) as archive:
         parts = archive.infolist()
         if "xl/workbook.xml" not in archive.namelist():
             raise DataError(NO_TABLE)
-        check_limit(sum(part.file_size for part in parts), MAX_WORKBOOK_BYTES, "bytes unpacked", "save it as CSV")
+        check_limit(sum(part.file_size for part in parts), most_bytes, "bytes unpacked", "save it as CSV")
         for part in parts:
             height, width, tail = 0, 0, b""
             with archive.open(part) as file:
@@ -60,7 +62,7 @@ def _check_size(content: bytes) -> None:
                         height, width = max(height, *map(int, lines)), max(width, *map(_column_number, letters))
                     tail = block[-1024:]
                     remedy = "delete stray cells far from the table, or save it as CSV"
-                    check_limit(height * width, MAX_SHEET_CELLS, "cells in a sheet, with the empty ones", remedy)
+                    check_limit(height * width, most_cells, "cells in a sheet, with the empty ones", remedy)
 
 
 def _column_number(letters: bytes) -> int:
