@@ -1,14 +1,15 @@
 """``fedjob predict``: predict with a committed model."""
 
 import asyncio
-import csv
 import io
 import json
 import sys
 import tempfile
 import zipfile
-from contextlib import closing
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, suppress
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -16,13 +17,16 @@ from urllib.parse import urlencode
 import numpy as np
 
 from fedjob import EXIT_USAGE, CommandError, answer, file_errors, say
-from fedjob.child import request, start_predictor, waiting
+from fedjob.child import request, run_module, start_predictor, waiting
 from fedjob.folder import RunFolder
 from fedjob.kubectl import ClusterJob, Kubectl
 from fedjob.models import choose_round
 from fedjob.run import MANIFEST_FOLDER_ANNOTATION
+from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import server_config
-from fedjob_protocol.routes import CLIENT_PORT, PREDICT_PATH
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.routes import CLIENT_PORT, MAX_JSON_BODY_BYTES, MAX_TABLE_BYTES, PREDICT_PATH
+from fedjob_protocol.wire import printable
 
 MAX_INPUT_BYTES: Final = 64 << 20
 
@@ -39,8 +43,10 @@ class Inputs:
     samples: int
     """Number of held-out examples if there is neither a file nor an image."""
 
-    def content(self) -> dict[str, Any]:
+    def content(self, *, takes_files: bool = False) -> dict[str, Any]:
         """Return the ``body`` or ``files`` of a `request` to ``/predict``.
+
+        With ``takes_files`` the model knows its columns, and gets a table as it is.
 
         Raises:
             CommandError: If a file cannot be read.
@@ -49,7 +55,12 @@ class Inputs:
             raise CommandError("use --inputs or --image, not both", exit_code=EXIT_USAGE)
         if self.images:
             return {"files": {str(path): _read(path) for path in self.images}}
-        return {"body": {"samples": self.samples} if self.inputs is None else {"inputs": read_inputs(self.inputs)}}
+        if self.inputs is None:
+            return {"body": {"samples": self.samples}}
+        raw = _read(self.inputs, MAX_TABLE_BYTES if takes_files else MAX_INPUT_BYTES)
+        if takes_files and _parser(self.inputs, raw) is _parse_table:
+            return {"files": {self.inputs.name: raw}}
+        return {"body": {"inputs": _rows(self.inputs, raw)}}
 
     @property
     def path(self) -> str:
@@ -63,15 +74,23 @@ def read_inputs(path: Path) -> list[Any]:
     """Read inputs from a file.
 
     Args:
-        path: JSON with a list (``-`` for standard input), npz with the array ``x`` or a single one, or csv with numbers
-            and possibly a header.
+        path: JSON with a list (``-`` for standard input), npz with the array ``x`` or a single one, or a table of
+            numbers.
 
     Raises:
         CommandError: If it cannot be read, has another format, or has values that are not finite.
     """
-    raw = _read(path)
-    formats = {".npz": _parse_npz, ".csv": _parse_csv}
-    rows = formats.get(path.suffix.lower(), _parse_json)(path, raw)
+    return _rows(path, _read(path))
+
+
+def _parser(path: Path, raw: bytes) -> Callable[[Path, bytes], list[Any]]:
+    by_suffix = {".npz": _parse_npz, ".json": _parse_json, ".csv": _parse_table, ".tsv": _parse_table}
+    start = raw[:1024].decode(json.detect_encoding(raw), errors="ignore").lstrip()
+    return by_suffix.get(path.suffix.lower(), _parse_json if start[:1] in "[{" else _parse_table)
+
+
+def _rows(path: Path, raw: bytes) -> list[Any]:
+    rows = _parser(path, raw)(path, raw)
     try:
         is_finite = bool(np.isfinite(np.array(rows, dtype=np.float64)).all())
     except (ValueError, TypeError, OverflowError):
@@ -81,11 +100,11 @@ def read_inputs(path: Path) -> list[Any]:
     return rows
 
 
-def _read(path: Path) -> bytes:
+def _read(path: Path, most: int = MAX_INPUT_BYTES) -> bytes:
     with file_errors(path, exit_code=EXIT_USAGE), sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
-        raw = file.read(MAX_INPUT_BYTES + 1)
-    if len(raw) > MAX_INPUT_BYTES:
-        raise _unusable(path, f"has more than {MAX_INPUT_BYTES} bytes; divide it")
+        raw = file.read(most + 1)
+    if len(raw) > most:
+        raise _unusable(path, f"has more than {most} bytes; divide it")
     return raw
 
 
@@ -114,18 +133,14 @@ def _parse_npz(path: Path, raw: bytes) -> list[Any]:
     return rows
 
 
-def _parse_csv(path: Path, raw: bytes) -> list[Any]:
-    rows = []
-    try:
-        for number, line in enumerate(csv.reader(io.StringIO(raw.decode("utf-8-sig")))):
-            try:
-                rows += [[float(cell) for cell in line]] if line else []
-            except ValueError:
-                if number > 0:  # the first line may be a header
-                    raise _unusable(path, f"line {number + 1}: not all cells are numbers: {line!r:.80}") from None
-    except (UnicodeDecodeError, csv.Error) as error:
-        raise _unusable(path, f"is not a csv file: {error}") from error
-    return rows
+def _parse_table(path: Path, raw: bytes) -> list[Any]:
+    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
+        copy = Path(scratch) / "inputs"  # the path may be a pipe
+        copy.write_bytes(raw)
+        done = run_module("fedjob_client.data.csv_inputs", str(copy), folder=Path(), task="reading the inputs")
+    if done.returncode:
+        raise _unusable(path, done.stderr)
+    return list(json.loads(done.stdout))
 
 
 def _unusable(path: Path, problem: str) -> CommandError:
@@ -151,8 +166,8 @@ def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None
     if exclude := job.spec.model.exclude:
         message = f"{', '.join(exclude)} were kept on the clients and are untrained here"
         say(f"note: spec.model.exclude: {message}; /predict of a client has its own", stream=sys.stderr)
-    content = inputs.content()
-    digest = next((record.digest for record in run.rounds(job) if record.round == number), None)
+    content, records = inputs.content(takes_files=_takes_files(job)), run.rounds(job)
+    digest = next((record.digest for record in records if record.round == number), None)
     if digest is None:
         raise CommandError(f"the round log of {path} has no round {number}")
     config = server_config(
@@ -171,8 +186,9 @@ def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None
         closing(start_predictor(config, log=Path(scratch) / "client.log", folder=home)) as client,
         waiting("loading the model"),
     ):
-        raw = asyncio.run(request(client.url() + inputs.path, "the client", **content))
-    _show(raw)
+        url = client.url() + inputs.path
+        found = _ask(lambda part: asyncio.run(request(url, "the client", **part)), content)
+    _show(found, _class_names(job, records))
 
 
 def predict_on_cluster(kubectl: Kubectl, name: str, inputs: Inputs) -> None:
@@ -190,26 +206,80 @@ def predict_on_cluster(kubectl: Kubectl, name: str, inputs: Inputs) -> None:
         if not servers:
             hint = "set spec.serve.replicas, or download the model with `fedjob model pull`"
             raise CommandError(f"job {name} has no server that is ready; {hint}")
-        raw = source.call(servers[0], CLIENT_PORT, inputs.path, **inputs.content())
-    _show(raw)
+        content = inputs.content(takes_files=_takes_files(job))
+        found = _ask(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part), content)
+        records: list[RoundRecord] = []
+        if job.status.survey is not None:
+            with suppress(CommandError):  # the aggregator of a finished job may be gone; then labels show as keys
+                records = source.rounds(job, limit=1)
+    _show(found, _class_names(job, records))
 
 
-def _show(raw: bytes) -> None:
-    """Print an answer of ``/predict``.
+def _takes_files(job: FederatedJob) -> bool:
+    return job.status.survey is not None or job.status.columns is not None
 
-    Raises:
-        CommandError: If it is not a JSON object.
-    """
+
+def _ask(send: Callable[[dict[str, Any]], bytes], content: dict[str, Any]) -> dict[str, Any]:
+    """Return the answer of ``/predict``, from several requests if the inputs are too many for one."""
+    rows = content.get("body", {}).get("inputs")
+    parts = ({"body": {"inputs": batch}} for batch in _batches(rows)) if rows else iter([content])
+    found = _parsed(send(next(parts)))
+    for part in parts:
+        more = _parsed(send(part))
+        for name in more.keys() & {"outputs", "probabilities", "notes"}:
+            found.setdefault(name, []).extend(more[name])
+    return found
+
+
+def _batches(rows: list[Any]) -> Iterator[list[Any]]:
+    start = size = 0
+    for number, row in enumerate(rows):
+        length = len(json.dumps(row)) + len(", ")
+        if size and size + length > MAX_JSON_BODY_BYTES - len('{"inputs": }'):
+            yield rows[start:number]
+            start, size = number, 0
+        size += length
+    yield rows[start:]
+
+
+def _parsed(raw: bytes) -> dict[str, Any]:
     try:
-        found = dict(json.loads(raw))
+        return dict(json.loads(raw))
     except (ValueError, TypeError) as error:
         raise CommandError(f"the answer is not a JSON object: {raw[:200]!r}") from error
-    outputs, labels = found["outputs"], found.get("labels")
+
+
+def _class_names(job: FederatedJob, records: list[RoundRecord]) -> dict[str, str]:
+    """Return the classes as the sites spell them, by the model's output."""
+    if survey := next((record.survey for record in records if record.survey), None):
+        return {level.key: level.name for site in reversed(survey.sites) for level in site.summary.outcome.levels}
+    classes = job.spec.data.parameters.get("classes") if job.spec.data and job.status.columns else None
+    names = enumerate(classes if isinstance(classes, list) else ())
+    return {str(number): ("no", "yes")[name] if isinstance(name, bool) else str(name) for number, name in names}
+
+
+def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:
+    """Print an answer of ``/predict``, for tables with the name and probability of each class."""
+    outputs, labels, chances = found["outputs"], found.get("labels"), found.get("probabilities")
+    for note in found.get("notes") or ():
+        say(f"note: {printable(note)}", stream=sys.stderr)
+
+    @lru_cache(maxsize=1024, typed=True)
+    def spelt(value: int | str) -> str:
+        return printable(names.get(str(value), str(value)))
+
+    def text(value: object) -> str:
+        return spelt(value) if has_names and isinstance(value, int | str) else _text(value)
+
+    has_names = bool(names) or "classes" in found
+    if has_names and chances:
+        found["classNames"] = list(map(text, found.get("classes") or range(len(chances[0]))))
     lines = [f"model of round {found.get('round')}"]
     for number, output in enumerate(outputs):
-        label = "" if labels is None else f"  (true: {_text(labels[number])})"
-        lines.append(f"  {number}: {_text(output)}{label}")
-    if labels is not None and all(isinstance(value, int) for value in [*outputs, *labels]):
+        chance = f"  (probability {max(chances[number]):.3f})" if chances and (has_names or "notes" in found) else ""
+        label = "" if labels is None else f"  (true: {text(labels[number])})"
+        lines.append(f"  {number}: {text(output)}{chance}{label}")
+    if labels is not None and all(isinstance(value, int | str) for value in [*outputs, *labels]):
         right = sum(output == label for output, label in zip(outputs, labels, strict=True))
         lines.append(f"{right} of {len(labels)} right")
     answer(found, *lines)

@@ -7,6 +7,7 @@ from pydantic import Field
 
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
 from fedjob_protocol.config import DataConfig
+from fedjob_protocol.csv_columns import CsvColumns, Names
 from fedjob_protocol.sums import NamedSums
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Question, SiteSummary
@@ -59,6 +60,8 @@ class ModelTask(Message):
     base: ModelReference
     model_url: Url
     max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
+    columns: Names | None = Field(default=None, exclude_if=is_absent)
+    """For ``csv``: the order of the model's features, as hashes of their names."""
 
     @property
     def origin(self) -> ModelOrigin:
@@ -84,6 +87,8 @@ class InitTask(Message):
     destination: Destination
     origin: ModelOrigin | None = None
     """The existing model, if the job starts with one."""
+    columns: Names | None = Field(default=None, exclude_if=is_absent)
+    """For ``csv``: the order of the model's features, as hashes of their names."""
     preparation: Preparation | None = Field(default=None, exclude_if=is_absent)
     """The result of the survey of tables, to store with the model."""
 
@@ -192,6 +197,8 @@ class ClientInfo(Answer):
     """Training examples of each class, if the clients share one data set; absent for a client's own data."""
     has_table: bool = Field(default=False, exclude_if=is_absent)
     """True if the client needs a survey before it can train."""
+    columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
+    """For ``csv``: the columns of its file. Only a client that tells them gets tasks with an order."""
 
 
 class SurveyedClient(Message):

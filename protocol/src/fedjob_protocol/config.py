@@ -10,6 +10,7 @@ from pydantic import Field
 
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.builtin import DATA_SETS, MODELS
+from fedjob_protocol.csv_columns import CsvColumns
 from fedjob_protocol.wire import (
     Amount,
     ClientIndex,
@@ -174,6 +175,8 @@ class ClientConfig(Message):
     """Epochs per round, for the policy of a member's site."""
     newton: bool = Field(default=False, exclude_if=is_absent)
     """True if a training is to send the sums for a step of Newton's method."""
+    columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
+    """For a model server of ``csv``: the columns of the model."""
 
 
 class Termination(Message):

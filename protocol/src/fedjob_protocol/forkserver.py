@@ -36,6 +36,8 @@ PR_SET_PDEATHSIG: Final = 1
 """Of ``prctl``: the signal that the kernel sends when the parent ends."""
 PROGRAM_MODULES: Final = ("fedjob_aggregator.command", "fedjob_client.app", "fedjob_client.command")
 """Modules that the programs import, whatever their job."""
+_NO_ALLOCATOR_THREAD: Final = {"JE_ARROW_MALLOC_CONF": "background_thread:false"}
+"""scikit-learn imports pandas if it is installed, and so pyarrow, whose jemalloc would start a thread."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,7 +102,7 @@ class ForkServer:
 
     def __init__(self, environment: Mapping[str, str], modules: Sequence[str] = PROGRAM_MODULES) -> None:
         self._modules = [*modules]
-        self._environment = {**ONE_THREAD, **environment}
+        self._environment = {**ONE_THREAD, **_NO_ALLOCATOR_THREAD, **environment}
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
         self._loop: asyncio.AbstractEventLoop | None = None

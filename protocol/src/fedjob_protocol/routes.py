@@ -34,6 +34,8 @@ ROUND_HEADER: Final = "Fedjob-Round"
 
 MAX_REPORT_BYTES: Final = 7168
 """Proxies accept 8 KiB for a line of a header."""
+MAX_TABLE_BYTES: Final = 256 << 20
+"""Largest table for ``fedjob predict``."""
 MAX_JSON_BODY_BYTES: Final = 4 << 20
 """Size limit of JSON requests: enough to open a round with the most participants that a job can have."""
 

@@ -25,10 +25,10 @@ def test_json_npz_and_csv_give_the_same_rows(tmp_path):
     [
         ("a.json", b"[1,", "is not valid JSON"),
         ("a.json", b'{"x": 1}', "has a dict, expected a list of inputs"),
-        ("a.csv", b"1,2\n3,x\n", "line 2: not all cells are numbers: ['3', 'x']"),
+        ("a.csv", b"1,2\n3,x\n", "line 2: 'x' in column 1 is not a number"),
         ("a.json", b"[[1, NaN]]", "has a value that is not finite"),
-        ("a.csv", b"1,2\n3,inf\n", "has a value that is not finite"),
-        ("a.csv", b"\xff\xfe1", "is not a csv file"),
+        ("a.csv", b"1,2\n3,inf\n", "line 2: 'inf' in column 1 is not finite"),
+        ("a.csv", b"\xff\xfe1", "line 1 is not in UTF-16"),
         ("a.npz", b"PK\x03\x04 cut", "is not an npz file with numbers"),
         ("a.npz", b"pickle", "is not an npz file with numbers"),
         ("absent.json", None, "No such file"),

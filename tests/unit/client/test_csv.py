@@ -84,15 +84,15 @@ def test_a_file_saved_by_a_spreadsheet_is_read(tmp_path):
 @pytest.mark.parametrize(
     ("content", "parameters", "expected_message"),
     [
-        ("", {}, "its first line has 0 columns"),
-        ("1\n2\n", {}, "its first line has 1 columns, expected features and a label; the delimiter is ','"),
+        ("", {}, "is empty"),
+        ("1\n2\n", {}, "has 1 column, expected features and a label; set data.parameters.delimiter"),
         ("a,b\n", {}, "has no example"),
         ("1,2,0\n1,x,1\n", {}, "line 2: 'x' in column 1 is not a number; write categories as numbers"),
         ("age,plan,left\n31,gold,1\n", {}, "line 2: 'gold' in column plan is not a number"),
         ("age,plan,left\n31,0,1\n,1,1\n", {}, "line 3: '' in column age is not a number; .* fill empty cells"),
-        ("1,2,0\n1,2\n", {}, "cannot be read: .*row 2|cannot be read: .*row 1"),
-        ("1,2,0\n1,nan,1\n", {}, "line 2 has a value that is not finite in column 1"),
-        (IRIS, {}, "the label 'red' in column kind is not a number; list the names in data.parameters.classes"),
+        ("1,2,0\n1,2\n", {}, "line 2 has 2 cells, but most lines have 3"),
+        ("1,2,0\n1,nan,1\n", {}, "line 2: 'nan' in column 1 is not a number"),
+        (IRIS, {}, "line 2: 'red' in column kind is not a number; .* list the names in data.parameters.classes"),
         (IRIS, {"classes": ["red", "green"]}, "has labels blue, which are not in classes"),
         (IRIS, {"label": "sort"}, "has no column 'sort'; it has a, b, kind"),
         ("1,2,3\n", {"label": 3}, "label is column 3, but the columns are 0 to 2"),
@@ -112,7 +112,7 @@ def test_binary_and_missing_files_are_rejected(tmp_path):
     path = tmp_path / "table.csv"
     path.write_bytes(b"\x80\x04\x95pickle\xff,\xfe\n")
     for config, expected_message in (
-        (DataConfig(name="csv", path=str(path)), "cannot be read"),
+        (DataConfig(name="csv", path=str(path)), "is not a table"),
         (DataConfig(name="csv", path=str(tmp_path / "nosuch")), "there is no such file"),
         (DataConfig(name="csv"), "data.path: the data set csv needs the path"),
         (DataConfig(name="csv", path=str(path), parameters={"testPath": "nosuch"}), "nosuch: there is no such file"),

@@ -1,7 +1,7 @@
 """A table as people save it is read like the clean one, or refused with its line."""
 
 import csv
-import datetime
+import datetime as dt
 import io
 import zipfile
 
@@ -215,7 +215,7 @@ def test_kinds_are_judged_in_thirty_rows(name, cell, kind):
 
 
 def test_typed_cells_keep_their_meaning():
-    day = datetime.date(2020, 5, 1)
+    day = dt.date(2020, 5, 1)
     stored = parquet({"x": [day], "z": pa.array([0.1], pa.float32())})
     for table in (read(stored), read(workbook([["a"]], [["x", "z"], [day, 0.1]]), sheet="Year 1")):
         assert (table.columns["x"].kind, values(table.columns["z"])) == (Kind.DATE, [0.1])

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from fedjob_protocol.forkserver import ForkServer, Invocation
+from fedjob_protocol.forkserver import PROGRAM_MODULES, ForkServer, Invocation
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="programs are forked on Linux only")
 
@@ -70,6 +70,19 @@ async def test_the_exit_status_is_reported(server, tmp_path):
     assert psutil.Process(killed.pid).name() == "client-7"
     killed.terminate()
     assert await end_of(killed) == -signal.SIGTERM
+
+
+@pytest.mark.parametrize("library", ["fedjob_client.data.csv_table", "sklearn"])
+async def test_the_server_keeps_one_thread(server, tmp_path, library):
+    # A fork ends some threads, so they are counted before it.
+    probe = "import os, sys\nfound = len(os.listdir('/proc/self/task')), 'pyarrow' in sys.modules"
+    (tmp_path / "probe.py").write_text(probe)
+    (tmp_path / "program_under_test.py").write_text("import json, sys\nprint(json.dumps(sys.modules['probe'].found))")
+    server.load([*PROGRAM_MODULES, library, "probe"])
+    program = await start(server, tmp_path)
+    threads, has_pyarrow = json.loads(await program.stdout.readline())
+    assert (await end_of(program), threads) == (0, 1)
+    assert library == "sklearn" or not has_pyarrow
 
 
 async def test_modules_are_imported_before_programs_start(server, tmp_path):

@@ -25,6 +25,7 @@ from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Par
 from fedjob_protocol.aggregator_api import MAX_LABELS
 from fedjob_protocol.builtin import MODELS, implementation
 from fedjob_protocol.config import Device, Role
+from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.preparation import Preparation
 
 EVALUATION_ROWS: Final = 4096
@@ -283,7 +284,10 @@ class BuiltinTrainer:
             return Split(x=x, y=split.y.astype(np.float64))
         classes = known_classes(self.dataset.num_classes if split.y.dtype.kind == "i" else None)
         if isinstance(self._model, LogisticRegression) and classes != 2:
-            raise DataError(f"model logistic: this data set has {classes} classes, expected 2; use softmax")
+            raise DataError(
+                f"model logistic: this data set has {classes} classes, expected 2; use softmax, or code its labels "
+                f"{shortened(np.unique(split.y).tolist(), 8)} as 0 and 1, or list them in data.parameters.classes"
+            )
         return Split(x=x, y=split.y)
 
     @cached_property

@@ -80,7 +80,7 @@ class Evaluations:
         self._is_fetching = False
         began = time.perf_counter()
         result = await self._worker.call_trainer(
-            lambda: evaluate(self._job.working_trainer(), model, task), f"evaluation of round {base.round}"
+            lambda: evaluate(self._job.working_trainer(task.columns), model, task), f"evaluation of round {base.round}"
         )
         if isinstance(result, TrainerFailed):
             return _failed(task, result.reason, result.message)

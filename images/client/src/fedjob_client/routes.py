@@ -167,12 +167,14 @@ def backend_of(service: Service) -> Literal["cpu", "gpu"]:
 
 def _examples(loaded: Loaded) -> dict[str, Any]:
     trainer, config = loaded.trainer, loaded.config
+    order = loaded.context.column_order
+    columns = {"columns": order.told(hides_names=loaded.context.disclosure is None)} if order else {}
     if config.role is not Role.TRAINER:
-        return {}
+        return columns
     found: dict[str, Any] = {"examples": announced_examples(trainer), "has_table": isinstance(trainer, TableTrainer)}
     if config.data.partition is not None and isinstance(trainer, BuiltinTrainer):
         found["labels"] = trainer.label_counts  # never of a client's own data
-    return found
+    return found | columns
 
 
 def _check_job(service: Service, job_uid: str | None = None) -> Loaded:
@@ -194,6 +196,9 @@ def _tasks(request: Request, job_uid: str | None = None) -> TaskRunner:
 
 
 MAX_PREDICTED_SAMPLES: Final = 10_000
+MAX_SERVED_TABLE_BYTES: Final = 32 << 20
+FORM_MARGIN: Final = 4096
+"""Bytes of a form besides its file."""
 PREDICT_SECONDS: Final = 60.0
 """Longest time that a prediction waits for a running training."""
 
@@ -283,8 +288,11 @@ async def predict(request: Request) -> Response:
     Other inputs are divided by ``data.parameters.scale`` of the job, as the features of its files are.
     """
     service = service_of(request)
-    content_type, body = request.headers.get("Content-Type", ""), await read_body(request)
+    content_type = request.headers.get("Content-Type", "")
     is_form = content_type.startswith("multipart/form-data")
+    body = await read_body(request, _form_limit(service.loaded) if is_form else routes.MAX_JSON_BODY_BYTES)
+    if is_form and service.loaded and service.loaded.context.column_order and "size" not in request.query_params:
+        return await _predict_for_csv(service, service.loaded, uploaded_files(content_type, body))
     if is_form and service.loaded and isinstance(service.loaded.trainer, TableTrainer):
         return await _predict_for_table(service, service.loaded, PredictRequest(), uploaded_files(content_type, body))
     if is_form:
@@ -370,6 +378,29 @@ async def _predict_for_table(
     return JSONResponse({**await _in_worker(service, work), "round": model.round})
 
 
+async def _predict_for_csv(service: Service, loaded: Loaded, files: Mapping[str, bytes]) -> Response:
+    from fedjob_client.data.csv_inputs import read_form  # noqa: PLC0415 - pyarrow, only after a fork
+
+    model, config, order = _last_model(service), loaded.config, loaded.context.column_order
+    assert order is not None
+
+    def work() -> tuple[Array, list[str]]:
+        x, notes = read_form(files, config.columns or order.model, is_built_in=config.trainer is None)
+        return np.asarray(loaded.trainer.predict(model.params, x / _scale(loaded))), notes
+
+    outputs, notes = await _in_worker(service, work)
+    return _outputs(outputs, round_number=model.round, labels=None, notes=notes)
+
+
+def _form_limit(loaded: Loaded | None) -> int:
+    """Return the largest form. A model server takes large tables, most of all the one of ``fedjob predict``."""
+    if loaded is None or loaded.config.role is not Role.SERVER:
+        return routes.MAX_JSON_BODY_BYTES
+    if loaded.context.column_order is None and not isinstance(loaded.trainer, TableTrainer):
+        return routes.MAX_JSON_BODY_BYTES
+    return FORM_MARGIN + (routes.MAX_TABLE_BYTES if loaded.config.model_file else MAX_SERVED_TABLE_BYTES)
+
+
 def _last_model(service: Service) -> LoadedModel:
     model = service.transfer.model
     if model is None:
@@ -391,7 +422,9 @@ async def _in_worker(service: Service, work: Callable[[], Result]) -> Result:
         raise Refusal(ErrorCode.BAD_REQUEST, f"the model cannot predict these inputs: {one_line(error)}") from error
 
 
-def _outputs(outputs: Array, *, round_number: int | None, labels: list[Any] | None) -> Response:
+def _outputs(
+    outputs: Array, *, round_number: int | None, labels: list[Any] | None, notes: list[str] | None = None
+) -> Response:
     """Return outputs. A matrix whose rows are distributions becomes classes with probabilities."""
     if outputs.dtype.kind not in "biuf" or not np.isfinite(outputs).all():
         raise Refusal(ErrorCode.BAD_REQUEST, "the model's outputs for these inputs are not finite numbers")
@@ -401,6 +434,8 @@ def _outputs(outputs: Array, *, round_number: int | None, labels: list[Any] | No
         found |= {"outputs": outputs.argmax(axis=1).tolist(), "probabilities": outputs.tolist()}
     if labels is not None:
         found["labels"] = labels
+    if notes is not None:
+        found["notes"] = notes
     return JSONResponse(found)
 
 

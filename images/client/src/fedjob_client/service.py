@@ -10,6 +10,7 @@ from typing import Final
 import aiohttp
 
 from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.data.csv_order import check_member_job, column_order
 from fedjob_client.data.disclosure import OWN_CLIENT
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import ClientError, ModelError, RefusedError, SettingsError, TrainerError, public_message
@@ -63,6 +64,7 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
         is_member=bool(settings.server_urls),
         threads=settings.threads,
         max_model_bytes=config.max_model_bytes,
+        column_order=column_order(config),
         disclosure=settings.site.statistics if settings.server_urls else OWN_CLIENT,
     )
     own = config.trainer
@@ -186,7 +188,8 @@ class Service:
         if not self.is_outside:
             raise Refusal(ErrorCode.FORBIDDEN, "this client got its job when it was started")
         try:
-            config = permitted(self.settings.site, config)
+            asked, config = config, permitted(self.settings.site, config)
+            check_member_job(asked, config)
         except ClientError as error:
             why = str(error)[:MAX_REFUSAL]
             if self._note(config.job_name, "join", None, why):  # the operator asks every few seconds

@@ -157,7 +157,7 @@ class TaskRunner:
             work = partial(initial, given=given, task=task)
         began = time.perf_counter()
         result = await self._worker.call_trainer(
-            partial(self._job.use_trainer, work), f"round {round_number}: training"
+            partial(self._job.use_trainer, work, task.columns), f"round {round_number}: training"
         )
         self._recorder.trainings.labels(backend=self._backend).inc()
         self._recorder.training_seconds.observe(time.perf_counter() - began)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
+from fedjob_client.data.csv_order import ColumnOrder
 from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
@@ -127,10 +128,16 @@ class ClientContext:
     """For the data set ``table``: its inputs and classes, as the survey found them."""
     dataset: Dataset | None = None
     """For the data set ``table``: the prepared rows, which `load_data` returns."""
+    column_order: ColumnOrder | None = None
+    """For the data set ``csv``: the order of the features that `load_data` returns."""
 
     def load_data(self) -> Dataset:
         """Read this client's part of the manifest's data set; raise `DataError` if it cannot be used."""
-        return self.dataset or load_dataset(self.data, seed=self.seed, index=self.index, role=self.role)
+        data, order = self.data, self.column_order
+        if order and order.counts_classes and data.parameters.get("classes") is None:
+            data = data.model_copy(update={"parameters": {**data.parameters, "classes": "Auto"}})
+        dataset = self.dataset or load_dataset(data, seed=self.seed, index=self.index, role=self.role)
+        return order.arrange(dataset) if order else dataset
 
 
 def check_shapes(given: Mapping[str, Any], model: Mapping[str, Any], problem: str) -> None:

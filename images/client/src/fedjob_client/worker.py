@@ -64,9 +64,13 @@ class Loaded:
         dataset = getattr(self.trainer, "dataset", None)
         return (dataset if isinstance(dataset, Dataset) else self.context.load_data()).test
 
-    def working_trainer(self) -> Trainer:
-        """Return a working trainer. Call it in the worker's thread: this may create one, which takes time."""
-        if self._has_failed:
+    def working_trainer(self, columns: tuple[str, ...] | None = None) -> Trainer:
+        """Return a working trainer. Call it in the worker's thread: this may create one, which takes time.
+
+        ``columns`` is the order of a task. A trainer that has read its examples in another one is replaced.
+        """
+        order = self.context.column_order
+        if (columns and order and order.adopt(columns)) or self._has_failed:
             self.current_trainer = None
             gc.collect()  # memory, also a GPU's, may not be enough for two trainers
             self._has_failed = False
@@ -74,9 +78,9 @@ class Loaded:
             self.current_trainer = self._make()
         return self.current_trainer
 
-    def use_trainer(self, function: Callable[[Trainer], Result]) -> Result:
+    def use_trainer(self, function: Callable[[Trainer], Result], columns: tuple[str, ...] | None = None) -> Result:
         """Call a function with the trainer. If it raises, the next call gets a new trainer."""
-        trainer = self.working_trainer()
+        trainer = self.working_trainer(columns)
         try:
             return function(trainer)
         except Cancelled:

@@ -25,6 +25,7 @@ from fedjob_operator.api.types import (
     Text,
     Time,
 )
+from fedjob_protocol.csv_columns import CsvColumns
 from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Identifier, Number, Path, Whole
 
 MAX_RECENT_ROUNDS = 10
@@ -239,6 +240,8 @@ class Origin(Answer):
     """Digest of the checkpoint."""
     path: Path | None = None
     """Path of the checkpoint if it is on the same machine; otherwise the other job's aggregator serves it."""
+    columns: CsvColumns | None = None
+    """The columns of that model, for the data set `csv`."""
 
 
 class Recovery(Answer):
@@ -274,6 +277,19 @@ class SurveyStatus(Answer):
     """Guesses about the files, and what is left out."""
     warnings: tuple[Text, ...] = Field(default=(), max_length=40)
     """Differences between the sites that may be mistakes."""
+
+
+class ColumnsStatus(Answer):
+    """The columns of the data set `csv`, fixed when the job starts."""
+
+    source: Text
+    """The client whose order the model has."""
+    model: CsvColumns
+    """The columns of the model."""
+    notes: tuple[Text, ...] = Field(default=(), max_length=20)
+    """Guesses about the files."""
+    warnings: tuple[Text, ...] = Field(default=(), max_length=20)
+    """Files that could not be matched by name."""
 
 
 class Serving(Answer):
@@ -384,6 +400,8 @@ class FederatedJobStatus(Answer):
     """With `model.initFrom.federatedJob`: the checkpoint of the other job."""
     survey: SurveyStatus | None = None
     """The survey of tables; unset for other data."""
+    columns: ColumnsStatus | None = None
+    """The columns of the data set `csv`; unset for other data."""
     serving: Serving | None = None
     """The model servers; unset if none were requested."""
     aggregator: AggregatorStatus | None = None

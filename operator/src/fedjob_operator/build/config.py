@@ -81,7 +81,8 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, **local)
     data = config.data if needs_evaluator(job) else client_config(job, role=PodRole.CLIENT, index=0).data
     update = {"role": Role.SERVER, "name": SERVER_ROLE, "group": SERVER_ROLE, "data": data, "model_url": model_url}
-    return config.model_copy(update=update)
+    columns = job.status.columns.model if job.status.columns else None
+    return config.model_copy(update={**update, "columns": columns})
 
 
 def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride | None) -> DataSpec:

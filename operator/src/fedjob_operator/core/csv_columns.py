@@ -108,7 +108,7 @@ def _other_names(context: Context, found: CsvColumns, fixed: ColumnsStatus) -> s
     if not are_matched(found.names, names):
         return (
             f"has {'other column names than' if found.names else 'no column names, unlike'} {fixed.source}"
-            f"{_difference(found, fixed)}; the columns are matched by position, so check their order, or name them alike"
+            f"{_difference(found, fixed)}; the columns are matched by position, so check their order or rename them"
         )
     if context.spec.model.init_from and not (origin and origin.columns):
         return (

@@ -44,6 +44,7 @@ from fedjob_operator.core.context import (
     creation_reason,
     has_external,
 )
+from fedjob_operator.core.csv_columns import compare_columns
 from fedjob_operator.core.evaluation import completion, diverges
 from fedjob_operator.core.finished import look_after, notify_members, with_resume_hint
 from fedjob_operator.core.leadership import appointments, lead, leadership_condition, with_standbys
@@ -155,7 +156,7 @@ def _train(context: Context) -> Step:
     context = replace(context, pods=plan_pods(context))
     if until := _takeover_until(context):
         return listening(context, Step(status=status, actions=context.pods.actions, wake_at=until))
-    step = _advance(context)
+    step = compare_columns(context) or _advance(context)
     if step.status.start_time is None and not is_finished(step.status):
         step = watch_startup(context, step)
     status = observe(context, step.status)

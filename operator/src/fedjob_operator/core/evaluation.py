@@ -31,6 +31,7 @@ from fedjob_operator.api.types import EvaluationMode, IntentState, ObjectiveMode
 from fedjob_operator.core.actions import Evaluate, RecordEvaluation
 from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
 from fedjob_operator.core.context import EVALUATOR, Context, Step, is_due, needs_evaluator
+from fedjob_operator.core.csv_columns import with_columns
 from fedjob_operator.core.observed import MAX_MESSAGE, after
 from fedjob_protocol.aggregator_api import (
     MAX_CLIENT_EVALUATIONS,
@@ -126,7 +127,8 @@ def _by_evaluator(context: Context, task: EvaluateTask, limit: datetime) -> Resu
     elif context.now >= limit:
         problem = f"no evaluation within {context.spec.evaluation.deadline_seconds} s"
     is_ready = evaluator is not None and evaluator.is_ready
-    return Result(problem=problem, actions=(Evaluate(pod=pod, task=task),) if pod and is_ready else ())
+    actions = (Evaluate(pod=pod, task=with_columns(context, pod, task)),) if pod and is_ready else ()
+    return Result(problem=problem, actions=actions)
 
 
 def _by_clients(context: Context, record: RoundRecord, task: EvaluateTask, limit: datetime) -> Result:
@@ -143,7 +145,7 @@ def _by_clients(context: Context, record: RoundRecord, task: EvaluateTask, limit
     skipped = departed if remaining >= min_reports(context.spec) else frozenset()
     pending = sorted(expected - pods.lost - skipped - answered)
     ready = (pods.clients[index] for index in pending if index in pods.ready)
-    actions = tuple(Evaluate(pod=pod, task=task) for pod in ready)
+    actions = tuple(Evaluate(pod=pod, task=with_columns(context, pod, task)) for pod in ready)
     if pending and context.now < limit:
         progress = f"{len(answers)} of {len(answers) + len(pending)} clients have evaluated it"
         if departed - skipped:

@@ -37,6 +37,7 @@ from fedjob_operator.core.context import (
     permanent_reason,
 )
 from fedjob_operator.core.convergence import with_fit
+from fedjob_operator.core.csv_columns import intended_columns, with_columns
 from fedjob_operator.core.evaluation import adopted, describe_divergence, evaluate, missing_objective, recovered
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
@@ -159,6 +160,7 @@ def _with_attempt(context: Context, status: FederatedJobStatus, current: Current
 def _started(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status of a job that starts now. Clients that are not ready are late joiners."""
     update: dict[str, object] = {"start_time": context.now, "startup": None, "survey": intended_survey(context)}
+    update["columns"] = intended_columns(context)
     if context.spec.late_joiners is LateJoiners.REFUSE:
         late = tuple(index for index in client_indices(status.layout) if index not in context.pods.ready)
         update["clients"] = status.clients.model_copy(update={"late_indices": late})
@@ -475,7 +477,8 @@ def retry_delay(failed_attempts: int, max_attempts: int) -> timedelta:
 
 def _wait_for_quorum(context: Context, current: CurrentRound, count: int, message: str, needed: int) -> Step:
     is_short = num_available(context) < max(needed, _needed_clients(context, current.number))
-    message = f"{message}; {_too_few_clients(context)}" if is_short else message
+    if is_short:
+        message = message.removesuffix(f"; {missing_clients(context)}") + f"; {_too_few_clients(context)}"
     pause = retry_delay(count, context.spec.round_policy.max_attempts)
     waiting = _pause(context, pause, Reason.QUORUM_LOST, message)
     if is_short or waiting.wake_at is not None:
@@ -617,4 +620,4 @@ def start_task(context: Context, current: CurrentRound, *, client: PodView, view
             max_model_bytes=job.spec.model.max_bytes,
             destination=destination,
         )
-    return StartTask(pod=client, round=number, task=task)
+    return StartTask(pod=client, round=number, task=with_columns(context, client, task))

@@ -208,7 +208,8 @@ def choose_checkpoint(ask: JobCheckpoint, other: FederatedJob, *, attempt: int =
         Checkpoint.ROUND: ask.round,
     }[ask.checkpoint]
     if wanted is not None and wanted in kept:
-        origin = Origin(job=name, uid=other.metadata.uid, round=wanted, digest=kept[wanted])
+        columns = status.columns.model if status.columns else None
+        origin = Origin(job=name, uid=other.metadata.uid, round=wanted, digest=kept[wanted], columns=columns)
         return OriginSeen(attempt=attempt, origin=origin)
     if ask.checkpoint is Checkpoint.ROUND and not over and (ask.round or 0) > status.rounds.committed:
         message = f"job {name} has committed {max(status.rounds.committed, 0)} rounds; waiting for round {ask.round}"

@@ -4,7 +4,7 @@ import math
 import random
 import sys
 from collections.abc import Callable
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -19,6 +19,16 @@ MAX_CLASSES: Final = 1_000_000
 Array: TypeAlias = npt.NDArray[Any]
 Image: TypeAlias = tuple[int, int, int]
 """Height, width, channels."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Heading:
+    """What a ``csv`` file has besides its examples."""
+
+    label: str | None
+    """Name of the label's column."""
+    notes: tuple[str, ...]
+    """The reader's guesses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +49,7 @@ class Split:
     pixel side by side."""
     names: tuple[str, ...] | None = None
     """Names of the columns of `x`, if they have any."""
+    heading: Heading | None = None
 
     def __post_init__(self) -> None:
         if self.x.shape[:1] != self.y.shape:
@@ -92,6 +103,21 @@ class Dataset:
         """Held-out examples, if they were read already."""
         return self.__dict__.get("test")
 
+    @property
+    def loaded(self) -> Split | None:
+        """The training examples, or else the held-out ones, if they were read already."""
+        split: Split | None = self.__dict__.get("train", self.loaded_test)
+        return split
+
+    def changed(self, change: Callable[[Split], Split]) -> "Dataset":
+        """Return a data set whose examples have passed through a function."""
+        train, test = self._read_train, self._read_test
+        other = Dataset(train=lambda: change(train()), test=lambda: change(test()), count_classes=self._count_classes)
+        other.__dict__.update(
+            {name: change(self.__dict__[name]) for name in ("train", "test") if name in self.__dict__}
+        )
+        return other
+
     @classmethod
     def of(cls, train: Split, test: Split, *, num_classes: int | None) -> "Dataset":
         """Create a data set from arrays in memory."""
@@ -113,7 +139,7 @@ class Source:
         x = split.x[rows]
         kind = np.float32 if split.y.dtype.kind == "i" else np.float64
         x = x.astype(kind, copy=False) if self.scale == 1 else np.divide(x, self.scale, dtype=kind)
-        return Split(x=x, y=split.y[rows], image=split.image, names=split.names)
+        return replace(split, x=x, y=split.y[rows])
 
 
 def class_labels(y: Array, classes: int | None, what: str) -> Array:

@@ -1,0 +1,124 @@
+"""Turn a file of the data set ``csv`` into arrays. Imports pyarrow, so import it only after a fork."""
+
+import math
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.data.csv_table import CsvParameters
+from fedjob_client.data.dataset import Array, Heading, Split, class_labels
+from fedjob_client.data.reading.columns import Columns
+from fedjob_client.data.reading.formats import read_grid
+from fedjob_client.data.reading.grid import Grid, distinct
+from fedjob_client.data.reading.header import NUMERAL
+from fedjob_client.data.reading.keys import key_among, name_key, spelling, value_key
+from fedjob_client.data.reading.options import Cell, FileFormat, Wanted
+from fedjob_client.errors import DataError
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.summary import Kind
+
+_REMEDY: Final = "write categories as numbers and fill empty cells, or train with data.name: table, which does both"
+_LABEL_REMEDY: Final = "give each line a label, and list the names in data.parameters.classes"
+_BLOCK: Final = 32
+"""Columns that are turned into rows at a time, which is faster than one by one."""
+
+
+def read_examples(path: Path, settings: CsvParameters) -> Split:
+    """Read a whole file; raise `DataError`, without the file's name, unless it is a table of numbers."""
+    form = FileFormat(**settings.model_dump(include=set(FileFormat.model_fields)))
+    named = [*(settings.features or ()), *([settings.label] if isinstance(settings.label, str) else [])]
+    wanted = Wanted(expected=frozenset(map(name_key, named)))
+    notes: list[str] = []
+    grid = read_grid(path, form, wanted, notes)
+    if grid.names is None and isinstance(settings.label, str) and form.header is None:  # names may be numbers
+        notes.clear()
+        grid = read_grid(path, form.model_copy(update={"header": grid.line_of(0)}), wanted, notes)
+    names = [grid.name(place) for place in range(len(grid.columns))]
+    if len(names) < 2:
+        raise DataError("has 1 column, expected features and a label; set data.parameters.delimiter")
+    label = _label(settings.label, names)
+    features = [place for place in range(len(names)) if place != label]
+    if settings.features is not None:
+        found = _places(settings.features, [names[place] for place in features], " to learn from")
+        features = [features[position] for position in found]
+    image = settings.image
+    if image is not None and math.prod(image) != len(features):
+        raise DataError(f"a line has {len(features)} features, an image of {image} has {math.prod(image)}")
+    x, y = matrix(grid, features, form, notes), _targets(grid, label, settings, form, notes)
+    has_names = grid.names is not None
+    heading = Heading(label=names[label] if has_names else None, notes=tuple(dict.fromkeys(notes)))
+    return Split(
+        x=x, y=y, image=image, names=tuple(names[at] for at in features) if has_names else None, heading=heading
+    )
+
+
+def matrix(grid: Grid, places: Sequence[int], form: FileFormat, notes: list[str], remedy: str = _REMEDY) -> Array:
+    """Return some columns as rows of float64; raise `DataError` for a cell that is not a number."""
+    columns, x = Columns(grid, form, notes, remedy), np.empty((grid.rows, len(places)))
+    for start in range(0, len(places), _BLOCK):
+        block = [columns.read(place, Kind.NUMBER).values for place in places[start : start + _BLOCK]]
+        x[:, start : start + _BLOCK] = np.array(block).T
+    if (gaps := np.isnan(x)).any():
+        row, position = divmod(int(gaps.argmax()), len(places))
+        raise grid.refusal(row, places[position], f"is not a number; {remedy}")
+    return x
+
+
+def _label(label: int | str | None, names: list[str]) -> int:
+    if isinstance(label, str):
+        return _places([label], names, "")[0]
+    if label is not None and label >= len(names):
+        raise DataError(f"label is column {label}, but the columns are 0 to {len(names) - 1}")
+    return len(names) - 1 if label is None else label
+
+
+def _places(wanted: Sequence[str], names: list[str], purpose: str) -> list[int]:
+    """Find columns by name. Letter case counts only where it tells two apart."""
+    by_key: dict[str, list[int]] = {}
+    for place, name in enumerate(names):
+        by_key.setdefault(name_key(name), []).append(place)
+    places = []
+    for name in wanted:
+        alike = by_key.get(name_key(name), [])
+        found = [place for place in alike if names[place] == spelling(name)] or alike
+        if not found:
+            raise DataError(f"has no column {name!r}{purpose}; it has {shortened([at[:40] for at in names], 20)}")
+        if len(found) > 1:
+            raise DataError(f"the header has the name {name!r} twice; rename one column")
+        places += found
+    if len(set(places)) < len(places):
+        raise DataError("data.parameters.features: a column is named twice")
+    return places
+
+
+def _targets(grid: Grid, place: int, settings: CsvParameters, form: FileFormat, notes: list[str]) -> Array:
+    classes = settings.classes
+    if isinstance(classes, tuple):
+        return _named_classes(grid, place, classes)
+    values, what = matrix(grid, [place], form, notes, _LABEL_REMEDY)[:, 0], f"column {grid.name(place)}"
+    if isinstance(classes, int):
+        return class_labels(values, classes, what)
+    if (values % 1).any():
+        return values
+    texts = [] if classes else distinct(grid.columns[place])[0].to_pylist()
+    has_decimals = any(NUMERAL.fullmatch(text.strip()) and set(text) & set(".,eE") for text in texts)
+    return values if has_decimals else class_labels(values, None, what)
+
+
+def _named_classes(grid: Grid, place: int, classes: tuple[Cell, ...]) -> Array:
+    texts, codes = distinct(grid.columns[place])
+    exact = {name: number for number, name in enumerate(classes)}
+    by_key: dict[str, int] = {}
+    for number, key in enumerate(map(value_key, classes)):
+        by_key[key] = -1 if key in by_key else number
+    labels = [text.strip() for text in texts.to_pylist()]
+    numbers = [exact.get(label, by_key.get(key_among(value_key(label), by_key), -1)) for label in labels]
+    y = np.array(numbers, dtype=np.int64)[codes]
+    if unknown := sorted({spelling(label)[:40] or "''" for label, at in zip(labels, numbers, strict=True) if at < 0}):
+        raise DataError(
+            f"column {grid.name(place)} has labels {shortened(unknown, 5)}, which are not in classes, first in line "
+            f"{grid.line_of(int(y.argmin()))}; correct them, or add them to data.parameters.classes"
+        )
+    return np.asarray(y)
