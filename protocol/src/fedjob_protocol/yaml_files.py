@@ -143,6 +143,9 @@ def yaml_errors(text: str) -> Iterator[None]:
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         problem = "a tab cannot indent; use spaces" if error.problem == _TAB else error.problem or error.context
+        if found := re.search(r"(?m)(^ *-?|:)\xa0", text):
+            line = text.count("\n", 0, found.end()) + 1
+            problem = f"{problem}; line {line} has a no-break space, replace it by a space"
         raise YamlError(f"line {mark.line + 1 if mark else 1}: {problem}") from None
 
 

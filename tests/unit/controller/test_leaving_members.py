@@ -64,3 +64,10 @@ def test_a_waiting_job_names_the_member_and_the_settings(job, remedy):
     assert status.phase == "WaitingForClients"
     assert "west: " in status.message
     assert remedy in status.message
+
+
+def test_no_setting_lets_newton_go_on_without_a_site():
+    job = NEEDS_ALL.having(strategy={"name": "Newton"}, model={"name": "logistic"}, data={"name": "patients"})
+    message = settled(job.committed(0), LEFT, now=at(30))[0].status.message
+    assert "west: " in message
+    assert "Newton needs all sites" in message

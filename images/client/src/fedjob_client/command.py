@@ -55,6 +55,8 @@ class SiteOptions:
         """Return the policy from its file and the other options."""
         site = NO_SITE if self.file is None else read_site(self.file)
         named = {name: SiteData(path=path) for name, path in map(_named_path, self.data)}
+        for name in named.keys() & site.data.keys():
+            _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
         return site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
 
 
@@ -93,24 +95,26 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
 
 @main.command(help_epilogue="")
 def check(manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions()) -> int:
-    """Check whether this site would accept the job in a manifest, and can read its data.
+    """Check whether this site would accept the job in a manifest, and show what it would send.
 
     Exit code 1 means that it would not, or that a file is invalid. To find misspelt fields, use fedjob validate.
     """
     prepare_environment(os.environ)
-    from fedjob_client.data.registry import load_dataset  # noqa: PLC0415 - imports NumPy
+    from fedjob_client.check import disclosures  # noqa: PLC0415 - imports NumPy
 
     has_problem = False
     try:
-        for group, decision in decisions(policy.read(), manifest):
+        site = policy.read()
+        for group, decision in decisions(site, manifest):
             problem = decision if isinstance(decision, ClientError) else None
-            if isinstance(decision, ClientConfig) and decision.trainer is None:
+            if isinstance(decision, ClientConfig):
                 try:
-                    load_dataset(decision.data)
+                    print(f"{group}: accepted", *disclosures(site, decision), sep="\n  ")
                 except ClientError as error:
                     problem = error
-            has_problem |= problem is not None
-            print(f"{group}: {'accepted' if problem is None else f'refused: {problem}'}")
+            if problem is not None:
+                has_problem = True
+                print(f"{group}: refused: {explained(problem)}")
     except ClientError as error:
         sys.exit(f"fedjob-client: {error}")
     return int(has_problem)

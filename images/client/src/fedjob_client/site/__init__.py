@@ -7,18 +7,18 @@ Like `fedjob_client.settings`, this package must not import NumPy.
 from fedjob_client.site.admission import MAX_LAYER_WIDTH, MAX_MADE_BYTES, check_epochs, permitted
 from fedjob_client.site.audit import AuditLog, Entry, Note, TaskKind
 from fedjob_client.site.manifest import decisions
+from fedjob_client.site.offers import FORMATS
 from fedjob_client.site.policy import (
     BUILT_IN,
     DEFAULT_MAX_MODEL_BYTES,
-    FORMATS,
     NO_SITE,
     Limits,
     Reported,
     Site,
     SiteData,
     SiteFile,
-    read_site,
 )
+from fedjob_client.site.policy_file import read_site
 
 __all__ = [
     "BUILT_IN",

@@ -4,9 +4,11 @@ from typing import Final
 
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.parameters import read_parameters
-from fedjob_client.site.policy import BUILT_IN, Site, format_of
+from fedjob_client.site.offers import CSV, check_csv_parameters, format_for, merged_parameters, table_parameters
+from fedjob_client.site.policy import BUILT_IN, Site
 from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig, Role
+from fedjob_protocol.tables.summary import TABLE
 
 MAX_MADE_BYTES: Final = 128 << 20
 """Largest model, and largest synthetic data set, that a member creates for a job."""
@@ -60,11 +62,12 @@ def _data(site: Site, wanted: ClientConfig) -> DataConfig:
         # An update that was trained on a single chosen example reveals it.
         hint = "remove partition, maxTrainSamples and maxTestSamples from the job's data"
         raise RefusedError(f"data: a member uses all of its data {data.name}; a job cannot choose a part: {hint}")
-    own = entry.model_extra or {}
-    for name, value in own.items():
-        if data.parameters.get(name, value) != value:
-            raise RefusedError(f"data: {name} of {data.name} is set by the site; remove it from the job's parameters")
-    update = {"name": format_of(data.name, entry), "path": entry.path, "parameters": {**data.parameters, **own}}
+    reader = format_for(site, wanted)
+    if reader == CSV:
+        check_csv_parameters(data.name, data.parameters)
+    merge = table_parameters if reader == TABLE and site.statistics is not None else merged_parameters
+    parameters = merge(data.name, data.parameters, entry.model_extra or {})
+    update = {"name": reader, "path": entry.path, "parameters": parameters}
     return _limited(data.model_copy(update=update))
 
 

@@ -2,15 +2,61 @@
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any, Final
 
-import yaml
-from pydantic import ValidationError
+from pydantic import Field, ValidationError, model_validator
 
 from fedjob_client.errors import ClientError, SettingsError
-from fedjob_client.parameters import describe
+from fedjob_client.parameters import first_error
 from fedjob_client.site.admission import permitted
 from fedjob_client.site.policy import Site
-from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
+from fedjob_protocol.config import ClientConfig, DataConfig, DataOverride, DataSpec, Device, ModelConfig
+from fedjob_protocol.group_data import effective_data, united_parameters
+from fedjob_protocol.tables.fit import NEWTON
+from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.wire import Answer, Name
+from fedjob_protocol.yaml_files import YamlError, read_manifest
+
+MAX_GROUPS: Final = 100
+"""More than a job may have; the data are read once for each."""
+
+
+class _Part(Answer):
+    """The fields of a manifest that reach a client. The whole schema is the operator's, which a site may not have."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _without_nulls(cls, given: Any) -> Any:
+        return {name: item for name, item in given.items() if item is not None} if isinstance(given, dict) else given
+
+
+class _Model(_Part, ModelConfig, extra="ignore"):
+    max_bytes: int = DEFAULT_MAX_MODEL_BYTES
+
+
+class _Data(_Part, DataSpec, extra="forbid"):
+    pass
+
+
+class _Group(_Part):
+    name: Name
+    trainer: str | None = None
+    device: Device = Device.AUTO
+    data: DataOverride | None = None
+
+
+class _Spec(_Part):
+    seed: int = 0
+    model: _Model
+    data: _Data | None = None
+    training: dict[str, Any] = Field(default={})
+    strategy: dict[str, Any] = Field(default={})
+    client_groups: tuple[_Group, ...] = Field(min_length=1, max_length=MAX_GROUPS)
+
+
+class _Manifest(_Part):
+    spec: _Spec
 
 
 def decisions(site: Site, manifest: Path) -> Iterator[tuple[str, ClientConfig | ClientError]]:
@@ -20,20 +66,36 @@ def decisions(site: Site, manifest: Path) -> Iterator[tuple[str, ClientConfig | 
         SettingsError: The manifest cannot be read.
     """
     try:
-        spec = yaml.safe_load(manifest.read_text(encoding="utf-8"))["spec"]
-        for group in spec["clientGroups"]:
-            data = {**spec.get("data", {"name": "own"}), **group.get("data", {})}
-            if partition := data.get("partition"):
-                data["partition"] = {**partition, "index": 0, "count": 1}
-            model = {name: spec["model"][name] for name in ("name", "parameters", "exclude") if name in spec["model"]}
-            about = {"jobUid": "job", "jobName": "job", "name": "client", "trainer": group.get("trainer")}
-            about["epochs"] = spec.get("training", {}).get("epochs")
-            wanted = ClientConfig.model_validate({**about, "model": model, "data": data})
-            try:
-                yield group["name"], permitted(site, wanted)
-            except ClientError as error:
-                yield group["name"], error
+        spec = _Manifest.model_validate(read_manifest(manifest)).spec
+        configs = [_config(spec, group) for group in spec.client_groups]
     except ValidationError as error:
-        raise SettingsError(f"{manifest}: {describe(error, ClientConfig)}") from None
-    except (OSError, UnicodeDecodeError, yaml.YAMLError, KeyError, TypeError, ValueError) as error:
-        raise SettingsError(f"{manifest} is not a valid manifest: {type(error).__name__}: {error}") from error
+        raise SettingsError(f"{manifest} is not a valid manifest: {first_error(error.errors())}") from None
+    except YamlError as error:
+        raise SettingsError(f"{manifest} is not a valid manifest: {error}") from None
+    for wanted in configs:
+        try:
+            yield wanted.group, permitted(site, wanted)
+        except ClientError as error:
+            yield wanted.group, error
+
+
+def _config(spec: _Spec, group: _Group) -> ClientConfig:
+    data = dict(effective_data(spec.data, group.data))
+    if data["name"] == TABLE and group.trainer is None and group.data is not None:
+        data["parameters"] = united_parameters(spec.data, group.data)
+    if partition := data["partition"]:
+        data["partition"] = {**partition.model_dump(exclude_none=True), "index": 0, "count": 1}
+    return ClientConfig(
+        job_uid="job",
+        job_name="job",
+        name="client",
+        group=group.name,
+        seed=spec.seed,
+        model=ModelConfig(name=spec.model.name, parameters=spec.model.parameters, exclude=spec.model.exclude),
+        data=DataConfig(**data),
+        trainer=group.trainer,
+        device=group.device,
+        max_model_bytes=spec.model.max_bytes,
+        epochs=spec.training.get("epochs"),
+        newton=spec.strategy.get("name") == NEWTON,
+    )

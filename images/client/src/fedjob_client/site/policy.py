@@ -1,23 +1,15 @@
-"""The policy of a site, and its file."""
+"""The policy of a site."""
 
 import re
 from collections.abc import Mapping
-from pathlib import Path, PurePath
-from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final, Literal
 
-import yaml
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 
 from fedjob_client.data.disclosure import Disclosure
-from fedjob_client.errors import SettingsError
-from fedjob_client.parameters import describe, read_parameters
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.wire import Message
 
-FORMATS: Final = MappingProxyType({".csv": "csv", ".npz": "npz"})
-"""Built-in data set for each file extension."""
 DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
 BUILT_IN: Final = "builtin:"
 """Start of the names of built-in models among the trainers."""
@@ -92,41 +84,3 @@ class SiteFile(Site):
 
 NO_SITE: Final = Site()
 """The policy without a file and options."""
-
-
-def read_site(file: Path) -> Site:
-    """Read a policy.
-
-    Raises:
-        SettingsError: It cannot be read, or has an unknown field.
-    """
-    try:
-        document = yaml.safe_load(file.read_text(encoding="utf-8"))
-        if isinstance(document, dict) and document.get("statistics", {}) is None:
-            document["statistics"] = {}
-        site = SiteFile.model_validate(document or {})
-    except ValidationError as error:
-        raise SettingsError(f"{file}: {describe(error, SiteFile)}") from None
-    except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:
-        raise SettingsError(f"{file} cannot be read: {' '.join(str(error).split())}") from error
-    unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in MODELS]
-    if unknown:
-        raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(MODELS)}")
-    data = {name: _resolved(name, entry, file) for name, entry in site.data.items()}
-    return site.model_copy(update={"data": data})
-
-
-def _resolved(name: str, entry: SiteData, file: Path) -> SiteData:
-    if kind := DATA_SETS.get(format_of(name, entry)):
-        read_parameters(kind, entry.model_extra or {}, where=f"{file}: data.{name}", error=SettingsError)
-    if entry.path is None:
-        return entry
-    path = (file.parent / entry.path).resolve()
-    if not path.exists():
-        raise SettingsError(f"{file}: data: there is no file or folder {path}")
-    return entry.model_copy(update={"path": str(path)})
-
-
-def format_of(name: str, entry: SiteData) -> str:
-    """Return the built-in data set that reads an entry, or its own name for a trainer that does."""
-    return entry.name or FORMATS.get(PurePath(entry.path or "").suffix, name)

@@ -1,0 +1,85 @@
+"""Read the file with a site's policy."""
+
+import logging
+from pathlib import Path
+from typing import Any
+
+import yaml
+from pydantic import ValidationError
+from typing_extensions import override
+
+from fedjob_client.errors import SettingsError
+from fedjob_client.parameters import describe, read_parameters
+from fedjob_client.site.offers import declared_format
+from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile
+from fedjob_protocol.builtin import DATA_SETS, MODELS
+from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.yaml_files import BoundedLoader, fail_at, read_text, yaml_errors
+
+_log = logging.getLogger(__name__)
+
+
+class _Loader(BoundedLoader):
+    """Keeps PyYAML's scalars: by the rules of manifests, ``label: y`` would be a boolean."""
+
+    @override
+    def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
+        """Refuse a repeated key, which would drop a rule. Read a bare ``statistics:`` as ``{}``, unlike ``null``."""
+        node = super().compose_mapping_node(anchor)
+        lines: dict[str, int] = {}
+        for position, (key, value) in enumerate(node.value):
+            if not isinstance(key, yaml.ScalarNode):
+                continue
+            if key.value in lines:
+                fail_at(key, f'"{key.value}" is given twice; the first is in line {lines[key.value]}')
+            lines[key.value] = key.start_mark.line + 1
+            if self._depth == 1 and (key.value, value.value, value.tag) == ("statistics", "", "tag:yaml.org,2002:null"):
+                node.value[position] = key, yaml.MappingNode(self.DEFAULT_MAPPING_TAG, [])
+        return node
+
+
+def read_site(file: Path) -> Site:
+    """Read a policy.
+
+    Raises:
+        SettingsError: It cannot be read, or has an unknown or repeated field.
+    """
+    try:
+        text = read_text(file)
+        with yaml_errors(text):
+            document = yaml.load(text, _Loader)  # noqa: S506 - a SafeLoader
+        site = SiteFile.model_validate(document or {})
+    except ValidationError as error:
+        raise SettingsError(f"{file}: {describe(error, SiteFile)}") from None
+    except ValueError as error:  # also PyYAML's, for a date that does not exist
+        raise SettingsError(f"{file} cannot be read: {str(error).removeprefix('cannot be read: ')}") from error
+    unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in MODELS]
+    if unknown:
+        raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(MODELS)}")
+    return site.model_copy(update={"data": {name: _resolved(site, name, file) for name in site.data}})
+
+
+def _resolved(site: Site, name: str, file: Path) -> SiteData:
+    """Check an entry, and make its paths absolute."""
+    entry, reader = site.data[name], declared_format(site, name)
+    own = entry.model_extra or {}
+    # Without statistics, "table" may be a name that a custom trainer knows.
+    if reader in DATA_SETS and (reader != TABLE or site.statistics is not None):
+        read_parameters(DATA_SETS[reader], own, where=f"{file}: data.{name}", error=SettingsError)
+    paths = {key: _test_path(own[key], file) for key in ("testPath", "test_path") if isinstance(own.get(key), str)}
+    if entry.path is not None:
+        path = (file.parent / entry.path).resolve()
+        if not path.exists():
+            raise SettingsError(f"{file}: data: there is no file or folder {path}")
+        paths["path"] = str(path)
+    return entry.model_copy(update=paths)
+
+
+def _test_path(given: str, file: Path) -> str:
+    """Return the file beside the policy; if there is none, the path stays relative to the current folder."""
+    beside = (file.parent / given).resolve()
+    if not beside.exists():
+        return given
+    if Path(given).exists() and not beside.samefile(given):
+        _log.warning("%s: testPath is %s, not the file of that name in the current folder", file, beside)
+    return str(beside)
