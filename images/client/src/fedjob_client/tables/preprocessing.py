@@ -55,12 +55,12 @@ def _positions(column: Column, feature: Feature) -> Array:
     return np.asarray(np.array([*(position.get(level, unknown) for level in column.levels), usual])[column.values])
 
 
-def substitutions(table: Table, preparation: Preparation) -> Iterator[str]:
+def substitutions(table: Table, preparation: Preparation, *, fills: bool = True) -> Iterator[str]:
     """Say which cells `inputs` replaces."""
     for feature in needed(preparation):
         column = table.columns[feature.key]
         filler = f"the mean, {feature.mean:.4g}" if feature.levels is None else repr(feature.usual)
-        if count := int(gaps(column).sum()):
+        if fills and (count := int(gaps(column).sum())):
             yield f"column {column.name!r}: {count} of {table.rows} cells are missing, and count as {filler}"
         if feature.levels and (new := [repr(key) for key in as_category(column).levels if key not in feature.levels]):
             instead = "the category of rare values" if OTHER in feature.levels else filler

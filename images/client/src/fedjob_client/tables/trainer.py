@@ -102,7 +102,7 @@ class TableTrainer:
             if self.is_newton:
                 parameters = len(preparation.terms) + (preparation.design.time is None)
                 check_disclosure(len(dataset.train), parameters, _groups(dataset, preparation), self.limits)
-            for line in substitutions(self.site.train.table, preparation):
+            for line in substitutions(self.site.train.table, preparation, fills=not self.site.design.drops_missing):
                 _log.info("%s", line)
         device = Device.CPU if self.is_newton else self._context.device
         self._trainer = self._make(replace(self._context, dataset=dataset, preparation=preparation, device=device))
