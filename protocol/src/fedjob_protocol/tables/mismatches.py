@@ -12,7 +12,18 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
-from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, ColumnSummary, Design, Kind, Leak, Outcome, SurveyedSite
+from fedjob_protocol.tables.summary import (
+    MIN_CELL,
+    NO,
+    UNUSABLE,
+    YES,
+    ColumnSummary,
+    Design,
+    Kind,
+    Leak,
+    Outcome,
+    SurveyedSite,
+)
 
 FAR_MEAN: Final = 2.0
 """Distance of a site's mean from the others', in the smaller of the two standard deviations."""
@@ -84,10 +95,10 @@ def _values(column: BySite) -> str:
 def _guesses(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     for note, names in _grouped((note, site.name) for site in sites for note in site.summary.notes):
         yield f"{names}: {note}"
+    least = max(MIN_CELL, *(site.summary.min_cell for site in sites))  # the report quotes these notes
     for site in sites:
         for count, why in ((site.summary.without_label, "without a label"), (site.summary.incomplete, "with gaps")):
             if count:
-                least = site.summary.min_cell
                 yield f"{site.name}: {count if count >= least else f'fewer than {least}'} rows {why} are left out"
 
 
