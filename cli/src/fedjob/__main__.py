@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from fedjob_protocol.forkserver import ForkServer
 
 PLUGIN = "kubectl fedjob"
-LOCAL = frozenset({"run", "try", "partition", "data", "lab", "server"})
+LOCAL = frozenset({"run", "try", "partition", "survey", "data", "lab", "server"})
 """Commands that do not use a cluster."""
 INSECURE_VARIABLE = "FEDJOB_INSECURE"
 """As in `fedjob_protocol.process`, whose import would slow down `fedjob --help`."""
@@ -100,7 +100,8 @@ class Command(click.Command):
 
     def __init__(self, name: str | None, **settings: Any) -> None:
         super().__init__(name, **settings)
-        self.params.append(OUTPUT)
+        if not any("--output" in parameter.opts for parameter in self.params):
+            self.params.append(OUTPUT)
 
     @override
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -295,6 +296,19 @@ def partition_command(file: Path, overrides: tuple[str, ...], plot: Path | None)
     show_partition(file, overrides, plot=plot)
 
 
+@cli.command("survey")
+@MANIFEST
+@OVERRIDES
+def survey_command(file: Path, overrides: tuple[str, ...]) -> None:
+    """Compare the tables of the job in FILE, without training.
+
+    Exit codes: 0 they can be used, 1 the job would fail, 2 wrong manifest.
+    """
+    from fedjob._cli.study import show_survey
+
+    sys.exit(show_survey(file, overrides))
+
+
 @cli.group("data")
 def data_group() -> None:
     """Download data sets."""
@@ -319,11 +333,57 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     metavar="DIR",
     help="Write a manifest and a Dockerfile for the Flower app in DIR.  [default FILE: DIR/job.yaml]",
 )
-def init_command(file: Path | None, flower: Path | None) -> None:
-    """Write a commented manifest to FILE (default: job.yaml)."""
-    from fedjob.init import init
+@click.option(
+    "--table",
+    "tables",
+    multiple=True,
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="Table of one site: CSV, xlsx or parquet. Can be repeated.",
+)
+@click.option("--label", metavar="COLUMN", help="Column to predict; in files without a header, its number from 0.")
+@click.option("--time", metavar="COLUMN", help="Instead of --label: time until the event, or the end of follow-up.")
+@click.option("--event", metavar="COLUMN", help="With --time: whether the event happened.")
+@click.option("--positive", multiple=True, metavar="A,B", help="Labels that count as yes.")
+@click.option("--columns", multiple=True, metavar="A,B", help="Names of all columns, for files without a header.")
+@click.option("--ignore", multiple=True, metavar="A,B", help="Columns to leave out.")
+@click.option("--categorical", multiple=True, metavar="A,B", help="Columns whose numbers are codes.")
+@click.option("--model", metavar="NAME", help="Built-in model for the tables.  [default: chosen by the label]")
+@click.option("--clients", type=click.IntRange(1, 10_000), help="Divide one table among this many clients.")
+@OVERRIDES
+def init_command(file: Path | None, flower: Path | None, **study: Any) -> None:
+    """Write a commented manifest to FILE (default: job.yaml).
 
-    init(file, flower)
+    With --table, read the tables, choose a model for them, and write what was found as comments.
+    """
+    if not any(study.values()):
+        from fedjob.init import init
+
+        init(file, flower)
+    elif flower is None:
+        from fedjob._cli.study import init_study
+
+        init_study(file or Path("job.yaml"), **study)
+    else:
+        raise click.UsageError("--flower cannot be combined with the options for tables")
+
+
+@cli.command("report")
+@TARGET
+@click.option("--file", type=FILE, metavar="FILE", help="File to write or replace.  [default: TARGET-report.html]")
+@click.option(
+    "-o",
+    "--output",
+    "kind",
+    type=click.Choice(["html", "json", "csv"]),
+    default="html",
+    help="Output format. Without --file, json and csv are printed.",
+)
+@ON_CLUSTER
+def report_command(target: str, kubectl: "Kubectl | None", **options: Any) -> None:
+    """Write the report of a complete job: Table 1, coefficients, metrics and methods."""
+    from fedjob._cli.study import write_report
+
+    write_report(target, kubectl, **options)
 
 
 @cli.command("rounds")

@@ -54,6 +54,8 @@ class Description:
     """Next step, with its commands; may be empty."""
     seconds_left: float | None
     """Estimated time until the last round is committed."""
+    warnings: tuple[str, ...] = ()
+    """Differences between the tables of the sites."""
 
 
 def description(
@@ -87,6 +89,8 @@ def description(
         remedy = f"See what the client does: `fedjob logs NAME --role client{index}`."
     elif not remedy:
         remedy = _NEXT.get(status.phase, "")
+    if status.survey and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
+        remedy = f"Write the report: `fedjob report NAME`. {remedy}"
     remedy = remedy.replace("NAME", target)
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
         remedy = f"{remedy} Continue: `{continuation}`.".strip()
@@ -96,6 +100,7 @@ def description(
         cause=cause,
         remedy=remedy,
         seconds_left=seconds_left(job) if is_running and not slow_round(status, now) else None,
+        warnings=tables.warnings if (tables := status.survey or status.columns) else (),
     )
 
 
@@ -184,4 +189,5 @@ def _facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),
         ("GPUs", summary.gpus),
         ("model", f"round {status.model.round}, {status.model.digest}" if status.model else ""),
+        *(("warning", warning) for warning in found.warnings),
     ]

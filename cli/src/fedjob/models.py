@@ -14,7 +14,9 @@ from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, RoundRecord, state_name
+from fedjob_protocol.csv_columns import hashed
 from fedjob_protocol.errors import Refusal
+from fedjob_protocol.tables.preparation import preparation_of
 from fedjob_protocol.tensors import Header, decode, read_header, sha256_of
 
 
@@ -49,7 +51,7 @@ def show_model(source: Source) -> None:
     number = choose_round(job, "final")
     assert job.status.model is not None
     digest = job.status.model.digest
-    _, path, header = _read(source, job, number, digest)
+    _, path, header = read_model(source, job, number, digest)
     metadata, tensors = dict(header.metadata), header.schema.tensors
     shapes = [{"name": item.name, "dtype": item.dtype, "shape": list(item.shape)} for item in tensors]
     lines = [
@@ -64,7 +66,7 @@ def show_model(source: Source) -> None:
     answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes}, *lines)
 
 
-def _read(source: Source, job: FederatedJob, number: int, digest: str | None) -> tuple[bytes, str, Header]:
+def read_model(source: Source, job: FederatedJob, number: int, digest: str | None) -> tuple[bytes, str, Header]:
     """Return content, path and header of a round's model; ``digest`` is the committed one, if it is known.
 
     Raises:
@@ -99,13 +101,14 @@ def pull(source: Source, *, which: str, kind: str, file: Path | None, force: boo
         raise CommandError(f"{path} exists; use --force to replace it, or another --file", exit_code=EXIT_USAGE)
     records = source.rounds(job)
     known = next((record.digest for record in records if record.round == number), None)
-    data, _, _ = _read(source, job, number, known)
+    data, _, header = read_model(source, job, number, known)
     digest = known or sha256_of(data)
     arrays = decode(data)[0]
     card = path.with_name(f"{path.name}.json")
+    content = model_card(job, number, digest, arrays, records) | _inputs(job, header, records)
     with file_errors(path):
         _write(path, kind, data, arrays)
-        card.write_text(json.dumps(model_card(job, number, digest, arrays, records), indent=1) + "\n", encoding="utf-8")
+        card.write_text(json.dumps(content, indent=1) + "\n", encoding="utf-8")
     answer(
         {"round": number, "digest": digest, "path": str(path), "card": str(card)},
         f"model: {path} (round {number}{': the initial model, not trained yet' if number == 0 else ''}, {kind})",
@@ -170,6 +173,21 @@ def model_card(
     }
 
 
+def _inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord]) -> dict[str, Any]:
+    """Return the part of a model card that says how the columns of a table become inputs."""
+    preparation = preparation_of(header.metadata)
+    if preparation is None:
+        columns = job.status.columns.model.names if job.status.columns else ()
+        return {"columns": list(columns)} if any(hashed(name) != name for name in columns) else {}
+    survey = records[0].survey if records else None
+    names = {column.key: column.name for column in survey.sites[0].summary.columns} if survey else {}
+    return {
+        "columns": [names.get(feature.key, feature.key) for feature in preparation.features],
+        "inputs": [term.name for term in preparation.terms],
+        "preparation": preparation.model_dump(mode="json", by_alias=True, exclude_none=True),
+    }
+
+
 def verify(source: Source) -> None:
     """Check the rounds of a job, and the models that it keeps.
 
@@ -225,7 +243,7 @@ def _damaged(source: Source, job: FederatedJob, records: Sequence[RoundRecord]) 
     """Yield the models whose digest or parent differs from their record."""
     for record in records:
         try:
-            _, path, header = _read(source, job, record.round, record.digest)
+            _, path, header = read_model(source, job, record.round, record.digest)
             if header.metadata.get(PARENT_KEY) != record.parent:
                 yield f"{path} and the round log name different parents"
         except CommandError as error:

@@ -174,7 +174,8 @@ def round_line(job: FederatedJob, row: RecentRound) -> str:
 def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     """Return the other changes: the phase, the reason for waiting, lost clients, failed evaluations, a new leader."""
     status = job.status
-    lines = []
+    known = _findings(before)
+    lines = [line for line in _findings(status) if line not in known]
     changed = (status.phase, status.reason) != (before.phase, before.reason)
     changed |= not _client_problems(status).issubset(_client_problems(before))
     if status.phase is Phase.STARTING and _has_few_members(job):
@@ -200,6 +201,13 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     if now and then and now.number == then.number and now.attempt > then.attempt:
         lines.append(f"retrying round {now.number}: attempt {now.attempt}")
     return lines
+
+
+def _findings(status: FederatedJobStatus) -> list[str]:
+    """Return the notes and warnings about the clients' tables."""
+    if (survey := status.survey or status.columns) is None:
+        return []
+    return [*(f"note: {note}" for note in survey.notes), *(f"warning: {warning}" for warning in survey.warnings)]
 
 
 def _has_few_members(job: FederatedJob) -> bool:

@@ -363,6 +363,8 @@ def _command(options: RunOptions, *arguments: str) -> str:
 def _next_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
     """Return commands that show the rounds and use the model."""
     commands = [["rounds"], ["model", "show"]]
+    if job.status.survey and job.status.phase is Phase.COMPLETE:
+        commands.insert(0, ["report"])
     load: list[str] = []
     trainer = job.spec.client_groups[0].trainer
     home = Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION])
@@ -424,7 +426,8 @@ def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     training = training_config(job, round_number=1, index=index).model_copy(update={"epochs": 1})
     few = training.batch_size * len(indices)
     data = config.data.model_copy(update={"max_train_samples": few, "max_test_samples": few})
-    config = config.model_copy(update={"data": data})
+    if data.name != "table":  # its columns and classes follow from all rows
+        config = config.model_copy(update={"data": data})
     environment = {**os.environ, CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True)}
     program = [sys.executable, "-P", "-m", TRIAL, "json" if wants_json() else "text"]
     program.append(training.model_dump_json(by_alias=True))

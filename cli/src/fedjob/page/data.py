@@ -7,6 +7,8 @@ from threading import Lock
 from typing import Any, Final
 
 from fedjob import CommandError
+from fedjob._results.report.assembly import read_study, report_of
+from fedjob._results.report.webpage import as_html
 from fedjob.describe import description, timeline
 from fedjob.kubectl import Source
 from fedjob.models import choose_round
@@ -92,6 +94,15 @@ class JobPage:
                     name: model.round for name, model in (("best", status.best), ("newest", status.model)) if model
                 },
             }
+
+    def report(self) -> str:
+        """Return the report as HTML.
+
+        Raises:
+            CommandError: If the job is not complete, or cannot be read.
+        """
+        with self._lock:
+            return as_html(report_of(read_study(self._source)))
 
     def model(self, which: str) -> tuple[str, bytes]:
         """Return file name and content of the ``best`` or ``final`` model.

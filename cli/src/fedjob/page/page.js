@@ -122,6 +122,8 @@ function show() {
   withCommands($("remedy"), data.remedy);
   $("problem").textContent = data.problem ? `The rounds cannot be read: ${data.problem}` : "";
   $("problem").hidden = !data.problem;
+  $("warnings").textContent = data.warnings.map((line) => `Warning: ${line}`).join("\n");
+  $("warnings").hidden = !data.warnings.length;
   $("progress").max = data.total;
   $("progress").value = data.committed;
   facts(data);
@@ -152,6 +154,11 @@ function facts(data) {
   for (const [name, round] of Object.entries(data.models)) {
     const pair = element("div");
     pair.append(element("a", `${name} model (round ${round})`, { href: `jobs/${chosen}/models/${name}`, download: "" }));
+    listed.push(pair);
+  }
+  if (data.state === "Complete") {
+    const pair = element("div");
+    pair.append(element("a", "report", { href: `jobs/${chosen}/report` }));
     listed.push(pair);
   }
   $("facts").replaceChildren(...listed);

@@ -17,6 +17,7 @@ from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from fedjob import EXIT_USAGE, CommandError, answer, say
+from fedjob._results.report.webpage import POLICY
 from fedjob.child import request
 from fedjob.folder import RunFolder, all_runs
 from fedjob.kubectl import RESOURCE, ClusterJob, Kubectl, Source
@@ -98,6 +99,9 @@ class _Handler(Handler):
                 name, data = jobs[number].model("final" if which == "newest" else which)
                 disposition = {"Content-Disposition": f'attachment; filename="{name}"'}
                 self._send(HTTPStatus.OK, "application/octet-stream", data, disposition)
+            case "GET", "jobs", number, "report" if number in jobs:
+                policy = {"Content-Security-Policy": f"{POLICY}; frame-ancestors 'none'"}
+                self._send(HTTPStatus.OK, "text/html", jobs[number].report().encode(), policy)
             case "POST", "stop" if self.server.stop:
                 self._send(HTTPStatus.ACCEPTED, "text/plain", b"")
                 self.server.stop()

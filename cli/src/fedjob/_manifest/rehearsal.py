@@ -1,0 +1,55 @@
+"""Survey the tables of a job on this machine, without running it. The client program reads them."""
+
+import json
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedjob import EXIT_USAGE, CommandError
+from fedjob.child import run_module
+from fedjob.manifest import with_layout
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.config import client_config
+from fedjob_operator.core.context import client_indices
+from fedjob_operator.core.observed import PodRole
+from fedjob_protocol.tables.fit import Fit
+from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.summary import TABLE, TableSurvey
+from fedjob_protocol.wire import Answer
+
+
+class Rehearsal(Answer):
+    """What a job would find."""
+
+    survey: TableSurvey
+    preparation: Preparation | None = None
+    fit: Fit | None = None
+    """Of Newton's method without a penalty."""
+
+
+def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False) -> Rehearsal:
+    """Survey the tables, whose paths start at ``folder``; with ``fits``, also fit the regression.
+
+    Raises:
+        CommandError: If the job has no tables on this machine, or one cannot be read.
+    """
+    if members := [group.name for group in job.spec.client_groups if group.external]:
+        message = "its files are at its sites, which can use `fedjob-client check`; the job surveys them when it runs"
+        raise CommandError(f"group {members[0]} is external: {message}", exit_code=EXIT_USAGE)
+    job = with_layout(job)
+    configs = [
+        client_config(job, role=PodRole.CLIENT, index=index, trainer_path=str(folder))
+        for index in client_indices(job.status.layout)
+    ]
+    if not configs or any(config.data.name != TABLE for config in configs):
+        message = f"a survey needs clients that all have the data set {TABLE}; for others, use `fedjob partition`"
+        raise CommandError(f"{job.metadata.name}: {message}", exit_code=EXIT_USAGE)
+    clients = [config.model_dump(mode="json", by_alias=True, exclude_none=True) for config in configs]
+    text = json.dumps({"clients": clients, "fits": fits})
+    done = run_module("fedjob_client.tables.rehearsal", folder=folder, task="reading the tables", text=text)
+    if done.returncode != 0:
+        raise CommandError(done.stderr)
+    try:
+        return Rehearsal.model_validate_json(done.stdout)
+    except ValidationError as error:
+        raise CommandError(f"unexpected output while reading the tables: {done.stdout[:200]!r}") from error

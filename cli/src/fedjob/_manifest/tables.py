@@ -1,0 +1,161 @@
+"""Draft the manifest of a study from its tables."""
+
+import os
+import re
+import unicodedata
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+from typing import Any, Final
+
+from fedjob import EXIT_USAGE, CommandError
+from fedjob._manifest.rehearsal import Rehearsal, rehearse
+from fedjob.manifest import apply_overrides, check_document
+from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_protocol.tables.columns import level_rows
+from fedjob_protocol.tables.fit import NEWTON, REGRESSIONS, FitState
+from fedjob_protocol.tables.summary import TABLE, SiteSummary
+
+ROUNDS: Final = 40
+MAX_STEM: Final = 34
+"""Characters of a file's name that its group keeps; with a number, a name has at most 40."""
+_NUMBERS: Final = "the label has more than two numbers (--positive makes them yes and no)"
+_OBSTACLES: Final = {
+    FitState.COLLINEAR: "are collinear",
+    FitState.SEPARATED: "separate the outcomes",
+    FitState.MOVING: "do not converge",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Request:
+    """What the user says about a study."""
+
+    tables: Sequence[Path]
+    parameters: Mapping[str, Any]
+    """Of the data set."""
+    folder: Path
+    """Of the manifest; absolute."""
+    model: str | None = None
+    clients: int | None = None
+    """Divide the one table among this many."""
+    overrides: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """A manifest with its grounds. It runs unless the survey has errors."""
+
+    document: dict[str, Any]
+    rehearsal: Rehearsal
+    choices: tuple[str, ...]
+    """Each choice that was made for the user, with its reason."""
+
+
+def draft(request: Request) -> Draft:
+    """Choose model and strategy by rehearsing them.
+
+    Raises:
+        CommandError: If the request is incomplete, or a table cannot be read.
+    """
+    _check(request)
+    model, reason, found = _chosen(request)
+    choices = [f"the model is {model}, as {reason}; --model sets another"] if reason else []
+    strategy = _strategy(model)
+    if obstacle := found.fit and _OBSTACLES.get(found.fit.state):
+        strategy["parameters"] = {"ridge": 1}
+    document = _document(request, model, strategy)
+    if found.fit and obstacle and document["spec"].get("strategy") == strategy:
+        choices.append(
+            f"ridge: 1 is set, as these columns {obstacle}: {found.fit.message}. The penalty shrinks the estimates; "
+            "for exact ones, leave out such columns with --ignore"
+        )
+    check_document(document)
+    return Draft(document, found, tuple(choices))
+
+
+def group_names(tables: Sequence[Path]) -> list[str]:
+    """Return distinct names of groups: those of the files, or of their folders if all files have the same."""
+    are_alike = len({path.stem for path in tables}) == 1 < len({path.parent for path in tables})
+    names: list[str] = []
+    for path in tables:
+        text = unicodedata.normalize("NFKD", (path.parent.name if are_alike else path.stem).casefold())
+        words = "-".join(re.findall("[a-z0-9]+", "".join(char for char in text if not unicodedata.combining(char))))
+        stem = (words if words[:1].isalpha() else f"site-{words}")[:MAX_STEM].rstrip("-")
+        names.append(next(name for at in count(1) if (name := stem if at == 1 else f"{stem}-{at}") not in names))
+    return names
+
+
+def _check(request: Request) -> None:
+    tables, problem = request.tables, None
+    if not tables:
+        problem = "name the file of each site with --table FILE"
+    elif request.parameters.keys() & {"label", "time", "event"} not in ({"label"}, {"time", "event"}):
+        problem = "name the outcome either with --label COLUMN, or with --time COLUMN and --event COLUMN"
+    elif request.clients and len(tables) > 1:
+        problem = f"--clients divides one table, but there are {len(tables)}; omit it to get a client for each"
+    elif len({path.resolve() for path in tables}) < len(tables):
+        problem = "--table names a file twice, so its rows would count twice; to divide one file, use --clients"
+    if problem:
+        raise CommandError(problem, exit_code=EXIT_USAGE)
+
+
+def _chosen(request: Request) -> tuple[str, str, Rehearsal]:
+    """Return the model, the reason for it, and its rehearsal."""
+
+    def tried(model: str) -> Rehearsal:
+        job = check_document(_document(request, model, _strategy(model)))
+        return rehearse(job, request.folder, fits=job.spec.strategy.name == NEWTON)
+
+    if request.model:
+        return request.model, "", tried(request.model)
+    if "time" in request.parameters:
+        return "cox", "the outcome is the time until an event", tried("cox")
+    if "positive" in request.parameters:
+        return "logistic", "--positive makes two classes", tried("logistic")
+    try:
+        found = tried("logistic")
+    except CommandError as refusal:
+        # A site refuses thousands of labels as classes. Any other error comes again.
+        try:
+            return "linear", _NUMBERS, tried("linear")
+        except CommandError:
+            raise refusal from None
+    if not any(_has_many_labels(site.summary) for site in found.survey.sites):
+        return "logistic", "the label has two classes", found
+    labels = level_rows(site.summary.label for site in found.survey.sites)
+    if all(re.fullmatch(r"-?[0-9][0-9.]*(e[-+]?[0-9]+)?", key) for key in labels):
+        return "linear", _NUMBERS, tried("linear")
+    return "softmax", "the label has more than two classes", tried("softmax")
+
+
+def _has_many_labels(site: SiteSummary) -> bool:
+    """Look at one site alone: 0 and 1 here with 1 and 2 there is a mismatch, not a measurement."""
+    label = site.label
+    untold = site.rows - sum(level.rows for level in label.levels)
+    rare = -(-untold // max(site.min_cell - 1, 1)) if label.has_rare else 0
+    return len(label.levels) + rare > 2
+
+
+def _strategy(model: str) -> dict[str, Any]:
+    return {"name": NEWTON if model in REGRESSIONS else "FedAvg"}
+
+
+def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[str, Any]:
+    paths = [os.path.relpath(path.parent.resolve() / path.name, request.folder) for path in request.tables]
+    data: dict[str, Any] = {"name": TABLE}
+    groups: list[dict[str, Any]] = [
+        {"name": name, "replicas": 1, "data": {"path": path}}
+        for name, path in zip(group_names(request.tables), paths, strict=True)
+    ]
+    if request.clients:
+        data |= {"path": paths[0], "partition": {"scheme": "IID"}}
+        groups = [{"name": groups[0]["name"], "replicas": request.clients}]
+    spec: dict[str, Any] = {"rounds": ROUNDS, "model": {"name": model}, "strategy": strategy}
+    if strategy["name"] != NEWTON:
+        spec["training"] = {"epochs": 2, "batchSize": 32, "learningRate": 0.01 if model == "linear" else 0.1}
+    spec |= {"data": data | {"parameters": dict(request.parameters)}, "clientGroups": groups}
+    spec["evaluation"] = {"modes": ["Clients"]}
+    document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "study"}, "spec": spec}
+    return apply_overrides(document, request.overrides)

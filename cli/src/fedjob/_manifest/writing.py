@@ -1,0 +1,38 @@
+"""Write a manifest with comments, so that names and values from files stay text."""
+
+import re
+import textwrap
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import yaml
+
+from fedjob_protocol.wire import printable
+from fedjob_protocol.yaml_files import read_documents
+
+WIDTH: Final = 120
+
+
+class _Dumper(yaml.SafeDumper):
+    """Quotes by the rules of kubectl, for which ``y`` and ``1e3`` are not text."""
+
+
+def _text(dumper: yaml.SafeDumper, value: str) -> yaml.ScalarNode:
+    is_plain = re.fullmatch(r"[A-Za-z][\w./-]*", value) and read_documents(value) == [value]
+    return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=None if is_plain else '"')
+
+
+_Dumper.add_representer(str, _text)
+
+
+def manifest_text(document: Mapping[str, Any], above: Iterable[str], below: Iterable[str]) -> str:
+    """Return a document as YAML between two comments."""
+    body = yaml.dump(
+        document, Dumper=_Dumper, default_flow_style=None, sort_keys=False, allow_unicode=True, width=WIDTH
+    )
+    return f"{_comment(above)}{body}\n{_comment(below)}"
+
+
+def _comment(lines: Iterable[str]) -> str:
+    wrapper = textwrap.TextWrapper(WIDTH, initial_indent="# ", subsequent_indent="#   ", break_on_hyphens=False)
+    return "".join(f"{wrapper.fill(printable(line))}\n" for line in lines)

@@ -1,0 +1,1 @@
+"""Results of jobs. These modules return and raise; they do not print."""

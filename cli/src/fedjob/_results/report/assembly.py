@@ -1,0 +1,100 @@
+"""Read a complete job, and build its report."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from fedjob import CommandError
+from fedjob._results.report.characteristics import min_cell, row_counts, table_one
+from fedjob._results.report.coefficients import coefficients
+from fedjob._results.report.document import Coefficient, Metrics, Report
+from fedjob._results.report.methods import caveats, methods, title
+from fedjob._results.report.performance import curves, overall_metrics, site_metrics
+from fedjob._results.report.study import Study
+from fedjob.kubectl import Source
+from fedjob.models import read_model
+from fedjob_operator.api.types import Phase
+from fedjob_operator.core.conditions import TERMINAL
+from fedjob_operator.core.context import client_name
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.fit import FitState
+from fedjob_protocol.tables.preparation import preparation_of
+from fedjob_protocol.tensors import decode
+
+_RATIOS: Final = {"logistic": "odds ratio", "cox": "hazard ratio"}
+
+
+def read_study(source: Source) -> Study:
+    """Read what a report needs.
+
+    Raises:
+        CommandError: If the job is not complete, or its final round cannot be read.
+    """
+    job = source.load()
+    status, name = job.status, job.metadata.name
+    if status.phase is not Phase.COMPLETE or status.model is None:
+        state = status.phase if status.phase in TERMINAL or source.is_running() else "Interrupted"
+        why = f" ({status.message})" if status.phase is Phase.FAILED else ""
+        raise CommandError(f"job {name} has no results: it is {state}{why}; see fedjob describe {source.target}")
+    records = source.rounds(job)[: status.model.round + 1]
+    if not records or records[-1].digest != status.model.digest:
+        raise CommandError(f"the round log of job {name} lacks its final model; see fedjob verify {source.target}")
+    if records[0].survey is None:
+        return Study(job=job, records=records, preparation=None, tensors={})
+    data, _, header = read_model(source, job, status.model.round, status.model.digest)
+    return Study(job=job, records=records, preparation=preparation_of(header.metadata), tensors=decode(data)[0])
+
+
+def report_of(study: Study) -> Report:
+    """Return the report of a job's final model."""
+    final, sites, sums = study.final, study.survey.sites, study.final.sums or {}
+    least, files = min_cell(sites), study.job.status.columns or study.survey
+    overall = overall_metrics(final.metrics or {}, final.evaluation_examples, sums, least)
+    evaluations = {_name(study, item.client): item for item in final.client_evaluations}
+    by_site = site_metrics(evaluations, sites, is_binary=study.is_binary)
+    roc, calibration = curves(sums, least)
+    estimates: tuple[Coefficient, ...] = ()
+    if study.regression and study.preparation:
+        estimates = coefficients(sites, study.preparation, final.fit, study.tensors)
+    return Report(
+        job=study.job.metadata.name,
+        title=title(study),
+        finished_at=final.committed_at,
+        round=final.round,
+        digest=final.digest,
+        min_cell=least,
+        rows=row_counts(sites),
+        table1=table_one(sites, is_evaluated=study.is_apparent),
+        ratio=_RATIOS.get(study.regression or ""),
+        coefficients=estimates,
+        caveats=tuple(caveats(study)),
+        metrics=Metrics(measured_on=study.measured_on, overall=overall, sites=by_site),
+        roc=roc,
+        calibration=calibration,
+        warnings=(*_warnings(study), *files.warnings),
+        notes=files.notes,
+        methods=methods(study, overall),
+    )
+
+
+def _name(study: Study, client: int) -> str:
+    return next((site.name for site in study.survey.sites if site.client == client), client_name(study.job, client))
+
+
+def _warnings(study: Study) -> Iterator[str]:
+    final, best = study.final, study.job.status.best
+    if final.fit and final.fit.state is not FitState.CONVERGED:
+        yield "the job stopped before the fit had converged, so there are no coefficients"
+    if final.fit is None and best and best.round != final.round:
+        yield f"this report describes the model of round {final.round}; the objective was best in round {best.round}"
+    if final.evaluation_problem:
+        yield f"the evaluation is incomplete: {final.evaluation_problem}"
+    surveyed = {site.client for site in study.survey.sites}
+    trained = {item.client for record in study.records[1:] for item in record.contributors}
+    evaluated = {item.client for item in final.client_evaluations if item.metrics}
+    for clients, text in (
+        (surveyed - trained, "in Table 1, but in no round of the training"),
+        (trained - surveyed if surveyed else set(), "joined after the survey, so in the model but not in Table 1"),
+        (surveyed - evaluated if evaluated else set(), "sent no metrics of the final model"),
+    ):
+        if clients:
+            yield f"{shortened([_name(study, client) for client in sorted(clients)], 10)}: {text}"

@@ -1,0 +1,55 @@
+"""The coefficients of a regression, named as in the files."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from fedjob._results.report.characteristics import has_levels, name_of, spelling
+from fedjob._results.report.distributions import critical_value, p_value
+from fedjob._results.report.document import Coefficient
+from fedjob_protocol.tables.columns import by_column
+from fedjob_protocol.tables.fit import Estimate, Fit
+from fedjob_protocol.tables.preparation import INTERCEPT, Preparation
+from fedjob_protocol.tables.summary import NO, YES, SurveyedSite
+
+
+def coefficients(
+    sites: Sequence[SurveyedSite], preparation: Preparation, fit: Fit | None, tensors: Mapping[str, Any]
+) -> tuple[Coefficient, ...]:
+    """Return the estimates of Newton's method, or else of the tensors, in the order of Table 1."""
+    columns = by_column(sites)
+    places: dict[str | None, int] = {part.key: at for at, part in enumerate(sites[0].summary.columns)}
+    references = {feature.key: feature.levels[0] for feature in preparation.features if feature.levels}
+    estimates = fit.estimates if fit else _trained(preparation, tensors)
+    found = []
+    for item in sorted(estimates, key=lambda item: places.get(item.column, len(places))):
+        figures = _wald(item, fit.degrees_of_freedom) if fit else {}
+        if item.column is None:
+            found.append(Coefficient(term=INTERCEPT, estimate=item.estimate, **figures))
+            continue
+        column = columns.get(item.column, {})
+        term = name = name_of(column) if column else item.column
+        contrast = f"{spelling(column, YES)} vs {spelling(column, NO)}" if has_levels(column) else "per unit"
+        if item.level is not None:
+            level = spelling(column, item.level)
+            term, contrast = f"{name}={level}", f"{level} vs {spelling(column, references[item.column])}"
+        found.append(Coefficient(term=term, estimate=item.estimate, column=name, contrast=contrast, **figures))
+    return tuple(found)
+
+
+def _wald(item: Estimate, degrees: int | None) -> dict[str, Any]:
+    if degrees is not None and degrees < 1:
+        return {}
+    error = item.standard_error
+    margin = critical_value(degrees) * error
+    p = p_value(item.estimate / error, degrees) if error else None
+    return {"standard_error": error, "low": item.estimate - margin, "high": item.estimate + margin, "p": p}
+
+
+def _trained(preparation: Preparation, tensors: Mapping[str, Any]) -> list[Estimate]:
+    intercept = tensors["b"].item() if "b" in tensors else None
+    values = preparation.in_units(tensors["w"].ravel().tolist(), intercept)
+    terms = [*((term.feature.key, term.level) for term in preparation.terms), (None, None)]
+    return [
+        Estimate(column=column, level=level, estimate=value, standard_error=0)
+        for (column, level), value in zip(terms, values, strict=False)
+    ]

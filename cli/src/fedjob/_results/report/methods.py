@@ -1,0 +1,160 @@
+"""The words of a report. Each sentence depends on what the job stored, so that it is true for this run."""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from fedjob._results.report.characteristics import name_of, spelling
+from fedjob._results.report.study import Study
+from fedjob_protocol.tables.columns import by_column
+from fedjob_protocol.tables.fit import FitState
+from fedjob_protocol.tables.preparation import OTHER, Preparation
+from fedjob_protocol.tables.summary import Outcome
+
+_MODELS: Final = {
+    "linear": "Linear regression",
+    "logistic": "Logistic regression",
+    "softmax": "Multinomial logistic regression",
+    "cox": "Cox regression",
+}
+
+
+def title(study: Study) -> str:
+    """Return the model with its outcome."""
+    sites = study.survey.sites
+    return f"{_model(study)} of {_label(study)}" if sites else _model(study)
+
+
+def methods(study: Study, metrics: Mapping[str, float]) -> str:
+    """Return the methods paragraph; ``metrics`` are those that the report shows."""
+    data = [*_data(study, study.preparation), *_columns(study, study.preparation)] if study.preparation else []
+    return " ".join([*data, *_training(study), *caveats(study), *_evaluation(study, metrics)])
+
+
+def caveats(study: Study) -> Iterator[str]:
+    """Yield the limits of the coefficients."""
+    fit, preparation = study.final.fit, study.preparation
+    if not study.regression or preparation is None:
+        return
+    if fit is None:
+        yield (
+            "The estimates are those of the last round and may not have converged. They have no intervals or p values, "
+            "which need the strategy Newton."
+        )
+    elif fit.state is FitState.CONVERGED:
+        if ridge := study.job.spec.strategy.parameters.get("ridge"):
+            yield (
+                f"A ridge penalty of {ridge} on the standardised coefficients shrinks the estimates, so intervals and "
+                "p values are approximate."
+            )
+        if _is_filled(study, preparation):
+            yield "Filled values count as observed, which makes the intervals too narrow."
+
+
+def _model(study: Study) -> str:
+    name = study.job.spec.model.name
+    return _MODELS[name] if study.is_built_in and name in _MODELS else f"Model {name}"
+
+
+def _label(study: Study) -> str:
+    name = study.survey.sites[0].summary.label.name
+    return f"column {name}" if name.isdigit() else name
+
+
+def _several(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count != 1)}"
+
+
+def _is_filled(study: Study, preparation: Preparation) -> bool:
+    used = {term.feature.key for term in preparation.terms}
+    parts = (part for site in study.survey.sites for part in site.summary.columns if part.key in used)
+    return not preparation.design.drops_missing and any(part.missing for part in parts)
+
+
+def _data(study: Study, preparation: Preparation) -> Iterator[str]:
+    sites, design = study.survey.sites, preparation.design
+    if all(site.summary.is_partition for site in sites):
+        yield f"The rows were divided among {_several(len(sites), 'simulated site')} and analysed with fedjob."
+    else:
+        yield f"Data of {_several(len(sites), 'site')} were analysed with fedjob, without pooling their rows."
+    labels = {site.name: site.summary.label for site in sites}
+    positive = design.positive or (preparation.classes[1:] if len(preparation.classes) == 2 else ())
+    values = " or ".join(spelling(labels, key) for key in positive)
+    outcome = f"{_label(study)} = {values}" if values else _label(study)
+    time = sites[0].summary.time
+    yield f"The outcome was the time ({time.name}) until {outcome}." if time else f"The outcome was {outcome}."
+    if any(site.summary.without_label for site in sites):
+        yield "Rows without an outcome were left out."
+
+
+def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
+    is_inherited = study.job.spec.model.init_from is not None
+    origin = "as stored with the model" if is_inherited else "over the training rows of all sites"
+    if preparation.design.drops_missing:
+        yield "Only rows without missing values were used."
+    elif _is_filled(study, preparation):
+        yield f"Missing values were filled once, with the mean or the most frequent category {origin}."
+    if any(term.level is None for term in preparation.terms):
+        units = "; coefficients are given in the units of the files" if study.regression else ""
+        yield f"Numbers were standardised by mean and standard deviation {origin}{units}."
+    if any(term.level is not None for term in preparation.terms):
+        yield "Categories were coded as indicators, with the first as the reference."
+    columns = by_column(study.survey.sites)
+    rare = [term.feature.key for term in preparation.terms if term.level == OTHER and term.feature.key in columns]
+    if rare:
+        yield f"Values of {', '.join(name_of(columns[key]) for key in rare)} that are rare at every site form {OTHER}."
+    if preparation.class_weights and study.is_built_in:
+        # Balanced weights would tell the size of each class.
+        pairs = zip(preparation.classes, preparation.class_weights, strict=True)
+        given = ", ".join(f"{name}: {weight:g}" for name, weight in pairs)
+        how = "inversely to their frequency" if preparation.design.is_balanced else f"({given})"
+        yield f"Classes were weighted {how}, so the predicted probabilities are not risks."
+
+
+def _training(study: Study) -> Iterator[str]:
+    spec, final, fit = study.job.spec, study.final, study.final.fit
+    if fit is None:
+        counts = sorted({len(record.contributors) for record in study.records[1:]}) or [0]
+        clients = f"{counts[0]} to " * (len(counts) > 1) + _several(counts[-1], "client")
+        settings = ", ".join(f"{name} {value}" for name, value in spec.strategy.parameters.items())
+        yield (
+            f"{_model(study)} was trained with {spec.strategy.name}{f' ({settings})' if settings else ''} for "
+            f"{_several(final.round, 'round')}, each with the updates of {clients} (seed {spec.seed})."
+        )
+    else:
+        end = "converged in" if fit.state is FitState.CONVERGED else "had not converged after"
+        yield (
+            f"{_model(study)} was fitted by Newton's method on the sums of the sites' scores and information "
+            f"matrices, which are those of the pooled rows; it {end} {_several(final.round, 'step')}."
+        )
+    if spec.model.init_from:
+        yield "Training started from an earlier model."
+    if study.regression == "cox":
+        yield "It was stratified by site, with Efron's method for ties; proportional hazards were assumed, not tested."
+    elif study.regression and len(study.survey.sites) > 1:
+        yield "All sites share one intercept, and rows were taken as independent."
+    if fit and fit.estimates:
+        law = "the normal distribution" if fit.degrees_of_freedom is None else "Student's t"
+        errors = " and sandwich standard errors" if study.preparation and study.preparation.class_weights else ""
+        yield f"Wald 95 % intervals and two-sided p values use {law}{errors}, without correction for multiple tests."
+
+
+def _evaluation(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
+    if not study.final.metrics:
+        yield "The final model was not evaluated."
+        return
+    yield f"The final model was evaluated on the {study.measured_on}."
+    if "training" in study.measured_on:
+        yield "Metrics on training rows are optimistic."
+    if study.is_combined and study.preparation and not study.final.sums:
+        yield "The overall metrics are combined from those of the sites, not computed over all rows."
+    if not study.is_built_in:
+        return
+    if "sensitivity" in metrics and study.is_binary:
+        yield "Accuracy, sensitivity and specificity use a threshold of 0.5."
+    elif "auc" in metrics and study.preparation and len(study.preparation.classes) > 2:
+        means = ", and overall are means over the sites" * bool(study.is_combined and study.final.sums)
+        yield f"AUC, sensitivity and specificity are means over each class against the rest{means}."
+    if "auc" in metrics and study.is_binary and study.is_combined and study.final.sums:
+        yield "The overall AUC compares rows of different sites by grouped predictions, so it is approximate."
+    if "concordance" in metrics and study.preparation and study.preparation.design.outcome is Outcome.SURVIVAL:
+        yield "The concordance compares pairs within a site."

@@ -1,0 +1,51 @@
+"""A report as CSV, with one figure in each line."""
+
+import csv
+import io
+import re
+from collections.abc import Iterator
+from typing import Final, TypeAlias
+
+from fedjob._results.report.document import Report, Row
+
+Line: TypeAlias = tuple[str, str, str, str, str, str | float]
+HEADER: Final = ("section", "name", "level", "site", "measure", "value")
+_FORMULA: Final = re.compile(r"""(^|[;\t\r\n])(?=[\s"]*[-=+@\uff0b\uff0d\uff1d\uff20])""")
+"""The start of a formula, also after a semicolon: in many countries, a spreadsheet divides the line there."""
+
+
+def as_csv(report: Report) -> str:
+    """Format a report. An apostrophe keeps text from being read as a formula; totals have no site."""
+    text = io.StringIO()
+    writer = csv.writer(text, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n")
+    for line in (HEADER, *_figures(report), *_words(report)):
+        writer.writerow(_FORMULA.sub(r"\1'", cell) if isinstance(cell, str) else cell for cell in line)
+    return text.getvalue()
+
+
+def _figures(report: Report) -> Iterator[Line]:
+    for item in report.coefficients:
+        for measure, value in item.model_dump(by_alias=True, exclude={"term"}, exclude_none=True).items():
+            yield "coefficients", item.term, "", "", measure, value
+    for site, metrics in (("", report.metrics.overall), *report.metrics.sites.items()):
+        yield from (("metrics", report.metrics.measured_on, "", site, *metric) for metric in metrics.items())
+    for variable in report.table1:
+        for row in filter(None, (variable.numbers, *variable.levels)):
+            yield from _cells("table1", variable.name, "" if variable.numbers else row.name, row)
+        yield from _cells("missing", variable.name, "", variable.missing)
+    for row in report.rows:
+        yield from _cells("rows", row.name, "", row)
+    for section, points in (("roc", report.roc), ("calibration", report.calibration)):
+        for number, point in enumerate(points, 1):
+            yield from ((section, str(number), "", "", *figure) for figure in point.model_dump().items())
+
+
+def _cells(section: str, name: str, level: str, row: Row) -> Iterator[Line]:
+    for site, cell in (*row.sites.items(), ("", row.overall)):
+        for measure, value in (cell.model_dump(by_alias=True, exclude_defaults=True) or {"isHidden": True}).items():
+            yield section, name, level, site, measure, value
+
+
+def _words(report: Report) -> Iterator[Line]:
+    texts = {"warnings": report.warnings, "notes": report.notes, "methods": [report.methods], "digest": [report.digest]}
+    return ((section, report.job, "", "", "text", line) for section, lines in texts.items() for line in lines)

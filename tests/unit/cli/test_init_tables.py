@@ -1,0 +1,55 @@
+"""``fedjob init --table``: names, quoting and wrong usage."""
+
+from pathlib import Path
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+from pydantic import TypeAdapter
+
+from fedjob._manifest.tables import group_names
+from fedjob._manifest.writing import manifest_text
+from fedjob_operator.api.types import Label
+from fedjob_protocol.yaml_files import read_documents
+from tests.integration.steering import invoke
+
+
+def test_groups_are_named_after_their_files_or_folders():
+    files = ["St. Görans (2).xlsx", "2024.csv", "北京.csv", "a.csv", "A.xlsx"]
+    assert group_names([*map(Path, files)]) == ["st-gorans-2", "site-2024", "site", "a", "a-2"]
+    assert group_names([Path("north/data.csv"), Path("south/data.csv")]) == ["north", "south"]
+
+
+@given(st.lists(st.text() | st.text("a2-", max_size=60), max_size=5))
+def test_names_of_groups_are_valid_and_distinct(stems):
+    names = group_names([Path(f"{stem}.csv") for stem in stems * 2])
+    assert len(TypeAdapter(set[Label]).validate_python(names)) == 2 * len(stems)
+
+
+@given(st.lists(st.text()))
+@example(["y", "No", "null", "1e3", "0o7", "a: b", "#", "x\nspec: 1", "x\u2028y\x85z", "*a", "<<", "long " * 60])
+def test_text_stays_text_in_values_and_comments(texts):
+    document = {"spec": {"ignore": texts}}
+    assert read_documents(manifest_text(document, texts, texts)) == [document]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("--label y", "--table FILE"),
+        ("--table a.csv", "--label COLUMN"),
+        ("--table a.csv --time t", "--event COLUMN"),
+        ("--table a.csv --table ./a.csv --label y", "twice"),
+        ("--table a.csv --table b.csv --label y --clients 3", "divides one table"),
+        ("--table c.csv --label y", "does not exist"),
+        ("--table a.csv b.csv --label y", "b.csv already exists"),
+        ("--table a.csv --label y absent/job.yaml", "no folder absent"),
+        ("--table a.csv --label y --flower .", "cannot be combined"),
+    ],
+)
+def test_wrong_usage_writes_nothing(tmp_path, arguments, message):
+    for name in ("a.csv", "b.csv"):
+        (tmp_path / name).touch()
+    done = invoke("init", *arguments.split(), cwd=tmp_path)
+    assert (done.exit_code, message in done.stderr) == (2, True), done.stderr
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"a.csv": "", "b.csv": ""}

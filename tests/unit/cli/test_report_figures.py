@@ -1,0 +1,132 @@
+"""The figures of a report: intervals, the forest plot's axis, and small counts that cannot be worked out."""
+
+import math
+from collections import defaultdict
+from itertools import accumulate, pairwise, product
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from scipy import stats
+
+from fedjob._results.report.characteristics import row_counts, table_one
+from fedjob._results.report.distributions import critical_value, p_value
+from fedjob._results.report.document import Coefficient
+from fedjob._results.report.forest import WIDTH, axis_for
+from fedjob._results.report.performance import curves, overall_metrics, site_metrics
+from fedjob._results.report.suppression import suppressed
+from fedjob_protocol.aggregator_api import ClientEvaluation
+from fedjob_protocol.sums import power_sums, to_fixed
+from fedjob_protocol.tables.mismatches import compare
+from fedjob_protocol.tables.summary import ColumnSummary, Design, Kind, Level, Outcome, SiteSummary, SurveyedSite
+
+
+@pytest.mark.parametrize("degrees", [None, 1, 2, 3, 10, 57, 1000, 10**5, 10**7])
+def test_intervals_and_p_values_are_those_of_scipy(degrees):
+    law = stats.norm() if degrees is None else stats.t(degrees)
+    assert critical_value(degrees) == pytest.approx(law.ppf(0.975), rel=1e-7)
+    for statistic in (0, 1e-9, 0.3, -1, 1.7, 1.75, 2.5, -8, 30, math.inf):
+        assert p_value(statistic, degrees) == pytest.approx(2 * law.sf(abs(statistic)), rel=1e-6, abs=0)
+
+
+@given(st.lists(st.floats(-1e9, 1e9, width=32), min_size=3, max_size=3), st.booleans())
+def test_the_forest_plot_has_no_effect_on_its_axis_and_keeps_the_order(values, is_ratio):
+    low, estimate, high = sorted(values)
+    axis = axis_for([Coefficient(term="x", column="x", low=low, estimate=estimate, high=high)], is_ratio=is_ratio)
+    assert axis.ticks[0] == ("1" if is_ratio else "0")
+    assert 0 < axis.x(low) <= axis.x(estimate) <= axis.x(high) < WIDTH
+
+
+@pytest.mark.parametrize(("cells", "largest"), [(2, 20), (3, 12), (4, 8)])
+def test_a_reader_who_knows_total_and_rule_cannot_work_out_a_small_count(cells, largest):
+    alike = defaultdict(list)
+    for counts in product(range(largest + 1), repeat=cells):
+        alike[sum(counts), *suppressed(counts, 5)].append(counts)
+    certain = {min(values) for tables in alike.values() for values in zip(*tables, strict=True) if len({*values}) == 1}
+    assert certain == {0, *range(5, largest + 1)}
+
+
+def category(counts, missing=0):
+    """Summarise a column as a site does whose policy lets it tell every count."""
+    levels = [Level(key=f"v{at}", name=f"v{at}", rows=rows) for at, rows in enumerate(counts) if rows]
+    return ColumnSummary(key="x", name="X", kind=Kind.CATEGORY, levels=levels, missing=missing)
+
+
+def site(name, column, classes, **counts):
+    label, design = category(classes), Design(outcome=Outcome.CLASSES, label="y")
+    about = {"rows": sum(classes), "held_out": 0, "min_cell": 1} | counts
+    summary = SiteSummary(design=design, label=label, outcome=label, columns=[column], **about)
+    return SurveyedSite(client=0, name=name, summary=summary)
+
+
+@given(st.lists(st.lists(st.integers(0, 12), min_size=4, max_size=4), min_size=1, max_size=4))
+def test_table_1_is_the_same_for_another_value_of_each_small_count(tables):
+    def published(tables):
+        sites = (site(str(at), category(own[:3], own[3]), [sum(own)]) for at, own in enumerate([*tables, [20] * 4]))
+        return table_one(list(sites))
+
+    def variants(own, at):
+        for other, value in product({0, 1, 2, 3} - {at}, {*range(13)} - {own[at]}):
+            if (rest := own[other] + own[at] - value) >= 0:
+                yield [{at: value, other: rest}.get(place, count) for place, count in enumerate(own)]
+
+    shown = published(tables)
+    for (number, own), (at, row) in product(enumerate(tables), enumerate([*shown[0].levels, shown[0].missing])):
+        assert row.sites[str(number)].count in (own[at], None)
+        if 0 < own[at] < 5:
+            assert any(published([*tables[:number], new, *tables[number + 1 :]]) == shown for new in variants(own, at))
+
+
+def test_few_gaps_and_few_rows_left_out_are_hidden_and_means_are_rounded():
+    def numbers(missing):
+        total, squares = power_sums(50 - missing, 2900 / 48, 4900)
+        sums = {"counted": 50 - missing, "total": total, "squares": squares}
+        return ColumnSummary(key="x", name="X", kind=Kind.NUMBER, missing=missing, **sums)
+
+    sites = [site("a", numbers(2), [25, 25], without_label=1), site("b", numbers(10), [25, 25], without_label=7)]
+    assert "a: fewer than 5 rows without a label are left out" in compare(sites, "logistic").notes
+    age = table_one(sites)[0]
+    assert (age.numbers.sites["a"].mean, age.numbers.sites["a"].standard_deviation) == (60.4, 10.2)
+    for row, shown in ((age.missing, 10), (row_counts(sites)[2], 7)):
+        assert (row.sites["a"].count, row.overall.count, row.overall.is_partial) == (None, shown, True)
+
+
+def test_metrics_on_the_training_rows_do_not_give_a_rare_outcome_away():
+    classes = {"rare": [1, 45], "small": [20, 30], "large": [70, 80]}
+    sites = [site(name, category([sum(counts)]), counts) for name, counts in classes.items()]
+    for is_evaluated, expected in ((False, [None, 30, 80]), (True, [None, None, 80])):
+        ill = table_one(sites, is_evaluated=is_evaluated)[-1].levels[1]
+        assert [cell.count for cell in ill.sites.values()] == expected
+
+
+def evaluation(yes, no):
+    rates = {"sensitivity": (yes - 1) / yes, "specificity": 1.0, "accuracy": 1 - 1 / (yes + no), "auc": 0.9}
+    return ClientEvaluation(client=0, examples=yes + no, metrics=rates)
+
+
+def test_metrics_of_a_rare_class_or_few_rows_are_hidden_with_those_of_another_site():
+    others = {"small": evaluation(10, 10), "large": evaluation(30, 30)}
+    assert site_metrics({"rare": evaluation(48, 2), **others}, [], is_binary=True) == {
+        "rare": {"accuracy": 0.98},
+        "small": {"accuracy": 0.95, "auc": 0.9},
+        "large": {"accuracy": 0.983, "auc": 0.9, "sensitivity": 0.967, "specificity": 1},
+    }
+    assert [
+        len(found) for found in site_metrics({"tiny": evaluation(2, 1), **others}, [], is_binary=True).values()
+    ] == [0, 0, 4]
+    sums = {"yes": to_fixed(48), "no": to_fixed(2)}
+    assert overall_metrics(evaluation(48, 2).metrics, 50, sums, 5) == {"accuracy": 0.98}
+
+
+@given(st.lists(st.tuples(st.integers(0, 9), st.integers(0, 9)), min_size=1, max_size=40))
+def test_the_curves_have_all_rows_and_no_small_step(counts):
+    counts = [(5, 5), *counts, (5, 5)]
+    sums = {}
+    for at, (yes, no) in enumerate(counts):
+        sums |= {f"n/{at}": to_fixed(yes + no), f"y/{at}": to_fixed(yes), f"p/{at}": to_fixed((yes + no) * at / 42)}
+    roc, groups = curves(sums, 5)
+    yes, no = map(sum, zip(*counts, strict=True))
+    corners = [(round((1 - point.sensitivity) * yes), round(point.specificity * no)) for point in roc]
+    assert (corners[0], corners[-1], sum(group.rows for group in groups)) == ((0, 0), (yes, no), yes + no)
+    assert not {high[at] - low[at] for low, high in pairwise(corners) for at in (0, 1)} & {1, 2, 3, 4}
+    assert set(accumulate(group.rows for group in groups)) <= set(map(sum, corners))
