@@ -1,0 +1,97 @@
+"""docs/study.md and examples/60-study: from four files to the report, by the commands of the page."""
+
+import csv
+import html
+import json
+import runpy
+import shutil
+import subprocess
+import urllib.request
+from contextlib import closing
+
+import pandas as pd
+import pytest
+import statsmodels.api as sm
+
+from fedjob.folder import RunFolder
+from fedjob.manifest import check_document, load_manifest, read_document
+from fedjob.page.serve import PageServer
+from fedjob_operator.api.rules import unsupported_on_cluster
+from fedjob_protocol.yaml_files import read_documents
+from tests.integration.steering import invoke
+from tests.support.repository import ROOT, blocks
+from tests.support.runs import environment
+
+PAGE, EXAMPLE = ROOT / "docs/study.md", ROOT / "examples/60-study"
+GENERATE, THREE_COMMANDS, SURVEY, COX, EXPORT = blocks(PAGE, "sh")
+
+
+def shell(script, folder):
+    command = ["bash", "-euc", script]
+    done = subprocess.run(command, cwd=folder, env=environment(), capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+@pytest.fixture
+def folder(tmp_path):
+    shutil.copytree(EXAMPLE, tmp_path / "examples/60-study")
+    shell(GENERATE, tmp_path)
+    return tmp_path / "study"
+
+
+@pytest.mark.timeout(300)
+def test_three_commands_lead_from_the_files_to_the_report(folder):
+    output = shell(THREE_COMMANDS + EXPORT, folder).partition("study: runs/study")[2]
+    assert output.count("note: column 'Patient' is left out") == 1
+    assert "  fedjob report runs/study\n" in output
+    assert "column 'Days' gives the label away" in shell(SURVEY, folder)
+
+    report = json.loads((folder / "study.json").read_text())
+    terms = {item["term"]: item for item in report["coefficients"]}
+    assert " ".join(terms) == "Age Sex=male BMI Smoking=former Smoking=never Diabetes Creatinine (intercept)"
+    assert list(terms["Age"]) == ["term", "estimate", "standardError", "low", "high", "p"]
+    assert terms["Smoking=never"]["high"] < 0 < terms["Diabetes"]["low"]
+    assert report["metrics"]["overall"]["auc"] > 0.7
+    assert list(report["metrics"]["sites"]) == ["north", "south", "east", "west"]
+    assert sum(group["rows"] for group in report["calibration"]) == report["rows"][1]["overall"]["count"] == 450
+    assert "intervals too narrow" in report["methods"]
+    assert f"digest: {report['digest']}" in output
+    lines = list(csv.reader((folder / "study.csv").read_text("utf-8-sig").splitlines()))
+    assert ["coefficients", "(intercept)", "", "", "estimate", str(terms["(intercept)"]["estimate"])] in lines
+
+    written = (folder / "study-report.html").read_text("utf-8")
+    assert report["methods"] in html.unescape(written)
+    server = PageServer([RunFolder(folder / "runs/study")])
+    with closing(server), urllib.request.urlopen(f"{server.url}jobs/0/report", timeout=60) as response:
+        assert response.read().decode() == written.removesuffix("\n")
+
+    invoke("model", "pull", "runs/study", "--file", "model", cwd=folder)
+    card = json.loads((folder / "model.json").read_text())
+    assert card["columns"] == ["Age", "BMI", "Creatinine", "Diabetes", "Sex", "Smoking"]
+    assert round(card["preparation"]["features"][0]["mean"], 1) == report["table1"][0]["numbers"]["overall"]["mean"]
+
+    drafted, example = (load_manifest(home / "job.yaml").spec for home in (folder, EXAMPLE))
+    assert drafted.model_copy(update={"evaluation": example.evaluation}) == example
+
+
+@pytest.mark.slow
+def test_the_hazard_ratios_are_those_of_the_pooled_rows(folder):
+    shell(COX, folder)
+    report = json.loads(invoke("report", "runs/cox", "-o", "json", cwd=folder).stdout)
+    patients = runpy.run_path(folder / "make_data.py")["patients"]
+    sites = [("north", 900, 66), ("south", 700, 69), ("east", 500, 62), ("west", 150, 64)]
+    rows = pd.DataFrame([row for site in sites for row in patients(*site)])
+    x = pd.get_dummies(rows.loc[:, "Age":"Creatinine"], prefix_sep="=", drop_first=True, dtype=float)
+    x = x.fillna(x.mean()).rename(columns={"Diabetes=yes": "Diabetes"})
+    found = pd.DataFrame(report["coefficients"])
+    strata = pd.factorize(rows["Patient"].str[0])[0]
+    pooled = sm.PHReg(rows["Days"], x[found["term"]], rows["Readmitted"] == "yes", strata=strata, ties="efron").fit()
+    assert found[["low", "high"]].to_numpy() == pytest.approx(pooled.conf_int(), rel=1e-6)
+    assert (report["ratio"], report["metrics"]["measuredOn"]) == ("hazard ratio", "training rows")
+
+
+def test_the_group_for_a_cluster_is_valid():
+    document = read_document(EXAMPLE / "job.yaml")
+    (document["spec"]["clientGroups"],) = read_documents(*blocks(PAGE, "yaml"))
+    assert not unsupported_on_cluster(check_document(document).spec)
