@@ -29,6 +29,7 @@ from fedjob.resumable import check_resumable
 from fedjob.tracking import Tracking, check_trackers, trackers_of
 from fedjob_operator.adapters.local import JobFile, LocalSettings, leader_folder, trainer_libraries
 from fedjob_operator.api.problems import Problem
+from fedjob_operator.api.resolve import is_newton
 from fedjob_operator.api.rules import immutable_changes, local_notes, local_problems, unsupported_on_cluster
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
@@ -104,6 +105,8 @@ def _own_data(job: FederatedJob) -> str:
     groups = [group for group in job.spec.client_groups if group.external is not None]
     data = [group.data if group.data is not None and group.data.name else job.spec.data for group in groups]
     names = {found.name for found in data if found is not None and found.name}
+    if is_newton(job.spec) or "table" in names:  # only a policy can allow statistics
+        return " --site site.yaml"
     return "".join(f" --data {name}=FILE" for name in sorted(names - {*DATA_SETS}))
 
 
@@ -332,6 +335,8 @@ def _continuation(job: FederatedJob, folder: RunFolder, options: RunOptions) -> 
     """Return the command that trains the remaining rounds of a failed job in a new run, if there is a trained model."""
     status = job.status
     if status.phase is not Phase.FAILED or status.rounds.committed <= 0 or not (status.model and status.model.path):
+        return None
+    if is_newton(job.spec):  # its message says what to change
         return None
     model = (folder.path / leader_folder(job) / status.model.path).resolve()
     kept = tuple(item for item in options.overrides if not item.startswith(("spec.model.initFrom", "spec.rounds=")))

@@ -22,6 +22,7 @@ def fitted(folder, sites, model="logistic", ridge=0.0, **parameters):
 def test_estimates_and_errors_equal_those_of_statsmodels(tmp_path, model, missing):
     sites = cohorts(model)
     sites["north"]["weight"][::7] = np.nan
+    sites["lake"]["smoker"] = np.array([1, 1] + [np.nan] * 18 + [0] * 200)
     sites["south"]["ward"] = np.array(["west"] * 2 + ["east", "main"] * 79)  # too rare to be told there
     assert_equals_statsmodels(fitted(tmp_path, sites, model, missing=missing), sites, model, drops=missing == "Drop")
 
@@ -30,6 +31,14 @@ def test_estimates_and_errors_equal_those_of_statsmodels(tmp_path, model, missin
 def test_class_weights_give_robust_errors(tmp_path):
     fit = fitted(tmp_path, cohorts(), classWeights={"yes": 3})
     assert_equals_statsmodels(fit, cohorts(), "logistic", weights=(1.0, 3.0))
+
+
+def test_another_reference_turns_the_comparison_round(tmp_path):
+    first, second = (
+        {item.level: item.estimate for item in fitted(tmp_path, cohorts(), reference=chosen).estimates}
+        for chosen in ({}, {"Ward": "West"})
+    )
+    assert second["east"] == pytest.approx(-first["west"])
 
 
 def test_the_penalty_is_that_of_scikit_learn(tmp_path):

@@ -51,6 +51,7 @@ def test_neither_order_nor_spelling_changes_the_preparation(tmp_path):
         (changed(ill=lambda site: site["ill"] + 1), {"positive": [1]}, "no label in common"),
         (changed(ill=lambda site: ["yse", *site["ill"][1:]]), {}, "some labels at south are too rare"),
         (cohorts(), {"positive": ["sick"]}, "the same class"),
+        (cohorts(), {"reference": {"ward": "roof"}}, "use one of east, main, west"),
         (cohorts(), {"classWeights": {"sick": 2}}, "classWeights names 'sick'"),
         (changed(ward=lambda site: site["year"] - 2017), {}, "'ward' has words at north, lake and numbers at south"),
         (changed(age=lambda site: site["age"] * np.nan), {"missing": "Drop"}, "'age' is empty at south"),

@@ -57,7 +57,13 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
         found.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
     elif are_apart:
         found.warnings += _absent_classes(sites)
-    for column in by_column(sites).values():
+    columns = by_column(sites)
+    for key, level in design.reference.items():
+        known = level_rows(part for part in columns.get(key, {}).values() if part.kind is Kind.CATEGORY)
+        if level not in known:
+            remedy = f"use one of {shortened(in_order(known), 8)}" if known else "name a categorical column"
+            found.errors.append(f"data.parameters.reference: {level!r} is no common value of {key!r}; {remedy}")
+    for column in columns.values():
         if is_left_out(column):
             found.notes.append(_left_out(column))
         elif error := _column_error(sites, column, design):
@@ -187,6 +193,8 @@ def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[
         yield f"{telling}: column {name} gives the label away; if it is not known before the outcome, {_IGNORE}"
     if sparse := [site.name for site in sites if 2 * column[site.name].missing > site.summary.rows]:
         yield f"{shortened(sparse, 5)}: column {name} is missing in most rows, which are filled; or {_IGNORE}"
+    if any(part.missing for part in column.values()) and (masked := _sites(column, lambda part: part.is_masked)):
+        yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
     if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
         yield f"{rare}: column {name} has values that are rare at every site; together they are one category"
 

@@ -68,7 +68,7 @@ def _lines(texts: Sequence[str]) -> tuple[str, ...]:
 
 def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model: str | None) -> Preparation:
     design, outcomes = sites[0].summary.design, [site.summary.outcome for site in sites]
-    features = tuple(map(_feature, columns))
+    features = tuple(_feature(column, design) for column in columns)
     if design.outcome is Outcome.VALUES:
         mean, scale = spread(outcomes) if model is not None else (0.0, 1.0)
         return Preparation(design=design, features=features, mean=mean, scale=scale or 1.0)
@@ -90,14 +90,15 @@ def _weights(design: Design, classes: Sequence[str], counts: Counter[str]) -> tu
     return tuple(design.class_weights.get(name, 1.0) for name in classes) if design.class_weights else None
 
 
-def _feature(column: BySite) -> Feature:
+def _feature(column: BySite, design: Design) -> Feature:
     parts = list(column.values())
     key = parts[0].key
     if any(part.kind is Kind.CATEGORY for part in parts):
         counts = level_rows(parts)
         levels = in_order(counts)
         other = (OTHER,) if any(part.has_unknown for part in parts) else ()
-        return Feature(key=key, levels=levels + other, usual=max(levels, key=counts.__getitem__, default=None))
+        first = sorted(levels, key=lambda level: level != design.reference.get(key))
+        return Feature(key=key, levels=(*first, *other), usual=max(levels, key=counts.__getitem__, default=None))
     mean, scale = spread(parts)
     if scale == 0 and not any(part.is_masked for part in parts):
         return Feature(key=key, levels=())

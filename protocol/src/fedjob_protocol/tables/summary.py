@@ -99,6 +99,7 @@ class Design(Answer):
     positive: Annotated[tuple[Key, ...], Field(max_length=MAX_LEVELS)] | None = None
     classes: Annotated[tuple[Key, ...], Field(max_length=MAX_LEVELS)] | None = None
     drops_missing: bool = False
+    reference: dict[Key, Key] = Field(default={}, max_length=MAX_COLUMNS)
     is_balanced: bool = False
     class_weights: dict[Key, Annotated[float, Field(gt=0)]] = Field(default={}, max_length=MAX_LEVELS)
 

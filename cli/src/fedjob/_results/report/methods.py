@@ -97,7 +97,7 @@ def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
         units = "; coefficients are given in the units of the files" if study.regression else ""
         yield f"Numbers were standardised by mean and standard deviation {origin}{units}."
     if any(term.level is not None for term in preparation.terms):
-        yield "Categories were coded as indicators, with the first as the reference."
+        yield "Categories were coded as indicators, against one reference value each."
     columns = by_column(study.survey.sites)
     rare = [term.feature.key for term in preparation.terms if term.level == OTHER and term.feature.key in columns]
     if rare:

@@ -19,7 +19,7 @@ FORMATS: Final = MappingProxyType({".csv": CSV, ".npz": "npz"})
 """Built-in data set for each file extension, also for custom trainers."""
 OUTCOME: Final = ("label", "time", "event")
 ANALYSIS: Final = frozenset(
-    {*OUTCOME, "positive", "classes", "ignore", "categorical", "numeric", "missing", "classWeights"}
+    {*OUTCOME, "positive", "classes", "ignore", "categorical", "numeric", "reference", "missing", "classWeights"}
 )
 """Parameters of a table that a job may set. The others say how the file is read, and could single out rows."""
 HELD_OUT: Final = (0, 0.2)

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from fedjob_client.data.dataset import Array, Split
+from fedjob_client.data.reading.keys import key_among
 from fedjob_client.data.reading.options import Wanted
 from fedjob_client.data.reading.table import Column, Table
 from fedjob_client.errors import ArchitectureError, ColumnError
@@ -52,7 +53,11 @@ def _positions(column: Column, feature: Feature) -> Array:
     position = {level: number for number, level in enumerate(feature.levels or ())}
     usual = position.get(feature.usual or "", 0)
     unknown = position.get(OTHER, usual)
-    return np.asarray(np.array([*(position.get(level, unknown) for level in column.levels), usual])[column.values])
+    return np.asarray(
+        np.array([*(position.get(key_among(level, position), unknown) for level in column.levels), usual])[
+            column.values
+        ]
+    )
 
 
 def substitutions(table: Table, preparation: Preparation, *, fills: bool = True) -> Iterator[str]:
@@ -62,7 +67,11 @@ def substitutions(table: Table, preparation: Preparation, *, fills: bool = True)
         filler = f"the mean, {feature.mean:.4g}" if feature.levels is None else repr(feature.usual)
         if fills and (count := int(gaps(column).sum())):
             yield f"column {column.name!r}: {count} of {table.rows} cells are missing, and count as {filler}"
-        if feature.levels and (new := [repr(key) for key in as_category(column).levels if key not in feature.levels]):
+        if feature.levels and (
+            new := [
+                repr(key) for key in as_category(column).levels if key_among(key, feature.levels) not in feature.levels
+            ]
+        ):
             instead = "the category of rare values" if OTHER in feature.levels else filler
             yield f"column {column.name!r}: the model does not know {shortened(new, 5)}, and uses {instead}"
 
@@ -74,7 +83,7 @@ def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating]) -> 
         y = (y - preparation.mean) / preparation.scale
     else:
         position = {name: number for number, name in enumerate(preparation.classes)}
-        y = np.array([position.get(level, -1) for level in rows.outcome.levels], dtype=np.int64)[y]
+        y = np.array([position.get(key_among(level, position), -1) for level in rows.outcome.levels], dtype=np.int64)[y]
         rows.refuse(rows.label, y < 0, f"is not among the model's labels ({shortened(preparation.classes, 8)})")
     if design.time is not None:
         y = survival_labels(rows.table.columns[design.time].values[rows.numbers], y == 1)

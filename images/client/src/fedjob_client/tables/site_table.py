@@ -207,6 +207,7 @@ def _design(settings: TableParameters, label: Column, *, has_classes: bool) -> D
         positive=None if settings.positive is None else in_order({*map(key_of, settings.positive)}),
         classes=classes,
         drops_missing=settings.missing == "Drop",
+        reference=dict(sorted((name_key(name), value_key(level)) for name, level in settings.reference.items())),
         is_balanced=settings.class_weights == "Balanced",
         class_weights=dict(sorted((key_of(name), weight) for name, weight in weights.items())),
     )

@@ -106,9 +106,10 @@ def _column(column: Column, label: Array | None, known: tuple[str, ...], cell: i
     if is_category:
         fields |= _levels(column, values, known, cell)
     else:
-        fields |= _moments(column.key, values, cell)
         if all(((part == 0) | (part == 1)).all() for part in (values[:FIRST_ROWS], values)):
             fields |= _levels(replace(column, levels=(NO, YES), spellings=(NO, YES)), values.astype(int), known, cell)
+        # Once the count of 0 or of 1 is told, the sums tell nothing more.
+        fields |= _moments(column.key, values, 1 if fields.get("levels") else cell)
     return found.model_copy(update=fields)
 
 
