@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 
 from fedjob.folder import RunFolder
-from tests.integration.steering import invoke
 from tests.support.runs import fedjob
 
 MANIFEST = """
@@ -47,8 +46,8 @@ def clean(tmp_path_factory):
 
 
 def predicted(folder, file, *arguments):
-    done = invoke("predict", folder / "wards", "--inputs", file, *arguments, cwd=folder)
-    assert done.exit_code == 0, done.stderr
+    done = fedjob("predict", folder / "wards", "--inputs", file, *arguments, cwd=folder)
+    assert done.returncode == 0, done.stderr
     return done.stdout
 
 
@@ -56,16 +55,17 @@ def test_another_order_gives_the_same_model_and_metrics(clean, tmp_path):
     _, status = train(tmp_path, "CYAB", delimiter=";")
     assert status.model.digest == clean[1].model.digest
     own, expected = (RunFolder(folder / "wards") for folder in (tmp_path, clean[0]))
-    assert own.rounds(own.load())[-1].evaluation == expected.rounds(expected.load())[-1].evaluation
+    assert own.rounds(own.load())[-1].metrics == expected.rounds(expected.load())[-1].metrics
+    assert "loss" in own.rounds(own.load())[-1].metrics
     assert "".join(status.columns.notes).count("separated by semicolons") == 1
     assert status.columns.warnings == ()
 
 
 @pytest.mark.slow
 def test_other_names_go_by_position_with_a_warning(clean, tmp_path):
-    _, status = train(tmp_path, "abdy")
+    output, status = train(tmp_path, "abdy")
     assert status.model.digest == clean[1].model.digest
-    assert "south has other column names than north; only it has 'd'; only north has 'c'" in status.columns.warnings[0]
+    assert "warning: south has other column names than north; only it has 'd'; only north has 'c'" in output
 
 
 @pytest.mark.slow
@@ -92,6 +92,7 @@ def test_a_large_file_in_another_order_is_predicted_like_its_numbers(clean, tmp_
     assert (len(raw["outputs"]), raw["classNames"]) == (80_000, ["well", "ill"])
 
 
+@pytest.mark.slow
 def test_predictions_show_names_and_probabilities(clean, tmp_path):
     (tmp_path / "new.csv").write_text("b,a,c\n-9000,9000,0\n9000,-9000,0\n")
     lines = predicted(clean[0], tmp_path / "new.csv").splitlines()

@@ -242,6 +242,7 @@ REFUSED = {
     "line 302: .* more than 131,072 bytes|line 302 has a cell": "a,b\n" + "1,x\n" * 300 + "1," + "x" * 200_000,
     "column a has 1,001 different values": "a,b\n" + "".join(f"k{row % 1001},1\n" for row in range(4000)),
     "has 2,001 columns": ",".join("1" * 2001),
+    "line 1: 'high' in column 2 is not a number": "63,145,high,1\n41,130,5,0\n52,120,6,0\n",
     "has no example": "a,b\n",
     "is empty": " \n",
     "is not a table": b"\x1f\x8b\x08\x00\x00",
@@ -289,5 +290,6 @@ def test_keys_are_short_printable_and_idempotent(cell):
 
 
 def test_keys_unite_spellings():
+    assert name_key(True) == name_key("Y")  # label: y
     assert {value_key(cell) for cell in (1, 1.0, "1.0", " 01", True, "Oui", "JA")} == {"1"}
     assert [name_key(cell) for cell in (1.0, "1.10", False, " Body\u00a0 MASS")] == ["1", "1.10", "no", "body mass"]

@@ -8,14 +8,14 @@ from fedjob_operator.api.status import ColumnsStatus
 from fedjob_operator.core.conditions import failed
 from fedjob_operator.core.context import Context, Step, client_group, site_name
 from fedjob_operator.core.observed import PodRole, PodView
-from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
 from fedjob_protocol.csv_columns import CsvColumns, are_matched, hashed, only_in
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.wire import Message
 
 MAX_SHOWN: Final = 20
 """Notes, and warnings, in the status."""
 MAX_TEXT: Final = 1000
-Task = TypeVar("Task", bound=InitTask | TrainTask | EvaluateTask)
+Task = TypeVar("Task", bound=Message)
 
 
 def intended_columns(context: Context) -> ColumnsStatus | None:

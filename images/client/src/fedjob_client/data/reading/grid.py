@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
-from fedjob_client.data.reading.keys import folded, spelling
+from fedjob_client.data.reading.keys import folded, name_key, spelling
 from fedjob_client.data.reading.limits import MAX_CELL_BYTES, MAX_ROWS, check_limit
 from fedjob_client.data.reading.options import FileFormat
 from fedjob_client.errors import DataError
@@ -89,7 +89,7 @@ def tidied(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
     elif given is not None:
         if len(given) != len(used):
             raise DataError(f"has {len(used)} columns, but data.parameters.columns names {len(given)}; name them all")
-        grid = replace(grid, names=[("no", "yes")[name] if isinstance(name, bool) else str(name) for name in given])
+        grid = replace(grid, names=[name_key(name) if isinstance(name, bool) else str(name) for name in given])
     _check_cells(grid)
     return grid
 

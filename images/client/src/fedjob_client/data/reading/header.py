@@ -89,12 +89,20 @@ def _is_word(cell: str, gaps: frozenset[str]) -> bool:
     return cell not in gaps and any(map(str.isalpha, cell)) and not NUMERAL.fullmatch(cell)
 
 
+def _has_measurements(row: list[str]) -> bool:
+    """Return whether most cells are numbers, and not in order as years or wavelengths are."""
+    numbers = [float(cell.replace(",", ".")) for cell in row if re.fullmatch(r"-?[0-9]*[.,]?[0-9]+", cell)]
+    return 2 * len(numbers) > len(row) and sorted(set(numbers)) not in (numbers, numbers[::-1])
+
+
 def _are_numbers(column: list[str]) -> bool:
     return 2 * sum(bool(NUMERAL.fullmatch(cell)) for cell in column) > len(column)
 
 
 def _has_names(row: list[str], below: list[list[str]], gaps: frozenset[str], *, is_named: bool) -> bool:
     """Return whether a row differs from the rows below it as names differ from values."""
+    if not is_named and _has_measurements(row):
+        return False  # a stray word does not make them names, which would leave the site
     below = [other for other in below if other != row]
     has_numbers, recurring, symbols = any(map(NUMERAL.fullmatch, row)), 0, 0
     for place, cell in enumerate(row):

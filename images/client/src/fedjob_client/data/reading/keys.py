@@ -46,9 +46,9 @@ def folded(text: str) -> str:
 
 
 def name_key(cell: str | float) -> str:
-    """Return the key of a column's name. YAML reads the name ``No`` as a boolean."""
+    """Return the key of a column's name. YAML reads the names ``y`` and ``No`` as booleans."""
     if isinstance(cell, bool):
-        return "yes" if cell else "no"
+        return "y" if cell else "no"
     key = folded(str(cell))
     return whole[1] if (whole := _WHOLE.fullmatch(key)) else key
 

@@ -145,7 +145,7 @@ class Numerals:
         return values
 
     def _mark(self, place: int, texts: Arrow, fits: dict[str, Array]) -> str:
-        mark = self._decimal or max(fits, key=lambda mark: int(fits[mark].sum()))
+        mark: str = self._decimal or ("," if fits[","].sum() > fits["."].sum() else ".")
         if not fits[mark].all():
             reason = "data.parameters.decimal says" if self._decimal else "the column's other numbers have"
             problem = f"lacks the decimal mark {mark!r} that {reason}; write all numbers alike"
