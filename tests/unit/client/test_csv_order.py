@@ -3,7 +3,6 @@
 import pytest
 
 from fedjob_client.data.csv_inputs import read_inputs
-from fedjob_client.data.csv_order import check_member_job
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_client.service import load_job
 from fedjob_client.settings import Settings
@@ -55,7 +54,7 @@ def test_a_job_cannot_choose_the_rows_of_a_member(parameters):
     site = Site.model_validate({"data": {"ward": {"path": "ward.csv"}}})
     asked = config(name="ward", parameters=parameters)
     with pytest.raises(RefusedError, match="only the site may set"):
-        check_member_job(asked, permitted(site, asked))
+        permitted(site, asked)
 
 
 def test_held_out_examples_follow_the_training_examples(tmp_path):

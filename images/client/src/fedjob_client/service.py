@@ -10,7 +10,7 @@ from typing import Final
 import aiohttp
 
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.data.csv_order import check_member_job, column_order
+from fedjob_client.data.csv_order import column_order
 from fedjob_client.data.disclosure import OWN_CLIENT
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import ClientError, ModelError, RefusedError, SettingsError, TrainerError, public_message
@@ -188,8 +188,7 @@ class Service:
         if not self.is_outside:
             raise Refusal(ErrorCode.FORBIDDEN, "this client got its job when it was started")
         try:
-            asked, config = config, permitted(self.settings.site, config)
-            check_member_job(asked, config)
+            config = permitted(self.settings.site, config)
         except ClientError as error:
             why = str(error)[:MAX_REFUSAL]
             if self._note(config.job_name, "join", None, why):  # the operator asks every few seconds

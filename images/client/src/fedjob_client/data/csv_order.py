@@ -7,7 +7,6 @@ from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.data.reading.header import NUMERAL
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.reader import load_libraries
-from fedjob_client.errors import RefusedError
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.csv_columns import MAX_NAME_BYTES, MAX_NAMES, MAX_NOTES, CsvColumns, hashed, places_of
 
@@ -83,13 +82,6 @@ def column_order(config: ClientConfig) -> ColumnOrder | None:
         counts_classes=config.data.name == "csv" and config.trainer is None and config.model.name != "linear",
         is_label_named=isinstance(config.data.parameters.get("label"), str),
     )
-
-
-def check_member_job(asked: ClientConfig, permitted: ClientConfig) -> None:
-    """Raise `RefusedError` if a job chooses the part of a member's file that is read, which could single out rows."""
-    if permitted.data.name == "csv" and (chosen := sorted(asked.data.parameters.keys() & {"header", "sheet"})):
-        remedy = "move it from the job's parameters to the site's policy"
-        raise RefusedError(f"data: only the site may set {chosen[0]} of {asked.data.name}; {remedy}")
 
 
 def _compact(names: tuple[str, ...]) -> tuple[str, ...]:
