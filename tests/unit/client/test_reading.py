@@ -103,6 +103,14 @@ def test_a_saved_file_has_the_content_of_the_clean_one(name):
     assert content_of(read(SAVED[name])) == CONTENT
 
 
+def test_a_long_file_is_read_like_a_short_one():
+    names, rows = GERMAN.split("\n", 1)
+    long = f"{names}\n{rows * 20_000}"
+    assert content_of(read(long)) == {key: cells * 20_000 for key, cells in CONTENT.items()}
+    with pytest.raises(DataError, match="line 80002: 'old' in column age"):
+        read(long + "old;high;none;no")
+
+
 def test_objects_have_the_content_of_a_file():
     rows = [{name.title(): cell for name, cell in zip(NAMES, row, strict=True) if cell is not None} for row in ROWS]
     assert content_of(table_of(rows, FileFormat(), Wanted())) == CONTENT

@@ -1,7 +1,8 @@
 """Interpret the cells of a column as numbers or as categories."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -21,6 +22,8 @@ from fedjob_protocol.tables.summary import MAX_LEVELS, NO, YES, Kind
 
 _MAX_SPELLINGS: Final = 10 * MAX_LEVELS
 """Of more different texts, only these are looked at: they cannot be categories."""
+_THREADED_ROWS: Final = 50_000
+_THREADS: Final = 2
 _WITH_UNIT: Final = re.compile(r"[-+<>]? ?[0-9][0-9.,]* ?([^0-9]{1,10})")
 _REMEDY: Final = (
     "correct the cell, or list it in data.parameters.missingValues if it means a gap, "
@@ -45,6 +48,16 @@ class Columns:
             return self._words(place, column, kind)
         kind = kind or kind_of_numbers(name, values, is_first=place == 0)
         return replace(column, kind=kind, values=values if kind is Kind.NUMBER else column.values)
+
+    def read_all(self, kinds: Mapping[int, Kind | None]) -> list[Column]:
+        """Return `read` of some columns; of long ones side by side, since pyarrow releases the GIL."""
+        if self._grid.rows < _THREADED_ROWS:
+            return list(map(self.read, kinds, kinds.values()))
+        earlier = len(self._notes)
+        with ThreadPoolExecutor(_THREADS) as pool:
+            columns = list(pool.map(self.read, kinds, kinds.values()))
+        self._notes[earlier:] = sorted(self._notes[earlier:])  # the survey's digest must not depend on the threads
+        return columns
 
     def _words(self, place: int, column: Column, kind: Kind | None) -> Column:
         texts, codes = distinct(self._grid.columns[place])

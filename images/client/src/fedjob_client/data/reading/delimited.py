@@ -145,8 +145,9 @@ def _columns(text: _Text, layout: Layout) -> list[Arrow]:
         text.content.count(b'"', start) % 2 or f'{text.delimiter} "'.encode() in text.content
     )
     if width >= fewest and text.delimiter.isascii() and text.delimiter != " " and not has_odd_quotes:
+        block = min(max(1 << 20, width << 15), MAX_LINE_BYTES)  # small blocks stay in the cache
         with suppress(pa.ArrowInvalid):
-            columns = _parse(memoryview(text.content)[start:], text.delimiter, width, has_quotes=has_quotes)
+            columns = _parse(memoryview(text.content)[start:], text.delimiter, width, block, has_quotes=has_quotes)
             if all(cells.unique().to_pylist() == [""] for cells in columns[most:]):
                 return columns[:most]
     evened = io.StringIO()
@@ -155,7 +156,7 @@ def _columns(text: _Text, layout: Layout) -> list[Arrow]:
         if len(cells) != most and (used := _used(cells)) and (used > most or len(cells) < fewest):
             raise DataError(_wrong_width(line, cells, layout, most, text.delimiter))
         writer.writerow(cells if len(cells) == most else _fitted(cells, most))
-    return _parse(memoryview(evened.getvalue().encode()), ",", most, has_quotes=True)
+    return _parse(memoryview(evened.getvalue().encode()), ",", most, MAX_LINE_BYTES, has_quotes=True)
 
 
 def _wrong_width(line: int, cells: Sequence[str], layout: Layout, width: int, delimiter: str) -> str:
@@ -168,13 +169,11 @@ def _wrong_width(line: int, cells: Sequence[str], layout: Layout, width: int, de
     return f"{found}: it goes on after column {column}; {remedy}"
 
 
-def _parse(content: memoryview, delimiter: str, width: int, *, has_quotes: bool) -> list[Arrow]:
+def _parse(content: memoryview, delimiter: str, width: int, block: int, *, has_quotes: bool) -> list[Arrow]:
     names = [str(place) for place in range(width)]
     table = pyarrow.csv.read_csv(
         pa.BufferReader(pa.py_buffer(content)),
-        pyarrow.csv.ReadOptions(
-            column_names=names, block_size=MAX_LINE_BYTES, use_threads=len(content) > MAX_LINE_BYTES
-        ),
+        pyarrow.csv.ReadOptions(column_names=names, block_size=block, use_threads=len(content) > 4 * block),
         pyarrow.csv.ParseOptions(delimiter=delimiter, newlines_in_values=has_quotes),
         pyarrow.csv.ConvertOptions(column_types=dict.fromkeys(names, pa.string()), check_utf8=False),
     )

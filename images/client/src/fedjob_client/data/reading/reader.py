@@ -62,8 +62,8 @@ def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, note
             )
     check_limit(len(places), MAX_COLUMNS, "columns", "list some in data.parameters.ignore, or use the data set csv")
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
-    reader = Columns(grid, settings, notes)
-    columns = {key: reader.read(place, kinds.get(key)) for key, place in places.items()}
+    read = Columns(grid, settings, notes).read_all({place: kinds.get(key) for key, place in places.items()})
+    columns = dict(zip(places, read, strict=True))
     return Table(
         source=source,
         rows=grid.rows,
