@@ -2191,6 +2191,46 @@ spec:
                     type: string
                     minLength: 1
                     maxLength: 4096
+                  columns:
+                    description: The columns of that model, for the data set `csv`.
+                    type: object
+                    properties:
+                      count:
+                        description: Number of features; 0 if the trainer has not read its data yet.
+                        type: integer
+                        minimum: 0
+                        maximum: 1073741824
+                      names:
+                        description: Names of the features or their hashes; empty without a header. Of a very wide file, one
+                          hash of all.
+                        type: array
+                        maxItems: 2000
+                        items:
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                        x-kubernetes-list-type: atomic
+                      label:
+                        description: Name of the label's column, or its hash.
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                      isLabelNamed:
+                        description: False if the label was chosen by its position.
+                        type: boolean
+                      classes:
+                        description: Number of classes of a built-in classifier.
+                        type: integer
+                        minimum: 0
+                        maximum: 1073741824
+                      notes:
+                        description: Guesses about the file.
+                        type: array
+                        maxItems: 10
+                        items:
+                          type: string
+                          maxLength: 1024
+                        x-kubernetes-list-type: atomic
                 required:
                 - job
                 - uid
@@ -2230,6 +2270,73 @@ spec:
                       type: string
                       maxLength: 1024
                     x-kubernetes-list-type: atomic
+              columns:
+                description: The columns of the data set `csv`; unset for other data.
+                type: object
+                properties:
+                  source:
+                    description: The client whose order the model has.
+                    type: string
+                    maxLength: 1024
+                  model:
+                    description: The columns of the model.
+                    type: object
+                    properties:
+                      count:
+                        description: Number of features; 0 if the trainer has not read its data yet.
+                        type: integer
+                        minimum: 0
+                        maximum: 1073741824
+                      names:
+                        description: Names of the features or their hashes; empty without a header. Of a very wide file, one
+                          hash of all.
+                        type: array
+                        maxItems: 2000
+                        items:
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                        x-kubernetes-list-type: atomic
+                      label:
+                        description: Name of the label's column, or its hash.
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                      isLabelNamed:
+                        description: False if the label was chosen by its position.
+                        type: boolean
+                      classes:
+                        description: Number of classes of a built-in classifier.
+                        type: integer
+                        minimum: 0
+                        maximum: 1073741824
+                      notes:
+                        description: Guesses about the file.
+                        type: array
+                        maxItems: 10
+                        items:
+                          type: string
+                          maxLength: 1024
+                        x-kubernetes-list-type: atomic
+                  notes:
+                    description: Guesses about the files.
+                    type: array
+                    maxItems: 20
+                    items:
+                      type: string
+                      maxLength: 1024
+                    x-kubernetes-list-type: atomic
+                  warnings:
+                    description: Files that could not be matched by name.
+                    type: array
+                    maxItems: 20
+                    items:
+                      type: string
+                      maxLength: 1024
+                    x-kubernetes-list-type: atomic
+                required:
+                - source
+                - model
               serving:
                 description: The model servers; unset if none were requested.
                 type: object

@@ -113,9 +113,9 @@ Column: TypeAlias = Annotated[
     Annotated[int, Field(ge=0, strict=True)] | str | None, either("the name of a column, or its number from 0,")
 ]
 MAX_CLASSES: Final = 1_000_000
-Names: TypeAlias = Annotated[tuple[str, ...], Field(min_length=2, max_length=MAX_CLASSES)]
+Names: TypeAlias = Annotated[tuple[bool | int | float | str, ...], Field(min_length=2, max_length=MAX_CLASSES)]
 Classes: TypeAlias = Annotated[
-    Annotated[int, Field(ge=2, le=MAX_CLASSES, strict=True)] | Names | None,
+    Annotated[int, Field(ge=2, le=MAX_CLASSES, strict=True)] | Names | Literal["Auto"] | None,
     either(f"the number of classes, 2 to {MAX_CLASSES}, or the list of their names"),
 ]
 Side: TypeAlias = Annotated[int, Field(ge=1, le=65_536)]
@@ -130,9 +130,14 @@ class CsvParameters(Message):
     features: Annotated[tuple[str, ...], Field(min_length=1, max_length=10_000)] | None = None
     """Names of the columns to learn from, in order; absent: all others."""
     classes: Classes = None
-    """Number of classes, or their names in order."""
+    """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
-    delimiter: Annotated[str, Field(min_length=1, max_length=1)] = ","
+    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    header: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Line with the names of the columns, from 1; 0 if there is none."""
+    decimal: Literal[".", ","] | None = None
+    encoding: Annotated[str, Field(max_length=40)] | None = None
+    sheet: Annotated[str, Field(max_length=253)] | None = None
     scale: float = Field(default=1.0, gt=0, le=1e9)
     """Divisor of the features."""
     image: tuple[Side, Side, Side] | None = None
