@@ -29,6 +29,7 @@ from fedjob.resumable import check_resumable
 from fedjob.tracking import Tracking, check_trackers, trackers_of
 from fedjob_operator.adapters.local import JobFile, LocalSettings, leader_folder, trainer_libraries
 from fedjob_operator.api.problems import Problem
+from fedjob_operator.api.resolve import is_newton
 from fedjob_operator.api.rules import immutable_changes, local_notes, local_problems, unsupported_on_cluster
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
@@ -104,6 +105,8 @@ def _own_data(job: FederatedJob) -> str:
     groups = [group for group in job.spec.client_groups if group.external is not None]
     data = [group.data if group.data is not None and group.data.name else job.spec.data for group in groups]
     names = {found.name for found in data if found is not None and found.name}
+    if is_newton(job.spec) or "table" in names:  # only a policy can allow statistics
+        return " --site site.yaml"
     return "".join(f" --data {name}=FILE" for name in sorted(names - {*DATA_SETS}))
 
 
@@ -333,6 +336,8 @@ def _continuation(job: FederatedJob, folder: RunFolder, options: RunOptions) -> 
     status = job.status
     if status.phase is not Phase.FAILED or status.rounds.committed <= 0 or not (status.model and status.model.path):
         return None
+    if is_newton(job.spec):  # its message says what to change
+        return None
     model = (folder.path / leader_folder(job) / status.model.path).resolve()
     kept = tuple(item for item in options.overrides if not item.startswith(("spec.model.initFrom", "spec.rounds=")))
     changes = [] if job.spec.model.init_from is None else ["spec.model.initFrom=null"]
@@ -363,6 +368,8 @@ def _command(options: RunOptions, *arguments: str) -> str:
 def _next_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
     """Return commands that show the rounds and use the model."""
     commands = [["rounds"], ["model", "show"]]
+    if job.status.survey and job.status.phase is Phase.COMPLETE:
+        commands.insert(0, ["report"])
     load: list[str] = []
     trainer = job.spec.client_groups[0].trainer
     home = Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION])
@@ -424,7 +431,8 @@ def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     training = training_config(job, round_number=1, index=index).model_copy(update={"epochs": 1})
     few = training.batch_size * len(indices)
     data = config.data.model_copy(update={"max_train_samples": few, "max_test_samples": few})
-    config = config.model_copy(update={"data": data})
+    if data.name != "table":  # its columns and classes follow from all rows
+        config = config.model_copy(update={"data": data})
     environment = {**os.environ, CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True)}
     program = [sys.executable, "-P", "-m", TRIAL, "json" if wants_json() else "text"]
     program.append(training.model_dump_json(by_alias=True))

@@ -34,6 +34,8 @@ ROUND_HEADER: Final = "Fedjob-Round"
 
 MAX_REPORT_BYTES: Final = 7168
 """Proxies accept 8 KiB for a line of a header."""
+MAX_TABLE_BYTES: Final = 256 << 20
+"""Largest table for ``fedjob predict``."""
 MAX_JSON_BODY_BYTES: Final = 4 << 20
 """Size limit of JSON requests: enough to open a round with the most participants that a job can have."""
 
@@ -63,6 +65,7 @@ COPY_PATH: Final = "/v1/replication/checkpoints/{file}"
 TRAIN_PATH: Final = "/v1/rounds/{round_number}/train"
 INIT_PATH: Final = "/v1/init"
 EVALUATE_PATH: Final = "/v1/evaluate"
+SURVEY_PATH: Final = "/v1/survey"
 INFO_PATH: Final = "/v1/info"
 JOB_PATH: Final = "/v1/job"
 DISMISSAL_PATH: Final = "/v1/dismissal"

@@ -112,7 +112,9 @@ class TaskRunner:
     async def _perform(self, task: task_machine.Task, pause: float) -> task_machine.Event:
         """Run the step that the state of the task requires."""
         target = task.posted.destination
-        kind: TaskKind = "train" if isinstance(task.posted, TrainTask) else "init"
+        kind: TaskKind = (
+            "init" if isinstance(task.posted, InitTask) else "newton" if self._job.config.newton else "train"
+        )
         try:
             await asyncio.sleep(pause)
             seconds = task.deadline - _now()
@@ -155,7 +157,7 @@ class TaskRunner:
             work = partial(initial, given=given, task=task)
         began = time.perf_counter()
         result = await self._worker.call_trainer(
-            partial(self._job.use_trainer, work), f"round {round_number}: training"
+            partial(self._job.use_trainer, work, task.columns), f"round {round_number}: training"
         )
         self._recorder.trainings.labels(backend=self._backend).inc()
         self._recorder.training_seconds.observe(time.perf_counter() - began)

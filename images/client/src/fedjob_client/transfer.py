@@ -27,6 +27,7 @@ from typing_extensions import override
 
 from fedjob_client.errors import DataError
 from fedjob_client.metrics import MetricsRecorder
+from fedjob_client.proxies import Proxy
 from fedjob_client.task_machine import pause_seconds
 from fedjob_client.trainer import Params
 from fedjob_protocol import routes
@@ -34,6 +35,7 @@ from fedjob_protocol.aggregator_api import ROUND_KEY, FailureReport, TrainingRep
 from fedjob_protocol.client_api import Destination, ModelOrigin
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails, Refusal
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.tables.preparation import PREPARATION_KEY, Preparation, preparation_of
 from fedjob_protocol.tensors import Block, Digest, decode, encode_chunks, sha256_of, xxh3_of
 
 EXPECT_BYTES: Final = 1 << 20
@@ -83,9 +85,11 @@ class EncodedUpdate:
     report: TrainingReport
 
 
-def encode_update(arrays: Params, examples: int, report: TrainingReport) -> EncodedUpdate:
+def encode_update(
+    arrays: Params, examples: int, report: TrainingReport, preparation: Preparation | None = None
+) -> EncodedUpdate:
     """Encode arrays, which must not change as long as the update is used."""
-    blocks = tuple(encode_chunks(arrays))
+    blocks = tuple(encode_chunks(arrays, preparation.metadata if preparation else None))
     size = sum(len(block) for block in blocks)
     return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
 
@@ -98,6 +102,7 @@ class LoadedModel:
     round: int | None
     """The round that committed it, if known."""
     params: Params
+    preparation: Preparation | None = None
 
 
 class Transfer:
@@ -131,6 +136,8 @@ class Transfer:
         """Token that a member received when it registered."""
         self.max_model_bytes = sys.maxsize
         """Largest model that a member downloads, whatever its server says."""
+        self.proxies: Mapping[str, Proxy] = {}
+        """Proxies of a member, by the URL of its server."""
 
     @property
     def server_url(self) -> str:
@@ -262,6 +269,7 @@ class Transfer:
         seconds: float,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request and yield its successful response."""
+        proxy = next((proxy for root, proxy in self.proxies.items() if url.startswith(f"{root}/")), None)
         try:
             async with asyncio.timeout(max(seconds, SHORTEST_TRY_SECONDS)) as limit:
                 async with self._session.request(
@@ -275,6 +283,8 @@ class Transfer:
                         sock_read=None if isinstance(body, EncodedUpdate) else SILENCE_SECONDS,
                     ),
                     allow_redirects=False,
+                    proxy=proxy.url if proxy else None,
+                    proxy_headers=proxy.headers if proxy else None,
                 ) as response:
                     if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
                         raise await _refusal(response)
@@ -286,7 +296,12 @@ class Transfer:
                 hint = "; if another authority signed the certificate, name its file with --server-ca"
             elif isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
                 hint = "; perhaps the server needs https://"
-            message = f"{url}: {type(error).__name__}: {error}".rstrip(": ")
+            elif getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+                hint = "; check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
+            elif proxy:
+                hint = "; check HTTPS_PROXY, or add the server to NO_PROXY to connect directly"
+            way = f" through the proxy {proxy.url}" if proxy else ""
+            message = f"{url}{way}: {type(error).__name__}: {error}".rstrip(": ")
             raise TransferError(message + hint, retryable=True) from error
 
     def _authority(self) -> dict[str, str]:
@@ -467,4 +482,8 @@ def _decoded(data: Block, digest: str, round_number: int | None) -> LoadedModel:
     number = metadata.get(ROUND_KEY, "")
     if round_number is None and number.isascii() and number.isdigit() and len(number) <= 9:
         round_number = int(number)
-    return LoadedModel(digest=digest, round=round_number, params=dict(params))
+    try:
+        preparation = preparation_of(metadata)
+    except ValueError:
+        raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"the metadata {PREPARATION_KEY} are not valid") from None
+    return LoadedModel(digest=digest, round=round_number, params=dict(params), preparation=preparation)

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Final
 
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import has_on_demand_pods, layout, min_clients, num_clients
+from fedjob_operator.api.resolve import has_on_demand_pods, is_newton, layout, min_clients, num_clients
 from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
 from fedjob_operator.api.status import AggregatorStatus, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
@@ -27,6 +27,7 @@ from fedjob_operator.core.conditions import (
     is_suspended,
     missing_clients,
     num_available,
+    refusing_members,
     set_condition,
     unanswered_call,
     with_counts,
@@ -34,7 +35,6 @@ from fedjob_operator.core.conditions import (
 )
 from fedjob_operator.core.context import (
     LOCAL,
-    UNREACHABLE_AFTER,
     Context,
     Platform,
     Step,
@@ -43,12 +43,12 @@ from fedjob_operator.core.context import (
     client_title,
     creation_reason,
     has_external,
-    refusal_of,
 )
+from fedjob_operator.core.csv_columns import compare_columns
 from fedjob_operator.core.evaluation import completion, diverges
 from fedjob_operator.core.finished import look_after, notify_members, with_resume_hint
 from fedjob_operator.core.leadership import appointments, lead, leadership_condition, with_standbys
-from fedjob_operator.core.observed import Cause, Observed, PodPhase, PodRole, after
+from fedjob_operator.core.observed import Observed, PodPhase, PodRole, after
 from fedjob_operator.core.pods import (
     clients_on_cpu,
     listening,
@@ -156,7 +156,7 @@ def _train(context: Context) -> Step:
     context = replace(context, pods=plan_pods(context))
     if until := _takeover_until(context):
         return listening(context, Step(status=status, actions=context.pods.actions, wake_at=until))
-    step = _advance(context)
+    step = compare_columns(context) or _advance(context)
     if step.status.start_time is None and not is_finished(step.status):
         step = watch_startup(context, step)
     status = observe(context, step.status)
@@ -211,6 +211,8 @@ def _next(context: Context, step: Step) -> Step:
     if is_finished(step.status):
         return step
     if done := completion(context.spec, step.status):
+        if is_newton(context.spec):  # spec.rounds was lowered between two steps
+            return failed(context, step.status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence")
         return Step(status=finish(step.status, failed=False, reason=done[0], message=done[1], now=context.now))
     if failure := _too_few_left(context):
         return failed(context, step.status, *failure)
@@ -244,7 +246,7 @@ def may_start(context: Context) -> tuple[bool, datetime | None]:
     over = after(since, job.spec.join_wait_seconds)
     if not has_external(job):
         return over <= now, over
-    is_joining = any(pods.clients[index].since <= over for index in pods.joining - _refusing(context).keys())
+    is_joining = any(pods.clients[index].since <= over for index in pods.joining - refusing_members(context).keys())
     over = after(over, JOIN_SECONDS if is_joining else NOTICE_SECONDS)
     return over <= now, over
 
@@ -277,23 +279,13 @@ def _unrecoverable(context: Context) -> tuple[Reason, str] | None:
     causes = [end for end in ends if end and end.reason in PERMANENT]
     if context.status.start_time is None and has_external(context.job):
         members = {index for index in pods.wanted if client_group(context.job, index).external is not None}
-        refusing = _refusing(context)
+        refusing = refusing_members(context)
         if refusing.keys() == members:  # as long as one does not refuse, the owners of the others can react
             causes += refusing.values()
     left = len(pods.wanted) - len(causes)
     if causes and left < min_clients(context.spec):
         return causes[0].reason, f"{len(causes)} clients cannot take part; {missing_clients(context)}"
     return None
-
-
-def _refusing(context: Context) -> dict[int, Cause]:
-    """Return the members that keep refusing the job, with their reason."""
-    pods, patience = context.pods, max(context.platform.patience, UNREACHABLE_AFTER)
-    return {
-        index: refusal
-        for index in sorted(pods.joining)
-        if (refusal := refusal_of(pods.clients[index], context.seen, context.now, patience))
-    }
 
 
 def _raised(context: Context) -> tuple[Reason, str] | None:
@@ -537,6 +529,8 @@ def _layout_problems(job: FederatedJob) -> list[Problem]:
             problems.append(Problem(path, f'group "{group.name}" was added after the job was accepted; remove it'))
         elif group.external is None and (group.replicas or 0) > count:
             problems.append(Problem(f"{path}.replicas", f"{group.replicas} is more than maxReplicas ({count})"))
+        elif is_newton(job.spec) and group.external is None and (group.replicas or 0) < count:
+            problems.append(Problem(f"{path}.replicas", f"Newton needs all {count} clients in each step; restore it"))
     return problems
 
 

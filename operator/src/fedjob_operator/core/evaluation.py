@@ -6,13 +6,13 @@ the job fails.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from math import fsum, sqrt
 from statistics import median
 from typing import Final
 
-from fedjob_operator.api.resolve import takes_mean, weight_limit
+from fedjob_operator.api.resolve import evaluation_modes, is_newton, min_reports, takes_mean, weight_limit
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
     MAX_CONTRIBUTORS,
@@ -29,8 +29,9 @@ from fedjob_operator.api.status import (
 )
 from fedjob_operator.api.types import EvaluationMode, IntentState, ObjectiveMode
 from fedjob_operator.core.actions import Evaluate, RecordEvaluation
-from fedjob_operator.core.conditions import progressing
+from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
 from fedjob_operator.core.context import EVALUATOR, Context, Step, is_due, needs_evaluator
+from fedjob_operator.core.csv_columns import with_columns
 from fedjob_operator.core.observed import MAX_MESSAGE, after
 from fedjob_protocol.aggregator_api import (
     MAX_CLIENT_EVALUATIONS,
@@ -47,6 +48,8 @@ from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluateTask, Evaluat
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import model_path
+from fedjob_protocol.scores import NAMES, pooled_metrics
+from fedjob_protocol.sums import added
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS, MAX_SAFE_INTEGER
 
 CLIENTS_PREFIX: Final = "clients/"
@@ -71,6 +74,7 @@ class Result:
     progress: str = ""
     clients: tuple[ClientEvaluation, ...] = ()
     spread: Mapping[str, Spread] = field(default_factory=dict)
+    sums: dict[str, int] | None = None
 
 
 def evaluate(context: Context, record: RoundRecord) -> Step:
@@ -83,7 +87,7 @@ def evaluate(context: Context, record: RoundRecord) -> Step:
         batch_size=context.spec.training.batch_size,
     )
     limit = _time_limit(context, record)
-    by_clients = EvaluationMode.CLIENTS in context.spec.evaluation.modes
+    by_clients = EvaluationMode.CLIENTS in evaluation_modes(context.spec)
     results = [_by_evaluator(context, task, limit)] if needs_evaluator(context.job) or not by_clients else []
     results += [_by_clients(context, record, task, limit)] if by_clients else []
     problem = next((result.problem for result in results if result.metrics is None and result.problem), None)
@@ -113,7 +117,7 @@ def _time_limit(context: Context, record: RoundRecord) -> datetime:
 def _by_evaluator(context: Context, task: EvaluateTask, limit: datetime) -> Result:
     answer, evaluator = context.seen.evaluation, context.pods.evaluator
     if answer and answer.base == task.base and answer.state is EvaluationState.DONE:
-        return Result(metrics=answer.metrics, examples=answer.examples, problem=answer.message)
+        return Result(metrics=answer.metrics, examples=answer.examples, problem=answer.message, sums=answer.sums)
     if answer and answer.base == task.base and answer.state is EvaluationState.FAILED:
         # It is not repeated until another evaluator takes over.
         return Result(problem=f"evaluation failed: {answer.reason}: {answer.message}")
@@ -123,7 +127,8 @@ def _by_evaluator(context: Context, task: EvaluateTask, limit: datetime) -> Resu
     elif context.now >= limit:
         problem = f"no evaluation within {context.spec.evaluation.deadline_seconds} s"
     is_ready = evaluator is not None and evaluator.is_ready
-    return Result(problem=problem, actions=(Evaluate(pod=pod, task=task),) if pod and is_ready else ())
+    actions = (Evaluate(pod=pod, task=with_columns(context, pod, task)),) if pod and is_ready else ()
+    return Result(problem=problem, actions=actions)
 
 
 def _by_clients(context: Context, record: RoundRecord, task: EvaluateTask, limit: datetime) -> Result:
@@ -134,18 +139,38 @@ def _by_clients(context: Context, record: RoundRecord, task: EvaluateTask, limit
     ]
     # Clients without a pod are awaited only if their update is in the model: one may never start.
     expected = (pods.ready | {item.client for item in record.contributors}).intersection(pods.wanted)
-    pending = sorted(expected - pods.lost - {item.client for item in answers})
+    answered = {item.client for item in answers}
+    departed = (expected & departed_members(context)) - answered
+    remaining = len((expected - pods.lost - departed) | answered)
+    skipped = departed if remaining >= min_reports(context.spec) else frozenset()
+    pending = sorted(expected - pods.lost - skipped - answered)
     ready = (pods.clients[index] for index in pending if index in pods.ready)
-    actions = tuple(Evaluate(pod=pod, task=task) for pod in ready)
+    actions = tuple(Evaluate(pod=pod, task=with_columns(context, pod, task)) for pod in ready)
     if pending and context.now < limit:
         progress = f"{len(answers)} of {len(answers) + len(pending)} clients have evaluated it"
+        if departed - skipped:
+            parts = [progress, missing_clients(context), quorum_remedy(context.job, remaining)]
+            progress = "; ".join(filter(None, parts))
         return Result(actions=actions, progress=progress)
-    result = combined(_limited(context.spec, answers), pending, takes_mean=takes_mean(context.spec.strategy))
+    result = combined(
+        _limited(context.spec, answers), sorted({*pending, *skipped}), takes_mean=takes_mean(context.spec.strategy)
+    )
     if result.metrics or non_finite_metrics(result.problem):
-        return result
+        return _pooled(context.spec, result, [view for view in views.values() if view.state is EvaluationState.DONE])
     return Result(
         problem=f"no client evaluated it: {result.problem or 'no client has held-out examples'}", actions=actions
     )
+
+
+def _pooled(spec: FederatedJobSpec, result: Result, views: Sequence[EvaluationView]) -> Result:
+    """Replace means over the clients by metrics over all their examples, if every client has sent its sums."""
+    vectors = [view.sums for view in views if view.sums and view.sums.keys() <= NAMES]
+    if not vectors or len(vectors) < len(views) or not takes_mean(spec.strategy):
+        return result
+    sums = added(vectors)
+    if any(total.bit_length() > 255 for total in sums.values()):
+        return result
+    return replace(result, metrics={**(result.metrics or {}), **pooled_metrics(sums)}, sums=sums)
 
 
 def _answer(spec: FederatedJobSpec, index: int, view: EvaluationView) -> ClientEvaluation:
@@ -244,6 +269,7 @@ def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) 
         problem=problem[:MAX_MESSAGE] if problem else None,
         clients=tuple(item for result in results for item in result.clients),
         spread=dict(spread),
+        sums=first.sums if context.status.survey else None,
     )
     action = RecordEvaluation(pod=context.leader, round=record.round, evaluation=evaluation)
     return Step(status=context.status, actions=(action,))
@@ -335,7 +361,7 @@ def improves(
     if spec.objective is None or spec.objective.metric not in metrics:
         return False
     value = metrics[spec.objective.metric]
-    if best is None:
+    if best is None or is_newton(spec):  # only its last model is the estimate
         return True
     gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
     return gain > min_delta
@@ -384,7 +410,7 @@ def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Re
 
 def _loss_name(spec: FederatedJobSpec) -> str | None:
     """Return the metric that is watched for divergence: the objective's if less is better, else ``loss``."""
-    if spec.objective is None:
+    if spec.objective is None or is_newton(spec):
         return None
     return spec.objective.metric if spec.objective.mode is ObjectiveMode.MIN else DEFAULT_LOSS
 
