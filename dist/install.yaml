@@ -316,8 +316,8 @@ spec:
                           pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           type: string
                         parameters:
-                          description: 'All parameters of the data set. Default: those
-                            of `spec.data`.'
+                          description: 'All parameters of the data set. For `table`,
+                            those that differ. Default: those of `spec.data`.'
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         partition:
@@ -646,8 +646,8 @@ spec:
                     type: integer
                   name:
                     description: A built-in data set (cifar10, csv, digits, mnist,
-                      npz, synthetic-linear, synthetic-logistic), or any name if all
-                      groups have a custom trainer.
+                      npz, synthetic-linear, synthetic-logistic, table), or any name
+                      if all groups have a custom trainer.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -787,8 +787,8 @@ spec:
                         pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                         type: string
                       parameters:
-                        description: 'All parameters of the data set. Default: those
-                          of `spec.data`.'
+                        description: 'All parameters of the data set. For `table`,
+                          those that differ. Default: those of `spec.data`.'
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       partition:
@@ -913,7 +913,8 @@ spec:
                       does not train), Clients (each on its own held-out data; the
                       result is the mean weighted by examples), or both: then the
                       clients'' metrics have names like `clients/accuracy`. An empty
-                      list disables evaluation. Default Evaluator.'
+                      list disables evaluation. Default Evaluator; the clients take
+                      its place if only they have tables.'
                     items:
                       description: Programs that evaluate committed models.
                       enum:
@@ -1121,8 +1122,8 @@ spec:
                     minimum: 1
                     type: integer
                   name:
-                    description: A built-in model (cnn, linear, logistic, mlp, softmax),
-                      or any name if all groups have a custom trainer.
+                    description: A built-in model (cnn, cox, linear, logistic, mlp,
+                      softmax), or any name if all groups have a custom trainer.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -1360,8 +1361,9 @@ spec:
                   name:
                     default: FedAvg
                     description: A built-in strategy (FedAdagrad, FedAdam, FedAvg,
-                      FedAvgM, FedProx, FedYogi, Krum, Median, MultiKrum, TrimmedMean),
-                      or one of a package in the aggregator's image. Default FedAvg.
+                      FedAvgM, FedProx, FedYogi, Krum, Median, MultiKrum, Newton,
+                      TrimmedMean), or one of a package in the aggregator's image.
+                      Default FedAvg.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -1411,6 +1413,12 @@ spec:
                         maximum: 1000000
                         minimum: 0
                         type: number
+                      ridge:
+                        description: 'Penalty: this times half the sum of the squared
+                          coefficients of the standardised inputs (Newton).'
+                        maximum: 1000000000000
+                        minimum: 0
+                        type: number
                       select:
                         description: Number of updates to average (MultiKrum).
                         maximum: 1000
@@ -1454,19 +1462,19 @@ spec:
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.beta1) || !(self.name in [''FedAvg'',
                     ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
-                    ''TrimmedMean''])'
+                    ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.beta2
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.beta2) || !(self.name in [''FedAdagrad'',
                     ''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
-                    ''TrimmedMean''])'
+                    ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.byzantine
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.byzantine) || !(self.name in [''FedAdagrad'',
                     ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedProx'', ''FedYogi'',
-                    ''Median'', ''TrimmedMean''])'
+                    ''Median'', ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.byzantine
                   message: is required for this strategy
                   reason: FieldValueRequired
@@ -1476,47 +1484,53 @@ spec:
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.clipNorm) || !(self.name in [''Krum'',
-                    ''Median'', ''MultiKrum'', ''TrimmedMean''])'
+                    ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.momentum
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.momentum) || !(self.name in [''FedAdagrad'',
                     ''FedAdam'', ''FedAvg'', ''FedProx'', ''FedYogi'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''TrimmedMean''])'
+                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.mu
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.mu) || !(self.name in [''FedAdagrad'',
                     ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedYogi'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''TrimmedMean''])'
+                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.mu
                   message: is required for this strategy
                   reason: FieldValueRequired
                   rule: has(self.parameters.mu) || !(self.name in ['FedProx'])
+                - fieldPath: .parameters.ridge
+                  message: is not a parameter of this strategy
+                  reason: FieldValueForbidden
+                  rule: '!has(self.parameters.ridge) || !(self.name in [''FedAdagrad'',
+                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedProx'', ''FedYogi'',
+                    ''Krum'', ''Median'', ''MultiKrum'', ''TrimmedMean''])'
                 - fieldPath: .parameters.select
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.select) || !(self.name in [''FedAdagrad'',
                     ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedProx'', ''FedYogi'',
-                    ''Krum'', ''Median'', ''TrimmedMean''])'
+                    ''Krum'', ''Median'', ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.serverLearningRate
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.serverLearningRate) || !(self.name in
                     [''FedAvg'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
-                    ''TrimmedMean''])'
+                    ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.tau
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.tau) || !(self.name in [''FedAvg'',
                     ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
-                    ''TrimmedMean''])'
+                    ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.trimFraction
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.trimFraction) || !(self.name in [''FedAdagrad'',
                     ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedProx'', ''FedYogi'',
-                    ''Krum'', ''Median'', ''MultiKrum''])'
+                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton''])'
                 - fieldPath: .name
                   message: cannot be changed
                   reason: FieldValueForbidden
@@ -2022,6 +2036,74 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
+              columns:
+                description: The columns of the data set `csv`; unset for other data.
+                properties:
+                  model:
+                    description: The columns of the model.
+                    properties:
+                      classes:
+                        description: Number of classes of a built-in classifier.
+                        maximum: 1073741824
+                        minimum: 0
+                        type: integer
+                      count:
+                        description: Number of features; 0 if the trainer has not
+                          read its data yet.
+                        maximum: 1073741824
+                        minimum: 0
+                        type: integer
+                      isLabelNamed:
+                        description: False if the label was chosen by its position.
+                        type: boolean
+                      label:
+                        description: Name of the label's column, or its hash.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      names:
+                        description: Names of the features or their hashes; empty
+                          without a header. Of a very wide file, one hash of all.
+                        items:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        maxItems: 2000
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      notes:
+                        description: Guesses about the file.
+                        items:
+                          maxLength: 1024
+                          type: string
+                        maxItems: 10
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                  notes:
+                    description: Guesses about the files.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 20
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  source:
+                    description: The client whose order the model has.
+                    maxLength: 1024
+                    type: string
+                  warnings:
+                    description: Files that could not be matched by name.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 20
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - source
+                - model
+                type: object
               completionTime:
                 description: Time at which the job became Complete or Failed.
                 format: date-time
@@ -2352,6 +2434,47 @@ spec:
                 description: 'With `model.initFrom.federatedJob`: the checkpoint of
                   the other job.'
                 properties:
+                  columns:
+                    description: The columns of that model, for the data set `csv`.
+                    properties:
+                      classes:
+                        description: Number of classes of a built-in classifier.
+                        maximum: 1073741824
+                        minimum: 0
+                        type: integer
+                      count:
+                        description: Number of features; 0 if the trainer has not
+                          read its data yet.
+                        maximum: 1073741824
+                        minimum: 0
+                        type: integer
+                      isLabelNamed:
+                        description: False if the label was chosen by its position.
+                        type: boolean
+                      label:
+                        description: Name of the label's column, or its hash.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      names:
+                        description: Names of the features or their hashes; empty
+                          without a header. Of a very wide file, one hash of all.
+                        items:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        maxItems: 2000
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      notes:
+                        description: Guesses about the file.
+                        items:
+                          maxLength: 1024
+                          type: string
+                        maxItems: 10
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
                   digest:
                     description: Digest of the checkpoint.
                     maxLength: 71
@@ -2643,6 +2766,40 @@ spec:
                     description: Committed and total rounds, such as 4/10.
                     maxLength: 1024
                     type: string
+                type: object
+              survey:
+                description: The survey of tables; unset for other data.
+                properties:
+                  clients:
+                    description: Indices of the clients that are asked, ascending.
+                    items:
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    maxItems: 10000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  digest:
+                    description: Digest of the result; unset until all have answered.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  notes:
+                    description: Guesses about the files, and what is left out.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 40
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  warnings:
+                    description: Differences between the sites that may be mistakes.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 40
+                    type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               suspendedSeconds:
                 description: Seconds that the job was suspended since its start, which

@@ -237,6 +237,8 @@ class TableParameters(FileFormat):
     """Columns with categories, although they look like numbers, identifiers or text."""
     numeric: Cells = ()
     """Columns with numbers, although they look like identifiers or dates."""
+    reference: dict[str, Cell] = Field(default={}, max_length=2000)
+    """By category: the value that the others are compared with; absent: the first in order."""
     missing: Literal["Fill", "Drop"] = "Fill"
     """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
