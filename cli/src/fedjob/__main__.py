@@ -451,7 +451,7 @@ def model_pull_command(target: str, kubectl: "Kubectl | None", **options: Any) -
 @cli.command("predict")
 @TARGET
 @click.option(
-    "--inputs", type=FILE, metavar="FILE", help="JSON with a list (- for standard input), npz with the array x, or csv."
+    "--inputs", type=FILE, metavar="FILE", help="JSON with a list (- for standard input), npz with array x, or a table."
 )
 @click.option(
     "--image",

@@ -19,7 +19,7 @@ MAX_SUMS: Final = 4096
 
 def to_fixed(value: float | Fraction) -> int:
     """Round a number to the nearest multiple; raise `ValueError` if it is too large or not finite."""
-    if not abs(value) <= LARGEST:
+    if not -LARGEST <= value <= LARGEST:
         raise ValueError(f"{float(value):.4g} cannot be added up: the limit is {LARGEST:.4g}")
     return round(value * ONE)
 

@@ -12,6 +12,7 @@ import aiohttp
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.csv_order import column_order
 from fedjob_client.data.disclosure import OWN_CLIENT
+from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import ClientError, ModelError, RefusedError, SettingsError, TrainerError, public_message
 from fedjob_client.evaluations import Evaluations
@@ -197,6 +198,8 @@ class Service:
         async with self._taking:
             if self.loaded is not None and self.loaded.config == config:
                 return
+            if config.data.name in {"csv", TABLE}:
+                load_libraries()
             try:
                 loaded = await asyncio.to_thread(load_job, config, self.settings)
             except ClientError as error:
