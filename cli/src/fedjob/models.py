@@ -213,6 +213,8 @@ def verify(source: Source) -> None:
     lines = [f"rounds 0 to {len(records) - 1}: none is missing or repeated, each starts from the model before it"]
     if kept:
         lines.append(f"models of the rounds {', '.join(map(str, kept))}: their digests are those in the round log")
+    else:
+        lines.append("models: not checked, since the job has not finished; `fedjob model pull` checks the latest")
     answer(document, *lines, f"digest: {last}")
 
 

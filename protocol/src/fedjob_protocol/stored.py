@@ -80,7 +80,8 @@ def check_format(path: Path) -> None:
     if isinstance(number, int) and number > FORMAT:
         found, remedy = f"has format {number}", "upgrade fedjob"
     elif _is_unreleased(file, document):
-        found, remedy = "has format 0, from before the first release", "open it with the version that wrote it"
+        found = "has format 0, from before the first release"
+        remedy = "open it with the version that wrote it, or start a new job from its model with spec.model.initFrom"
     else:
         return
     message = f"{path} {found}, but fedjob {__version__} reads format {FORMAT}; nothing was changed; {remedy}"

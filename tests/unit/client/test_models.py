@@ -169,11 +169,11 @@ def test_extreme_scores_do_not_overflow(scores):
     assert np.isfinite(SoftmaxRegression().score(soft, x, np.array([1, 0])).loss)
 
 
-def test_classification_metrics_are_loss_and_accuracy():
+def test_classification_metrics_are_loss_accuracy_and_those_of_ranking():
     model, dataset = CASES["softmax"]
     trainer = BuiltinTrainer(model, dataset)
     metrics = trainer.evaluate(trainer.init(0), EvalConfig(round=1))
-    assert metrics.keys() == {"loss", "accuracy"}
+    assert metrics.keys() == {"loss", "accuracy", "auc", "sensitivity", "specificity"}
     assert metrics["loss"] == pytest.approx(np.log(3), rel=1e-6)
     outputs = trainer.predict(trainer.init(0), dataset.test.x)
     assert outputs.shape == (20, 3)

@@ -47,8 +47,6 @@ def test_groups_with_data_of_their_own_and_values_are_counted_too(tmp_path):
 
 def test_a_data_set_that_is_divided_is_read_once(monkeypatch):
     reads = []
-    monkeypatch.setattr(
-        "fedjob_client.data.registry.load_labels", lambda *a, **k: reads.append(1) or load_labels(*a, **k)
-    )
+    monkeypatch.setattr("fedjob_client.shares.load_labels", lambda *a, **k: reads.append(1) or load_labels(*a, **k))
     survey(asked(*({"name": "digits", "partition": part(index, 50, scheme="IID")} for index in range(50))))
     assert len(reads) == 1

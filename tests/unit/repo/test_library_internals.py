@@ -39,7 +39,7 @@ def test_pickle_has_an_unpickler_in_python():
 
 @pytest.mark.parametrize("library", sorted({re.split(r"[.:]", name)[0].lower() for _, name, _ in USES}))
 def test_a_library_whose_private_classes_we_use_has_an_upper_bound(library):
-    tables = [project(folder)["project"] for folder in DISTRIBUTIONS]
+    tables = [file["project"] | file["tool"].get("fedjob", {}) for file in map(project, DISTRIBUTIONS)]
     lists = [
         part for table in tables for part in (table["dependencies"], *table.get("optional-dependencies", {}).values())
     ]

@@ -80,7 +80,7 @@ class Newton(NewtonParameters):
         if (flat := _flat_directions(information)).any():
             state = FitState.COLLINEAR if before is None else FitState.SEPARATED
             return Step(at, before, Fit(state=state, message=_largest(flat, names, 1e-3)))
-        step = np.linalg.solve(information, score)
+        step = np.linalg.solve(information, score).astype(np.float64)
         gain, length = float(score @ step), float(np.abs(step).max())
         fit = Fit(state=FitState.MOVING, message=_largest(step, names))
         if gain < CONVERGED and length < LONG_STEP:

@@ -20,13 +20,12 @@ _MODELS: Final = {
 
 def title(study: Study) -> str:
     """Return the model with its outcome."""
-    sites = study.survey.sites
-    return f"{_model(study)} of {_label(study)}" if sites else _model(study)
+    return f"{_model(study)} of {_outcome(study)}" if study.survey.sites else _model(study)
 
 
 def methods(study: Study, metrics: Mapping[str, float]) -> str:
     """Return the methods paragraph; ``metrics`` are those that the report shows."""
-    data = [*_data(study, study.preparation), *_columns(study, study.preparation)] if study.preparation else []
+    data = [*_data(study), *_columns(study, study.preparation)] if study.preparation else []
     return " ".join([*data, *_training(study), *caveats(study), *_evaluation(study, metrics)])
 
 
@@ -70,16 +69,22 @@ def _is_filled(study: Study, preparation: Preparation) -> bool:
     return not preparation.design.drops_missing and any(part.missing for part in parts)
 
 
-def _data(study: Study, preparation: Preparation) -> Iterator[str]:
-    sites, design = study.survey.sites, preparation.design
+def _outcome(study: Study) -> str:
+    """Name the values that count as yes, so that nobody reads a ratio backwards."""
+    if (preparation := study.preparation) is None:
+        return _label(study)
+    labels = {site.name: site.summary.label for site in study.survey.sites}
+    positive = preparation.design.positive or (preparation.classes[1:] if len(preparation.classes) == 2 else ())
+    values = " or ".join(spelling(labels, key) for key in positive)
+    return f"{_label(study)} = {values}" if values else _label(study)
+
+
+def _data(study: Study) -> Iterator[str]:
+    sites, outcome = study.survey.sites, _outcome(study)
     if all(site.summary.is_partition for site in sites):
         yield f"The rows were divided among {_several(len(sites), 'simulated site')} and analysed with fedjob."
     else:
         yield f"Data of {_several(len(sites), 'site')} were analysed with fedjob, without pooling their rows."
-    labels = {site.name: site.summary.label for site in sites}
-    positive = design.positive or (preparation.classes[1:] if len(preparation.classes) == 2 else ())
-    values = " or ".join(spelling(labels, key) for key in positive)
-    outcome = f"{_label(study)} = {values}" if values else _label(study)
     time = sites[0].summary.time
     yield f"The outcome was the time ({time.name}) until {outcome}." if time else f"The outcome was {outcome}."
     if any(site.summary.without_label for site in sites):
