@@ -55,6 +55,7 @@ def test_three_commands_lead_from_the_files_to_the_report(folder):
     assert report["metrics"]["overall"]["auc"] > 0.7
     assert list(report["metrics"]["sites"]) == ["north", "south", "east", "west"]
     assert sum(group["rows"] for group in report["calibration"]) == report["rows"][1]["overall"]["count"] == 450
+    assert report["title"].lower().endswith(" = yes")
     assert "intervals too narrow" in report["methods"]
     assert f"digest: {report['digest']}" in output
     lines = list(csv.reader((folder / "study.csv").read_text("utf-8-sig").splitlines()))
