@@ -17,8 +17,8 @@ from sklearn.linear_model import SGDClassifier
 from fedjob_client.sklearn import SklearnTrainer
 
 class Own(SklearnTrainer):
-    def make_estimator(self):
-        return SGDClassifier(loss="log_loss")
+    def make_estimator(self, config):
+        return SGDClassifier(loss="log_loss", learning_rate="constant", eta0=config.learning_rate)
 """
 
 
