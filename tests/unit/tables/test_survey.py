@@ -30,6 +30,16 @@ def test_the_pooled_training_rows_are_standardised(tmp_path):
     np.testing.assert_allclose(x[:, numbers].std(axis=0), 1, rtol=1e-11)
 
 
+def test_two_words_give_the_same_inputs_as_0_and_1(tmp_path):
+    def inputs(sites):
+        loaded = trainers(tmp_path, sites)
+        survey_here(loaded)
+        return np.concatenate([each.dataset.train.x for each in loaded.values()])
+
+    words = {name: site | {"smoker": np.where(site["smoker"], "often", "never")} for name, site in cohorts().items()}
+    np.testing.assert_allclose(inputs(words), inputs(cohorts()), atol=1e-11)
+
+
 def test_a_large_mean_costs_the_spread_no_digits():
     parts = [power_sums(10, 1e12 + shift, 10.0) for shift in (-1, 1)]
     assert centred(20, *map(sum, zip(*parts, strict=True))) == (1e12, 40.0)

@@ -98,7 +98,12 @@ def _feature(column: BySite, design: Design) -> Feature:
         levels = in_order(counts)
         other = (OTHER,) if any(part.has_unknown for part in parts) else ()
         first = sorted(levels, key=lambda level: level != design.reference.get(key))
-        return Feature(key=key, levels=(*first, *other), usual=max(levels, key=counts.__getitem__, default=None))
+        feature = Feature(key=key, levels=(*first, *other), usual=max(levels, key=counts.__getitem__, default=None))
+        if len(first) != 2 or other or not all(counts.values()):
+            return feature
+        # Two words must train as fast as the same column written as 0 and 1.
+        share = counts[first[1]] / counts.total()
+        return feature.model_copy(update={"mean": share, "scale": math.sqrt(share * (1 - share))})
     mean, scale = spread(parts)
     if scale == 0 and not any(part.is_masked for part in parts):
         return Feature(key=key, levels=())

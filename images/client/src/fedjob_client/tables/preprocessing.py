@@ -39,6 +39,8 @@ def inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
             codes = _positions(as_category(column), feature)[rows]
             coded = np.flatnonzero(codes)
             x[coded, at + codes[coded] - 1] = 1
+            if len(feature.levels) == 2:
+                x[:, at] = (x[:, at] - feature.mean) / feature.scale
             at += len(feature.levels) - 1
         elif column.kind in (Kind.NUMBER, Kind.EMPTY):
             x[:, at] = np.nan_to_num((column.values[rows] - feature.mean) / feature.scale, copy=False)
