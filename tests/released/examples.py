@@ -16,6 +16,8 @@ from tests.support.runs import fedjob
 from tests.support.tcp_ports import free_port
 
 WITH_ADAPTERS = ("50-", "52-", "54-")
+# With over-selection, the fastest clients decide the digest. These settings take that race away.
+WITHOUT_RACE = {"32-participation.yaml": ("spec.roundPolicy.overSelect=0", "spec.minClients=20")}
 
 
 def manifests(checkout):
@@ -25,10 +27,10 @@ def manifests(checkout):
     return [str(file.relative_to(folder)) for file in files]
 
 
-def run_example(release, name, folder, *, python=sys.executable, python_path=""):
+def run_example(release, name, folder, *, python=sys.executable, python_path="", settings=()):
     """Return the digest of an example. Those that need published data get two rounds on generated files."""
     shutil.copytree(release.checkout() / "examples", folder)
-    file, options = folder / name, []
+    file, options = folder / name, [f"--set={setting}" for setting in settings]
     spec = yaml.safe_load(file.read_bytes())["spec"]
     path = {"PYTHONPATH": os.pathsep.join(filter(None, [python_path, str(folder / "site")]))}
     if write := {"mnist": _mnist, "cifar10": _cifar10}.get(spec.get("data", {}).get("name")):
@@ -55,8 +57,12 @@ def run_example(release, name, folder, *, python=sys.executable, python_path="")
 def assert_released_digest(release, name, folder):
     """Compare with the recorded digest; on another CPU or other libraries, with the release's own run here."""
     digest = run_example(release, name, folder / "today")
+    if settings := WITHOUT_RACE.get(name, ()):
+        digest = run_example(release, name, folder / "without-race", settings=settings)
     if digest != release.read("examples.json")[name]:
-        assert digest == run_example(release, name, folder / "released", python_path=release.python_path())
+        assert digest == run_example(
+            release, name, folder / "released", python_path=release.python_path(), settings=settings
+        )
 
 
 def _mnist(folder):
