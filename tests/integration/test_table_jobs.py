@@ -79,8 +79,11 @@ def test_a_custom_trainer_and_an_evaluator_get_the_prepared_rows_of_a_divided_fi
     last = run(tmp_path, job).rounds()[-1]
     assert (last.examples, last.evaluation_examples, last.metrics["accuracy"] > 0.62) == (720, 180, True)
     counts = [item.examples for item in last.contributors]
-    assert [item["examples"] for item in ask(tmp_path, "partition", "job.yaml")["clients"]] == counts
     assert ask(tmp_path, "try", "job.yaml")["examples"] == counts[0]
+    del job["spec"]["clientGroups"][0]["trainer"]  # `partition` counts for built-in models only
+    job["spec"]["model"] = {"name": "logistic"}
+    write_manifest(tmp_path, job)
+    assert [item["examples"] for item in ask(tmp_path, "partition", "job.yaml")["clients"]] == counts
 
 
 @slow
