@@ -10,7 +10,10 @@ from flwr.server import strategy as older
 from flwr.serverapp import ServerApp, strategy
 
 from fedjob_client.errors import TrainerError
-from fedjob_client.flower import App, _changes, _order, _sent, _strategy, start
+from fedjob_client.flower import App
+from fedjob_client.flower.manifest import _changes, _order, _sent
+from fedjob_client.flower.start import start
+from fedjob_client.flower.strategies import _strategy
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.config import Role
