@@ -478,8 +478,7 @@ spec:
                     minimum: 1
                     maximum: 9007199254740991
                   parameters:
-                    description: 'Parameters of the strategy, which are numbers for all built-in ones. Default: those of the
-                      strategy.'
+                    description: 'Parameters of the strategy. Default: those of the strategy.'
                     type: object
                     properties:
                       clipNorm:
@@ -506,6 +505,9 @@ spec:
                         maximum: 1000000.0
                         minimum: 0
                         exclusiveMinimum: true
+                      flowerArithmetic:
+                        description: Compute as Flower's strategy does (FedAdam, FedYogi, FedAdagrad, TrimmedMean, MultiKrum).
+                        type: boolean
                       beta2:
                         description: Decay of the mean of their squares (FedAdam, FedYogi).
                         type: number
@@ -571,6 +573,11 @@ spec:
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.clipNorm
+                - rule: '!has(self.parameters.flowerArithmetic) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'',
+                    ''Median'', ''Newton''])'
+                  message: is not a parameter of this strategy
+                  reason: FieldValueForbidden
+                  fieldPath: .parameters.flowerArithmetic
                 - rule: '!has(self.parameters.momentum) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedProx'',
                     ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy

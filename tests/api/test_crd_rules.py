@@ -75,6 +75,7 @@ strategies = optional(
         clipNorm=st.just(3),
         trimFraction=st.sampled_from([0, 0.25, 0.5, 0.6, 1]),
         byzantine=st.integers(-1, 4),
+        flowerArithmetic=st.booleans(),
         select=st.integers(0, 2),
     ),
 )

@@ -13,6 +13,7 @@ from fedjob_protocol.declaration import (
     MAX_COMPARED,
     ComparingParameters,
     Decay,
+    FlowerArithmetic,
     MeanParameters,
     NoParameters,
     ServerLearningRate,
@@ -30,6 +31,7 @@ class FedAdagradParameters(MeanParameters):
     beta1: MeanDecay = 0.0
     tau: Annotated[Number, Field(gt=0, le=1e6)] = 1e-3
     """Added to the root of the squares (FedAdam, FedYogi, FedAdagrad)."""
+    flower_arithmetic: FlowerArithmetic = False
 
 
 class AdaptiveParameters(FedAdagradParameters):
@@ -61,6 +63,7 @@ class MultiKrumParameters(ComparingParameters):
 
     most: Annotated[int, Whole(1, MAX_COMPARED)] | None = Field(default=None, alias="select")
     """Number of updates to average (MultiKrum)."""
+    flower_arithmetic: FlowerArithmetic = False
 
 
 class NewtonParameters(Message):
@@ -76,6 +79,7 @@ class TrimmedMeanParameters(Message):
     # One half is included: an API server considers an integer, such as 0, more than a fraction that is excluded.
     trim_fraction: Annotated[Number, Field(ge=0, le=0.5)] = 0.2
     """Share of the values to leave out at each end; one half leaves the median (TrimmedMean)."""
+    flower_arithmetic: FlowerArithmetic = False
 
 
 class CnnParameters(Message):

@@ -67,6 +67,13 @@ Decay = Annotated[Number, Field(ge=0, lt=1)]
 ServerLearningRate = Annotated[
     Number, Field(gt=0, le=1e6, description="Step size of the aggregator (FedAvgM, FedAdam, FedYogi, FedAdagrad).")
 ]
+FlowerArithmetic = Annotated[
+    bool,
+    Field(
+        strict=True,
+        description="Compute as Flower's strategy does (FedAdam, FedYogi, FedAdagrad, TrimmedMean, MultiKrum).",
+    ),
+]
 
 
 class MeanParameters(Message):

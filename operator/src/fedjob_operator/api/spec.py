@@ -127,7 +127,7 @@ class Strategy(Message):
     max_examples: Amount | None = None
     """With weighting by examples: maximum weight of an update. Default: no further limit."""
     parameters: StrategyParameters = Field(default={})
-    """Parameters of the strategy, which are numbers for all built-in ones. Default: those of the strategy."""
+    """Parameters of the strategy. Default: those of the strategy."""
 
 
 class Objective(Message):

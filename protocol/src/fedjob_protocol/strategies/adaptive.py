@@ -7,16 +7,20 @@ place of a gradient with the opposite sign, so an optimizer adds it. With v_{-1}
     x_{t+1} = x_t + eta m_t / (sqrt(v_t) + tau)
 
 As in the paper, there is no bias correction. The three differ in v_t.
+
+With ``flowerArithmetic``, v_{-1} = 0, and FedAdam multiplies eta in round r = 1, 2, ... by
+sqrt(1 - beta_2^(r+1)) / (1 - beta_1^(r+1)): Adam's bias correction, one step ahead.
 """
 
 from collections.abc import Mapping
+from math import sqrt
 from typing import Annotated, Final
 
 import numpy as np
 from pydantic import Field
 from typing_extensions import override
 
-from fedjob_protocol.declaration import Decay, MeanParameters, ServerLearningRate, built_in
+from fedjob_protocol.declaration import Decay, FlowerArithmetic, MeanParameters, ServerLearningRate, built_in
 from fedjob_protocol.strategies.strategy import Floats, MeanStrategy
 from fedjob_protocol.wire import Number
 
@@ -35,6 +39,7 @@ class FedAdagradParameters(MeanParameters):
     beta1: MeanDecay = 0.0
     tau: Annotated[Number, Field(gt=0, le=1e6)] = 1e-3
     """Added to the root of the squares (FedAdam, FedYogi, FedAdagrad)."""
+    flower_arithmetic: FlowerArithmetic = False
 
 
 class AdaptiveParameters(FedAdagradParameters):
@@ -53,7 +58,7 @@ class FedAdagrad(FedAdagradParameters, MeanStrategy):
     @property
     @override
     def initial_state(self) -> Mapping[str, float]:
-        return {MEAN: 0.0, SQUARES: self.tau**2}
+        return {MEAN: 0.0, SQUARES: 0.0 if self.flower_arithmetic else self.tau**2}
 
     def next_squares(self, before: Floats, squares: Floats) -> Floats:
         """Return v_t from v_{t-1} and Delta_t^2."""
@@ -77,6 +82,11 @@ class FedAdam(AdaptiveParameters, FedAdagrad):
     @override
     def next_squares(self, before: Floats, squares: Floats) -> Floats:
         return self.beta2 * before + (1.0 - self.beta2) * squares
+
+    @override
+    def round_factor(self, round_number: int) -> float:
+        step = round_number + 1
+        return sqrt(1.0 - self.beta2**step) / (1.0 - self.beta1**step) if self.flower_arithmetic else 1.0
 
 
 @built_in("FedYogi", AdaptiveParameters)

@@ -2,9 +2,10 @@
 
 Blanchard et al., "Machine Learning with Adversaries: Byzantine Tolerant Gradient Descent", NeurIPS 2017. Distances are
 in float64; equal scores are ordered by the clients' indices. Updates are not weighted by examples, since a malicious
-client can claim any number of them.
+client can claim any number of them. With ``flowerArithmetic``, Multi-Krum weights them, and may select all.
 """
 
+from collections.abc import Sequence
 from typing import Annotated
 
 import numpy as np
@@ -12,7 +13,7 @@ from pydantic import Field
 from typing_extensions import override
 
 from fedjob_protocol.aggregator_api import Verdict
-from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters, built_in
+from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters, FlowerArithmetic, built_in
 from fedjob_protocol.strategies.strategy import Finding, Floats, RobustStrategy, Selection, Updates, Values
 from fedjob_protocol.wire import Whole
 
@@ -52,6 +53,7 @@ class MultiKrumParameters(ComparingParameters):
 
     most: Annotated[int, Whole(1, MAX_COMPARED)] | None = Field(default=None, alias="select")
     """Number of updates to average (MultiKrum)."""
+    flower_arithmetic: FlowerArithmetic = False
 
 
 @built_in("MultiKrum", MultiKrumParameters)
@@ -64,7 +66,14 @@ class MultiKrum(MultiKrumParameters, Krum):
     @override
     def averaged(self, count: int) -> int:
         honest = count - self.byzantine
-        return honest if self.most is None else min(self.most, honest)
+        return honest if self.most is None else min(self.most, count if self.flower_arithmetic else honest)
+
+    @override
+    def combine_weighted(self, values: Values, examples: Sequence[int]) -> Floats:
+        if not self.flower_arithmetic or not any(examples):
+            return self.combine(values)
+        mean: Floats = np.average(values, axis=0, weights=np.array(examples, np.float64))
+        return mean
 
 
 def krum_scores(squared_distances: Floats, byzantine: int) -> Floats:

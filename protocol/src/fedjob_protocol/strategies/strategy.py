@@ -41,6 +41,10 @@ class MeanStrategy(ABC):
         """Initial value of each array of the state, by name (letters, digits, ``-``, ``_``, ``.``). Default: none."""
         return {}
 
+    def round_factor(self, round_number: int) -> float:  # noqa: ARG002 - for those with a schedule
+        """Return the factor of `change` in a round, counted from 1. Default: 1."""
+        return 1.0
+
     def advance(self, name: str, before: Floats, mean: Floats) -> Floats:  # noqa: ARG002 - for those with a state
         """Return the next values of an array of the state from its current ones and the mean of the updates."""
         raise KeyError(name)
@@ -91,7 +95,7 @@ class Selection:
 
 
 class RobustStrategy(ABC):
-    """Compute the change of the model from all updates, each of which counts the same."""
+    """Compute the change of the model from all updates, each of which counts the same by default."""
 
     @property
     def least_updates(self) -> int:
@@ -109,6 +113,10 @@ class RobustStrategy(ABC):
         Args:
             values: Of shape (updates, elements): the selected updates, in the order of their clients' indices.
         """
+
+    def combine_weighted(self, values: Values, examples: Sequence[int]) -> Floats:  # noqa: ARG002 - for subclasses
+        """Return the change, given also `Updates.examples` of the selected updates. Default: `combine`."""
+        return self.combine(values)
 
     def review(self, distances: Floats) -> Mapping[int, Finding]:  # noqa: ARG002 - for those that have remarks
         """Return remarks on the selected updates, by position among them; none by default.

@@ -13,7 +13,7 @@ from pydantic import Field
 from typing_extensions import override
 
 from fedjob_protocol.aggregator_api import Verdict
-from fedjob_protocol.declaration import built_in
+from fedjob_protocol.declaration import FlowerArithmetic, built_in
 from fedjob_protocol.strategies.strategy import Finding, Floats, RobustStrategy, Values
 from fedjob_protocol.wire import Message, Number
 
@@ -29,6 +29,7 @@ class TrimmedMeanParameters(Message):
     # One half is included: an API server considers an integer, such as 0, more than a fraction that is excluded.
     trim_fraction: Annotated[Number, Field(ge=0, le=0.5)] = 0.2
     """Share of the values to leave out at each end; one half leaves the median (TrimmedMean)."""
+    flower_arithmetic: FlowerArithmetic = False
 
 
 @built_in("TrimmedMean", TrimmedMeanParameters)
@@ -40,7 +41,8 @@ class TrimmedMean(TrimmedMeanParameters, RobustStrategy):
 
     def trimmed(self, count: int) -> int:
         """Return how many of ``count`` values are left out at each end."""
-        return min(ceil(self.trim_fraction * count - ROUNDING), (count - 1) // 2)
+        share = self.trim_fraction * count
+        return min(int(share) if self.flower_arithmetic else ceil(share - ROUNDING), (count - 1) // 2)
 
     @override
     def combine(self, values: Values) -> Floats:
