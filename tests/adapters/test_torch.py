@@ -231,15 +231,15 @@ class Head(TorchTrainer):
         return net
 
 
-def test_only_trainable_parameters_are_the_model_and_the_rest_is_the_same_at_each_client():
+def test_only_trained_tensors_are_the_model_and_the_rest_is_the_same_at_each_client():
     first, second = Head(a_context(index=0)), Head(a_context(index=1))
     params = first.init(7)
-    assert sorted(params) == ["3.bias", "3.weight"]
+    assert sorted(params) == ["1.running_mean", "1.running_var", "3.bias", "3.weight"]
     assert first.evaluate(params, EvalConfig(round=0)) == second.evaluate(params, EvalConfig(round=0))
     config = TrainConfig(round=1, seed=5, learning_rate=0.1)
     once, again, other = (trainer.train(params, config).delta for trainer in (first, first, second))
     assert once["3.weight"].any()
-    assert bits(once) == bits(again) == bits(other)  # BatchNorm's running means are reset each time
+    assert bits(once) == bits(again) == bits(other)
     assert bits(first.init(7)) == bits(params)
 
 

@@ -2050,9 +2050,39 @@ spec:
                       description: Reason for missing metrics.
                       type: string
                       maxLength: 1024
+                    notFinite:
+                      description: The loss that is not finite, if there is one. A job that ends with such a round fails.
+                      type: string
+                      maxLength: 1024
                   required:
                   - number
                   - digest
+                x-kubernetes-list-type: atomic
+              warnings:
+                description: Warnings about the result, one of each kind.
+                type: array
+                maxItems: 16
+                items:
+                  description: A way in which the result differs from what the manifest suggests.
+                  type: object
+                  properties:
+                    reason:
+                      description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise or TensorsMissing.
+                      type: string
+                      maxLength: 1024
+                    round:
+                      description: The first round with it.
+                      type: integer
+                      minimum: 0
+                      maximum: 1000000
+                    message:
+                      description: The difference, and its setting or remedy.
+                      type: string
+                      maxLength: 1024
+                  required:
+                  - reason
+                  - round
+                  - message
                 x-kubernetes-list-type: atomic
               best:
                 description: The best model by the objective.

@@ -55,7 +55,7 @@ class Description:
     seconds_left: float | None
     """Estimated time until the last round is committed."""
     warnings: tuple[str, ...] = ()
-    """Differences between the tables of the sites."""
+    """Differences between the tables of the sites, and warnings about the result."""
 
 
 def description(
@@ -94,13 +94,14 @@ def description(
     remedy = remedy.replace("NAME", target)
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
         remedy = f"{remedy} Continue: `{continuation}`.".strip()
+    tables = status.survey or status.columns
     return Description(
         state=state,
         reason=reason,
         cause=cause,
         remedy=remedy,
         seconds_left=seconds_left(job) if is_running and not slow_round(status, now) else None,
-        warnings=tables.warnings if (tables := status.survey or status.columns) else (),
+        warnings=(*(tables.warnings if tables else ()), *(item.message for item in status.warnings or ())),
     )
 
 

@@ -15,7 +15,9 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, RoundRecord, state_name
 from fedjob_protocol.csv_columns import hashed
+from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import Refusal
+from fedjob_protocol.state_dict import as_type, unpacked
 from fedjob_protocol.tables.preparation import preparation_of
 from fedjob_protocol.tensors import Header, decode, read_header, sha256_of
 
@@ -103,7 +105,9 @@ def pull(source: Source, *, which: str, kind: str, file: Path | None, force: boo
     known = next((record.digest for record in records if record.round == number), None)
     data, _, header = read_model(source, job, number, known)
     digest = known or sha256_of(data)
-    arrays = decode(data)[0]
+    arrays: Mapping[str, Any] = decode(data)[0]
+    if kind != "safetensors" and records and records[0].description:
+        arrays = _restored(arrays, records[0].description, with_constants=kind == "pt")
     card = path.with_name(f"{path.name}.json")
     content = model_card(job, number, digest, arrays, records) | _inputs(job, header, records)
     with file_errors(path):
@@ -115,6 +119,15 @@ def pull(source: Source, *, which: str, kind: str, file: Path | None, force: boo
         f"digest: {digest}",
         f"card: {card}",
     )
+
+
+def _restored(arrays: Mapping[str, Any], description: ModelDescription, *, with_constants: bool) -> dict[str, Any]:
+    """Return tensors in the types of the trainer's module."""
+    try:
+        constants = unpacked(description.constants) if with_constants else {}
+        return constants | {name: as_type(array, description.dtypes.get(name)) for name, array in arrays.items()}
+    except ValueError as error:
+        raise CommandError(f"the model's description in round 0 is wrong: {error}; use --format safetensors") from error
 
 
 def _write(path: Path, kind: str, data: bytes, arrays: Mapping[str, Any]) -> None:

@@ -88,10 +88,10 @@ def _versions(kubectl: Kubectl, name: str) -> Iterator[FederatedJob]:
 
 
 class Display:
-    """The progress of a job, shown until `close`."""
+    """The progress of a job, shown until `close`; without a bar if another program prints, too."""
 
-    def __init__(self) -> None:
-        self._is_live = sys.stdout.isatty()
+    def __init__(self, *, has_bar: bool = True) -> None:
+        self._is_live = has_bar and sys.stdout.isatty()
         console = Console()
         columns = [
             TextColumn("{task.description}"),
@@ -204,10 +204,10 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
 
 
 def _findings(status: FederatedJobStatus) -> list[str]:
-    """Return the notes and warnings about the clients' tables."""
-    if (survey := status.survey or status.columns) is None:
-        return []
-    return [*(f"note: {note}" for note in survey.notes), *(f"warning: {warning}" for warning in survey.warnings)]
+    """Return the notes and warnings about the clients' tables, and the warnings about the result."""
+    survey = status.survey or status.columns
+    warnings = [*(survey.warnings if survey else ()), *(item.message for item in status.warnings or ())]
+    return [*(f"note: {note}" for note in (survey.notes if survey else ())), *(f"warning: {text}" for text in warnings)]
 
 
 def _has_few_members(job: FederatedJob) -> bool:

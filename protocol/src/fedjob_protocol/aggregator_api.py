@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field, model_validator
 
+from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.sums import NamedSums
 from fedjob_protocol.tables.fit import Fit
@@ -238,6 +239,18 @@ class RoundSpec(Message):
         return self
 
 
+class Notice(StrEnum):
+    """A remark of a client on its training. A fixed word cannot quote a site's data."""
+
+    SECRET_NOISE = "SecretNoise"  # noqa: S105 - not a password
+    """Its random numbers do not follow from the job's seed."""
+    ROUNDED = "Rounded"
+    """Rounding loses a real part of its update."""
+    TENSORS_MISSING = "TensorsMissing"
+    """It changed tensors that a model of version 0.1 lacks."""
+    NON_FINITE_LOSS = "NonFiniteLoss"
+
+
 class TrainingReport(Answer):
     """Details of the training behind an update, for the round log: the header ``Fedjob-Training``."""
 
@@ -251,6 +264,8 @@ class TrainingReport(Answer):
     )
     """Processor, linear algebra kernels and threads of the client, which the bits of an update depend on. Absent from
     round 0 of clients that only pass on a model."""
+    notices: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
+    """Members of `Notice`; strings, because a newer peer may know more."""
 
 
 class Contribution(TrainingReport):
@@ -431,6 +446,8 @@ class RoundRecord(Answer):
     """Versions in the aggregator that the bits of the result may depend on; see also `Contribution.machine`."""
     survey: TableSurvey | None = Field(default=None, exclude_if=is_absent)
     """In round 0 of a job on tables."""
+    description: ModelDescription | None = Field(default=None, exclude_if=is_absent)
+    """In round 0, if the trainer describes its tensors."""
     fit: Fit | None = Field(default=None, exclude_if=is_absent)
     """With the strategy Newton."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)

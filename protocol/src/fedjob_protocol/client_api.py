@@ -168,6 +168,12 @@ NON_FINITE_METRICS = "left out because they are not finite: "
 """Prefix of `EvaluationView.message` and `RoundRecord.evaluation_problem` before the names of omitted metrics."""
 
 
+def non_finite_metrics(problem: str | None) -> list[str]:
+    """Return the names of the metrics that an evaluation problem reports as not finite."""
+    text = problem or ""
+    return text.removeprefix(NON_FINITE_METRICS).split(", ") if text.startswith(NON_FINITE_METRICS) else []
+
+
 class EvaluationView(Answer):
     """Answer of ``POST /v1/evaluate``; posting the same task again reads it."""
 

@@ -374,7 +374,7 @@ class Reason(StrEnum):
     )
     DIVERGED = (
         "Diverged",
-        "The training diverged again after a round from the best model; that model is kept.",
+        "The training diverged for the second time, or its final loss is not finite. The best model is kept.",
         (
             "Start a new job with a lower `learningRate`, from the best model if there is one: `initFrom`, "
             "`checkpoint: Best`."

@@ -24,6 +24,7 @@ from fedjob_aggregator.rounds.machine import Attempt, TaskReference, weight
 from fedjob_aggregator.storage.disk import Sink, StagingArea
 from fedjob_protocol import sums
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
+from fedjob_protocol.description import DESCRIPTION_KEY, description_of
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.fixed_point import LARGEST, MAX_LARGE, fitting
 from fedjob_protocol.routes import EXAMPLES_HEADER, SAFETENSORS_MEDIA_TYPE
@@ -171,10 +172,11 @@ class InitialCheck:
         """Refuse an empty model, and tensors that are not aligned."""
         if header.schema.elements == 0:
             raise Refusal(ErrorCode.MALFORMED_WEIGHTS, "the initial model has no values")
-        try:
-            preparation_of(header.metadata)
-        except ValueError:
-            raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"the metadata {PREPARATION_KEY} are not valid") from None
+        for key, read in ((PREPARATION_KEY, preparation_of), (DESCRIPTION_KEY, description_of)):
+            try:
+                read(header.metadata)
+            except ValueError:
+                raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"the metadata {key} are not valid") from None
         for placement in header.placements:
             if placement.begin % placement.spec.dtype.bytes:
                 raise Refusal(

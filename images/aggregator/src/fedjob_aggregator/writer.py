@@ -22,6 +22,7 @@ from fedjob_aggregator.rounds.machine import Attempt, Fold
 from fedjob_aggregator.rounds.views import make_record
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
+from fedjob_protocol.description import description_of
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.strategies.strategy import RobustStrategy, Strategy
@@ -165,6 +166,7 @@ class Writer:
                 fingerprint=FINGERPRINT,
                 judgements=[] if self._updates is None or attempt.round == 0 else self._updates.judgements,
                 fit=self._updates.fit if isinstance(self._updates, Summing) else None,
+                description=description_of(self._initial.header.metadata) if self._initial else None,
             )
 
         tensors, wanted = self._store.tensors, attempt.spec.base

@@ -124,7 +124,7 @@ class Personal:
         if not isinstance(update, Update):
             return cast("Update", update)  # the caller refuses it
         arrays = update.params if update.params is not None else update.delta
-        if not isinstance(arrays, dict):
+        if not isinstance(arrays, dict) or update.num_examples == 0:
             return update
         missing = own.keys() - arrays.keys()
         if missing:

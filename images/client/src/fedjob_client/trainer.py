@@ -8,6 +8,7 @@ import inspect
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
 from fedjob_client.data.csv_order import ColumnOrder
@@ -24,7 +25,7 @@ from fedjob_protocol.training import TrainingConfig
 Params: TypeAlias = dict[str, Array]
 """A model: arrays by name, float32 or float64."""
 Metrics: TypeAlias = dict[str, float]
-"""Numbers by name. Those that are not finite are ignored."""
+"""Numbers by name. Those that are not finite, not numbers or too many are ignored."""
 
 
 def _ignore(*_: Any) -> None:
@@ -65,7 +66,7 @@ class Update:
     delta: Params | None = None
     """Difference between the trained model and the one that the training started from."""
     num_examples: int
-    """Number of training examples, at least 1. It is the weight of the update in the mean."""
+    """Number of training examples. It is the weight of the update in the mean; with 0 the arrays are ignored."""
     metrics: Mapping[str, float] = field(default_factory=dict)
     """Training metrics for the round log."""
 
@@ -130,6 +131,8 @@ class ClientContext:
     """For the data set ``table``: the prepared rows, which `load_data` returns."""
     column_order: ColumnOrder | None = None
     """For the data set ``csv``: the order of the features that `load_data` returns."""
+    state_folder: Path | None = None
+    """Folder for files of this client in this job that outlast its process. It may not exist yet."""
 
     def load_data(self) -> Dataset:
         """Read this client's part of the manifest's data set; raise `DataError` if it cannot be used."""

@@ -6,8 +6,9 @@ import platform
 import time
 from collections import deque
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any, Final, Literal
 
@@ -23,13 +24,17 @@ from fedjob_client.errors import (
     one_line,
 )
 from fedjob_client.personal import Personal
+from fedjob_client.randomness import privacy_source, secret_noise
+from fedjob_client.rounding import rounded_away
+from fedjob_client.saved_models import in_types_of
 from fedjob_client.tables.preprocessing import continued
 from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update, check_shapes
 from fedjob_client.transfer import EncodedUpdate, LoadedModel, encode_update, evenly_spaced
-from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, TrainingReport
+from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, Notice, TrainingReport
 from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
-from fedjob_protocol.errors import Refusal
+from fedjob_protocol.errors import Refusal, shortened
+from fedjob_protocol.metric_names import foremost, is_loss
 from fedjob_protocol.tensors import TensorSchema, compare_schema
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
 
@@ -38,6 +43,7 @@ MAX_KEPT_EPOCHS: Final = 1000
 """Epochs whose metrics are kept for the round log."""
 MAX_LOGGED_EPOCHS: Final = 100
 """Epochs that are logged per training, evenly spaced."""
+MAX_NAMED: Final = 5
 FLOAT_TYPES: Final = (np.dtype(np.float32), np.dtype(np.float64))
 
 
@@ -139,30 +145,49 @@ def train(
     progress.round, progress.epochs = round_number, config.epochs
     settings = f"{config.epochs} epochs, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
     _log.info("round %d: training begins: %s", round_number, settings)
-    update = trainer.train(
-        params,
-        TrainConfig(
-            **dict(config),
-            round=round_number,
-            on_epoch=progress.on_epoch,
-            check_cancelled=progress.check_cancelled,
-        ),
+    given = TrainConfig(
+        **dict(config), round=round_number, on_epoch=progress.on_epoch, check_cancelled=progress.check_cancelled
     )
+    update = trained(trainer, params, given)
     seconds = time.perf_counter() - began
     progress.check_cancelled()
     delta = delta_of(update, base.params)
-    metrics, left_out = finite_metrics(update.metrics)
+    metrics, left_out = finite_metrics(update.metrics if update.num_examples else {})
     if left_out:
         _log.warning("round %d: ignoring metrics that are not finite: %s", round_number, left_out)
     words = metrics_text(metrics)
     _log.info("round %d: trained on %d examples in %.2f s: %s", round_number, update.num_examples, seconds, words)
+    if rounded := rounded_away(delta, base.params, round_number):
+        _log.info("round %d: rounding loses a part of the change of %s", round_number, shortened(rounded, MAX_NAMED))
+    notices = {
+        Notice.SECRET_NOISE: privacy_source(),
+        Notice.ROUNDED: rounded,
+        Notice.TENSORS_MISSING: getattr(trainer, "lacks_tensors", False),
+        Notice.NON_FINITE_LOSS: any(map(is_loss, left_out)) and not any(map(is_loss, metrics)),
+    }
     report = TrainingReport(
+        notices=tuple(notice for notice, applies in notices.items() if applies) or None,
         train_seconds=round(seconds, 6),
         metrics=metrics,
         epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
         machine=hardware(trainer_backend(trainer)),
     )
     return encode_update(delta, int(update.num_examples), report)
+
+
+def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
+    """Call the trainer. If it uses a privacy library, the seed in ``config`` is replaced by a secret one."""
+    try:
+        with secret_noise(lambda seed: vars(config).update(seed=seed)):
+            return trainer.train(params, config)
+    except Cancelled:
+        raise
+    except Exception:
+        # Most libraries raise on empty data. Counting may read the data, so it is not done before every training.
+        with suppress(ClientError):
+            if announced_examples(trainer) == 0:
+                return Update(params=params, num_examples=0)
+        raise
 
 
 def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
@@ -184,15 +209,15 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
     prepare(trainer, preparation)
     checked = checked_params(trainer.init(task.seed))
     if given is not None:
-        arrays = checked_params(given.params, what="the checkpoint")
-        if preparation is not None:  # Newton's models are float64, also where other strategies use float32
-            arrays = {name: array.astype(checked.get(name, array).dtype) for name, array in arrays.items()}
+        saved = getattr(trainer, "convert_state_dict", dict)(given.params)
+        arrays = checked_params(in_types_of(checked, saved), what="the checkpoint")
         inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
         checked = _fitting(inner.shared(arrays) if isinstance(inner, Personal) else arrays, checked)
     params = {name: np.array(array) for name, array in checked.items()}  # the trainer may reuse its arrays
     seconds = time.perf_counter() - began
     report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
-    return encode_update(params, announced_examples(trainer) or 1, report, preparation)
+    description = getattr(trainer, "describe_tensors", lambda: None)()
+    return encode_update(params, announced_examples(trainer) or 1, report, preparation, description)
 
 
 def _fitting(given: Params, own: Params) -> Params:
@@ -229,7 +254,7 @@ def announced_examples(trainer: Trainer) -> int | None:
     """Return the trainer's ``num_examples``, if it has one.
 
     Raises:
-        TrainerError: It is not a positive integer, or reading it failed.
+        TrainerError: It is not a count, or reading it failed.
     """
     try:
         count = getattr(trainer, "num_examples", None)
@@ -280,47 +305,53 @@ def delta_of(update: Any, base: Params) -> Params:
         base: The model that the training started from.
 
     Raises:
-        TrainerError: It is not an `Update`, has other arrays than ``base``, or no positive number of examples.
+        TrainerError: It is not an `Update`, has other arrays than ``base``, or no valid number of examples.
         NonFiniteError: A value is NaN or infinite, or its difference exceeds float32.
     """
     if not isinstance(update, Update):
         raise TrainerError(f"train returned {_kind(update)}; it has to return an Update")
     check_examples(update.num_examples)
+    if update.num_examples == 0:  # its arrays are often NaN
+        return {name: np.zeros(array.shape, np.float32) for name, array in base.items()}
     arrays = _arrays(update.params if update.params is not None else update.delta, "train")
     check_shapes(arrays, base, "train returned other arrays than the model has")
     return {name: _delta(array, base[name] if update.delta is None else None, name) for name, array in arrays.items()}
 
 
 def check_examples(count: Any) -> None:
-    """Raise `TrainerError` unless a number of examples is a positive integer."""
-    if isinstance(count, bool) or not isinstance(count, int | np.integer) or count < 1:
-        raise TrainerError(f"num_examples is {count!r}, expected an integer of at least 1")
+    """Raise `TrainerError` unless a number of examples is an integer of at least 0."""
+    if isinstance(count, bool) or not isinstance(count, int | np.integer) or count < 0:
+        raise TrainerError(f"num_examples is {count!r}, expected an integer of at least 0")
 
 
 def finite_metrics(metrics: Any, *, what: str = "train") -> tuple[Metrics, list[str]]:
-    """Return the finite metrics, and the names of the others.
+    """Return the finite metrics, and the names of those that are not finite. Any others are dropped with a warning.
 
     Raises:
-        TrainerError: They are not a mapping of short names to numbers, or too many.
+        TrainerError: They are not a mapping.
     """
-    if not isinstance(metrics, Mapping) or len(metrics) > MAX_METRICS:
-        raise TrainerError(
-            f"{what} returned {_kind(metrics)} as metrics, expected a dict of at most {MAX_METRICS} numbers"
-        )
-    finite: Metrics = {}
-    left_out: list[str] = []
+    if not isinstance(metrics, Mapping):
+        raise TrainerError(f"{what} returned {_kind(metrics)} as metrics, expected a dict of numbers")
+    numbers: Metrics = {}
     for name, value in metrics.items():
-        if not isinstance(name, str) or not 1 <= len(name) <= MAX_METRIC_NAME:
-            raise TrainerError(f"{what} returned a metric named {name!r}, expected 1 to {MAX_METRIC_NAME} characters")
-        try:
-            number = float(value)
-        except (TypeError, ValueError):
-            raise TrainerError(f"{what} returned the metric {name} = {_kind(value)}, expected a number") from None
-        if math.isfinite(number):
-            finite[name] = number
-        else:
-            left_out.append(name)
-    return finite, left_out
+        if isinstance(name, str) and 1 <= len(name) <= MAX_METRIC_NAME:
+            with suppress(TypeError, ValueError, OverflowError, RuntimeError):  # the last is PyTorch's
+                numbers[name] = float(value)
+    kept = foremost(numbers)
+    if len(kept) < len(metrics):
+        _warn_of_dropped(shortened([str(name)[:MAX_METRIC_NAME] for name in metrics if name not in kept], MAX_NAMED))
+    finite = {name: numbers[name] for name in kept if math.isfinite(numbers[name])}
+    return finite, [name for name in kept if name not in finite]
+
+
+@lru_cache(maxsize=16)  # once, not in every epoch
+def _warn_of_dropped(names: str) -> None:
+    _log.warning(
+        "ignoring the metrics %s: a round holds %d single numbers, with names of up to %d characters",
+        names,
+        MAX_METRICS,
+        MAX_METRIC_NAME,
+    )
 
 
 def _arrays(value: Any, what: str) -> Params:
@@ -347,10 +378,10 @@ def _check_finite(array: Array, name: str, what: str) -> None:
     if all_finite(array):
         return
     bad = int(array.size - np.isfinite(array).sum())
-    raise NonFiniteError(
-        f"{what} returned {name!r} with {bad} of {array.size} values that are not finite; "
-        "a lower learningRate often helps"
+    remedy = (
+        "a lower learningRate often helps" if what == "train" else "keep a constant, such as a mask, in the trainer"
     )
+    raise NonFiniteError(f"{what} returned {name!r} with {bad} of {array.size} values that are not finite; {remedy}")
 
 
 def _delta(array: Array, base: Array | None, name: str) -> Array:

@@ -28,11 +28,13 @@ from typing_extensions import override
 from fedjob_client.errors import DataError
 from fedjob_client.metrics import MetricsRecorder
 from fedjob_client.proxies import Proxy
+from fedjob_client.saved_models import decode_saved
 from fedjob_client.task_machine import pause_seconds
 from fedjob_client.trainer import Params
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import ROUND_KEY, FailureReport, TrainingReport
 from fedjob_protocol.client_api import Destination, ModelOrigin
+from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails, Refusal
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tables.preparation import PREPARATION_KEY, Preparation, preparation_of
@@ -86,10 +88,15 @@ class EncodedUpdate:
 
 
 def encode_update(
-    arrays: Params, examples: int, report: TrainingReport, preparation: Preparation | None = None
+    arrays: Params,
+    examples: int,
+    report: TrainingReport,
+    preparation: Preparation | None = None,
+    description: ModelDescription | None = None,
 ) -> EncodedUpdate:
     """Encode arrays, which must not change as long as the update is used."""
-    blocks = tuple(encode_chunks(arrays, preparation.metadata if preparation else None))
+    metadata = {key: text for part in (preparation, description) if part for key, text in part.metadata.items()}
+    blocks = tuple(encode_chunks(arrays, metadata))
     size = sum(len(block) for block in blocks)
     return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
 
@@ -159,7 +166,7 @@ class Transfer:
         job_uid = self.job_uid
         data, digest = await self.fetch(source, seconds=seconds)
         try:
-            model = _decoded(data, digest, source.round)
+            model = _decoded(data, digest, source.round, is_checkpoint=source.digest is not None)
         except Refusal as refusal:
             message = f"{source.model_url}: {refusal.detail}"
             raise TransferError(message, retryable=False, code=refusal.code) from refusal
@@ -472,13 +479,21 @@ def read_model_file(path: str, digest: str | None) -> LoadedModel:
     if digest is not None and seen != digest:
         raise DataError(f"modelFile {path}: has the digest {seen}, expected {digest}")
     try:
-        return _decoded(data, seen, None)
+        return _decoded(data, seen, None, is_checkpoint=digest is not None)
     except Refusal as refusal:
         raise DataError(f"modelFile {path}: {refusal.detail}") from refusal
 
 
-def _decoded(data: Block, digest: str, round_number: int | None) -> LoadedModel:
-    params, metadata = decode(data)
+def _decoded(data: Block, digest: str, round_number: int | None, *, is_checkpoint: bool) -> LoadedModel:
+    try:
+        params, metadata = decode(data)
+    except Refusal as refusal:
+        if bytes(data[:4]) == b"PK\x03\x04":
+            detail = "a zip file, as of torch.save or numpy.savez; write it with safetensors.torch.save_model instead"
+            raise Refusal(refusal.code, f"it is {detail}") from None
+        if is_checkpoint or refusal.code is not ErrorCode.WRONG_DTYPE:
+            raise
+        params, metadata = decode_saved(data), {}
     number = metadata.get(ROUND_KEY, "")
     if round_number is None and number.isascii() and number.isdigit() and len(number) <= 9:
         round_number = int(number)

@@ -2,8 +2,11 @@
 
 import json
 import os
+import re
 import sys
+import textwrap
 import time
+from collections.abc import Iterator, Mapping
 from contextlib import redirect_stdout
 from typing import Any, Final
 
@@ -13,6 +16,13 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import log_to_stderr
 from fedjob_protocol.training import TrainingConfig
 
+FATES: Final = {
+    "shared": "in the job's model",
+    "local": "each client keeps its own",
+    "constant": "each client creates them",
+    "unread": "counters without effect",
+}
+MAX_LISTED: Final = 20
 MISSING_MODULE: Final = 3
 """Exit code if a module that the trainer imports is not installed."""
 
@@ -62,6 +72,7 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
         delta_of,
         finite_metrics,
         metrics_text,
+        trained,
     )
 
     trainer = load_job(config.model_copy(update={"newton": False}), Settings()).trainer
@@ -74,20 +85,36 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     base = checked_params(trainer.init(config.seed))
     values = sum(array.size for array in base.values())
     print(f"init: {len(base)} arrays, {values} values")
+    fates: dict[str, str] = getattr(trainer, "tensor_fates", dict)()
+    for line in _fate_lines(fates):
+        print(line)
     began = time.perf_counter()
-    update = trainer.train({name: array.copy() for name, array in base.items()}, TrainConfig(**dict(training), round=1))
+    update = trained(
+        trainer, {name: array.copy() for name, array in base.items()}, TrainConfig(**dict(training), round=1)
+    )
     seconds = time.perf_counter() - began
     delta = delta_of(update, base)
     metrics, _ = finite_metrics(update.metrics)
     print(f"train: {update.num_examples} examples in {seconds:.2f} s {metrics_text(metrics)}")
     found: dict[str, Any] = {"arrays": len(base), "values": values, "seconds": seconds}
     found["examples"], found["training"] = int(update.num_examples), metrics
+    found |= {"tensors": fates} if fates else {}
     if callable(getattr(trainer, "evaluate", None)):
-        trained = {name: (array + delta[name]).astype(array.dtype) for name, array in base.items()}
-        metrics, _ = finite_metrics(trainer.evaluate(trained, EvalConfig(round=1)), what="evaluate")
+        after = {name: (array + delta[name]).astype(array.dtype) for name, array in base.items()}
+        metrics, _ = finite_metrics(trainer.evaluate(after, EvalConfig(round=1)), what="evaluate")
         print(f"evaluate, on this client's own examples: {metrics_text(metrics)}")
         found["evaluation"] = metrics
     return found
+
+
+def _fate_lines(fates: Mapping[str, str]) -> Iterator[str]:
+    """Yield the tensors by their fate. Of many, those that differ only in a number are shown as one."""
+    for fate, meaning in FATES.items():
+        names = [name for name, found in fates.items() if found == fate]
+        shown = names if len(names) <= MAX_LISTED else dict.fromkeys(re.sub(r"\d+", "*", name) for name in names)
+        if names:
+            line = f"  {len(names)} {fate} ({meaning}): {', '.join(shown)}"
+            yield textwrap.fill(line, 120, subsequent_indent="    ", break_long_words=False)
 
 
 if __name__ == "__main__":

@@ -32,6 +32,7 @@ MAX_RECENT_ROUNDS = 10
 """Maximum number of rows of `status.recentRounds`."""
 MAX_CONTRIBUTORS = 1000
 """Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
+MAX_WARNINGS = 16
 MAX_JUDGEMENTS = 10
 """Maximum number of judgements in a row of `status.recentRounds`."""
 
@@ -126,6 +127,19 @@ class RecentRound(Answer):
     """Metrics of the committed model; empty until it is evaluated."""
     evaluation_problem: Text | None = None
     """Reason for missing metrics."""
+    not_finite: Text | None = None
+    """The loss that is not finite, if there is one. A job that ends with such a round fails."""
+
+
+class JobWarning(Answer):
+    """A way in which the result differs from what the manifest suggests."""
+
+    reason: Text
+    """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise or TensorsMissing."""
+    round: RoundNumber
+    """The first round with it."""
+    message: Text
+    """The difference, and its setting or remedy."""
 
 
 class ReplacedClient(Answer):
@@ -388,6 +402,8 @@ class FederatedJobStatus(Answer):
     """Metrics of the newest evaluated model."""
     recent_rounds: tuple[RecentRound, ...] = Field(default=(), max_length=MAX_RECENT_ROUNDS)
     """The last 10 committed rounds, oldest first. The aggregator's round log has all."""
+    warnings: tuple[JobWarning, ...] | None = Field(default=None, max_length=MAX_WARNINGS)
+    """Warnings about the result, one of each kind."""
     best: BestModel | None = None
     """The best model by the objective."""
     last_improvement: BestModel | None = None

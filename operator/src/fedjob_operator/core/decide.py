@@ -73,6 +73,7 @@ from fedjob_protocol.client_api import EvaluationState
 from fedjob_protocol.errors import ErrorCode, shortened
 from fedjob_protocol.reasons import NO_MODEL, PERMANENT, RAISED, Reason
 from fedjob_protocol.registration import RETURN_SECONDS
+from fedjob_protocol.round import RoundState
 
 HEAR_SECONDS: Final = 2.0
 """Time that an operator that takes over a job waits for the first answers of its pods."""
@@ -210,13 +211,18 @@ def _next(context: Context, step: Step) -> Step:
     """Complete the job, or write the intent of the next round, in the same status as the committed round."""
     if is_finished(step.status):
         return step
-    if done := completion(context.spec, step.status):
+    direction = context.seen.direction
+    if done := completion(context.spec, step.status, direction):
         if is_newton(context.spec):  # spec.rounds was lowered between two steps
             return failed(context, step.status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence")
+        if lost := next((row.not_finite for row in step.status.recent_rounds[-1:]), None):
+            return failed(context, step.status, Reason.DIVERGED, f"{lost} is not finite in the last round")
         return Step(status=finish(step.status, failed=False, reason=done[0], message=done[1], now=context.now))
     if failure := _too_few_left(context):
         return failed(context, step.status, *failure)
-    if diverges(step.status):
+    if direction and direction.round <= step.status.rounds.committed:
+        return step
+    if diverges(step.status) and not direction:
         return recover(context, step.status)
     if step.status.start_time is None:
         start, at = may_start(context)
@@ -302,6 +308,8 @@ def _raised(context: Context) -> tuple[Reason, str] | None:
         if pod.exit and pod.exit.reason in RAISED:
             return pod.exit.reason, f"{_client(context, index)}: {pod.exit.message}"
     _, view = context.last_answers()
+    if context.seen.direction and not (view and view.state is RoundState.ABANDONED):
+        return None  # the round may do without the clients that failed
     for failure in view.failed if view else ():
         if failure.reason in RAISED and failure.client in own:
             return Reason(failure.reason), f"{_client(context, failure.client)}: {failure.message}"

@@ -29,10 +29,11 @@ from fedjob_operator.api.status import (
 )
 from fedjob_operator.api.types import EvaluationMode, IntentState, ObjectiveMode
 from fedjob_operator.core.actions import Evaluate, RecordEvaluation
+from fedjob_operator.core.caveats import non_finite_loss, with_warnings
 from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
 from fedjob_operator.core.context import EVALUATOR, Context, Step, is_due, needs_evaluator
 from fedjob_operator.core.csv_columns import with_columns
-from fedjob_operator.core.observed import MAX_MESSAGE, after
+from fedjob_operator.core.observed import MAX_MESSAGE, Direction, after
 from fedjob_protocol.aggregator_api import (
     MAX_CLIENT_EVALUATIONS,
     MAX_EXAMPLES,
@@ -44,13 +45,20 @@ from fedjob_protocol.aggregator_api import (
     Spread,
     checkpoint_name,
 )
-from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluateTask, EvaluationState, EvaluationView
+from fedjob_protocol.client_api import (
+    NON_FINITE_METRICS,
+    EvaluateTask,
+    EvaluationState,
+    EvaluationView,
+    non_finite_metrics,
+)
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.metric_names import foremost
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import model_path
 from fedjob_protocol.scores import NAMES, pooled_metrics
 from fedjob_protocol.sums import added
-from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS, MAX_SAFE_INTEGER
+from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_SAFE_INTEGER
 
 CLIENTS_PREFIX: Final = "clients/"
 """Prefix of the clients' metrics in a job that also has an evaluator."""
@@ -86,6 +94,8 @@ def evaluate(context: Context, record: RoundRecord) -> Step:
         max_model_bytes=context.spec.model.max_bytes,
         batch_size=context.spec.training.batch_size,
     )
+    if direction := context.seen.direction:
+        return _directed(context, direction, record, task)
     limit = _time_limit(context, record)
     by_clients = EvaluationMode.CLIENTS in evaluation_modes(context.spec)
     results = [_by_evaluator(context, task, limit)] if needs_evaluator(context.job) or not by_clients else []
@@ -101,6 +111,24 @@ def evaluate(context: Context, record: RoundRecord) -> Step:
         status = progressing(context, context.status, Reason.EVALUATION_FAILED, message, holds=False)
     actions = tuple(action for result in results for action in result.actions)
     return Step(status=status, actions=actions, wake_at=limit if context.now < limit else None)
+
+
+def _directed(context: Context, direction: Direction, record: RoundRecord, task: EvaluateTask) -> Step:
+    """Ask the clients that the direction names, and record the metrics that it makes of their answers."""
+    views = context.seen.client_evaluations.items()
+    done = {
+        index: view for index, view in views if view.base == task.base and view.state is not EvaluationState.RUNNING
+    }
+    if direction.reported != record.round:
+        asked = direction.evaluators if direction.round == record.round else ()
+        pending = [context.pods.clients[index] for index in asked if index not in done and index in context.pods.ready]
+        actions = tuple(Evaluate(pod=pod, task=task) for pod in pending)
+        return Step(status=_evaluating(context, record.round, []), actions=actions)
+    result = combined([_answer(context.spec, index, view) for index, view in done.items()])
+    finite = {name: value for name, value in direction.metrics.items() if abs(value) <= LARGEST_METRIC}
+    others = sorted(direction.metrics.keys() - finite.keys())
+    problem = NON_FINITE_METRICS + ", ".join(others) if others else result.problem
+    return _recorded(context, record, [replace(result, metrics=finite, problem=problem)])
 
 
 def _time_limit(context: Context, record: RoundRecord) -> datetime:
@@ -206,7 +234,7 @@ def combined(answers: Sequence[ClientEvaluation], pending: Sequence[int] = (), *
     """
     answers = sorted(answers, key=lambda item: item.client)
     names = sorted({name for item in answers for name in item.metrics})
-    measured = {name: [item for item in answers if name in item.metrics] for name in names[:MAX_METRICS]}
+    measured = {name: [item for item in answers if name in item.metrics] for name in foremost(names)}
     spread = {name: _spread(items, name) for name, items in measured.items()}
     means = {name: item.mean for name, item in spread.items()}
     medians = {name: median(item.metrics[name] for item in items) for name, items in measured.items()}
@@ -288,13 +316,16 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
     status, spec = context.status, context.spec
     metrics = usable_metrics(spec, record.metrics or {})
     problem = record.evaluation_problem or missing_objective(spec, record)
-    row = _row(record, metrics).model_copy(update={"evaluation_problem": problem})
+    row = _row(record, metrics).model_copy(
+        update={"evaluation_problem": problem, "not_finite": non_finite_loss(spec, record)}
+    )
     update: dict[str, object] = {
         "rounds": status.rounds.model_copy(update={"committed": record.round}),
         "model": CommittedModel(round=record.round, digest=record.digest, path=checkpoint_name(record.round)),
         "recent_rounds": (*status.recent_rounds, row)[-MAX_RECENT_ROUNDS:],
         "current_round": None,
         "failed_attempts": 0,
+        "warnings": with_warnings(context.job, status.warnings or (), record) or None,
     }
     if is_due(spec, record.round):
         update["divergence"] = watched(spec, status.divergence, metrics, record.evaluation_problem)
@@ -372,21 +403,19 @@ def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict
     wanted = spec.objective.metric if spec.objective else None
     names = sorted(metrics, key=lambda name: (name != wanted, name))
     usable = [name for name in names if 1 <= len(name) <= MAX_METRIC_NAME]
-    return {name: metrics[name] for name in usable[:MAX_METRICS]}
+    return {name: metrics[name] for name in foremost(usable, wanted)}
 
 
-def non_finite_metrics(problem: str | None) -> list[str]:
-    """Return the names of the metrics that an evaluation problem reports as not finite."""
-    text = problem or ""
-    return text.removeprefix(NON_FINITE_METRICS).split(", ") if text.startswith(NON_FINITE_METRICS) else []
-
-
-def completion(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reason, str] | None:
+def completion(
+    spec: FederatedJobSpec, status: FederatedJobStatus, direction: Direction | None = None
+) -> tuple[Reason, str] | None:
     """Return why the job is complete, judging by committed and evaluated rounds; ``None`` if it is not."""
     if early := _stops_early(spec, status):
         return early
     if status.rounds.committed >= spec.rounds:
         return Reason.ROUNDS_COMPLETED, f"all {spec.rounds} rounds are committed"
+    if direction and direction.has_ended:
+        return Reason.ROUNDS_COMPLETED, f"the strategy ended after {status.rounds.committed} of {spec.rounds} rounds"
     return None
 
 

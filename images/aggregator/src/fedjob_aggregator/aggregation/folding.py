@@ -27,6 +27,7 @@ from fedjob_aggregator.aggregation.accumulator import Accumulator, KernelChoice,
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, NewState
 from fedjob_aggregator.storage.disk import Sink, read_blocks, write_all
 from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement, Verdict, checkpoint_name, state_name
+from fedjob_protocol.description import VARIANCES
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.stored import file_header
 from fedjob_protocol.strategies.strategy import Finding, Floats, MeanStrategy, RobustStrategy
@@ -217,9 +218,11 @@ class Folding:
                 state = {name: stored.read(name, begin, count) for name in strategy.initial_state} if stored else {}
                 with named(strategy):
                     result = strategy.change(mean(begin, count), MappingProxyType(state))
-                return checked(result, count, strategy)
+                    factor = float(strategy.round_factor(round_number))
+                change = checked(result, count, strategy)
+                return change if factor == 1.0 else factor * change
 
-            yield from next_data(self._store, base, change, BLOCK_ELEMENTS)
+            yield from next_data(self._store, base, change, BLOCK_ELEMENTS, mean)
 
     def stop(self) -> None:
         """Free everything."""
@@ -276,6 +279,8 @@ class Spooling:
         Raises:
             OSError: It cannot be read again or stored; the attempt is lost.
         """
+        if not weight:
+            return
         spool_row = len(self._rows)
         for begin, values in pieces(upload, self._begins):
             self._file.seek(VALUE_BYTES * (spool_row * self._elements + begin))
@@ -284,6 +289,8 @@ class Spooling:
 
     def next_model(self, _round_number: int, base: CheckpointInfo) -> tuple[Iterator[memoryview], None]:
         """Return the next model; as `Folding.next_model`."""
+        if len(self.clients) < (least := self._strategy.least_updates):
+            raise UnusableModelError(f"{len(self.clients)} clients have examples, but the strategy needs {least}")
         with named(self._strategy):
             selection = self._strategy.select(self)
             self._kept, self._findings = sorted(set(selection.kept)), dict(selection.findings)
@@ -296,8 +303,9 @@ class Spooling:
     def _change(self, begin: int, count: int) -> Floats:
         """Return the change of some consecutive elements."""
         values = self.read(self._kept, begin, count)
+        examples = [self._weights[self.clients[position]] for position in self._kept]
         with named(self._strategy):
-            combined = self._strategy.combine(values)
+            combined = self._strategy.combine_weighted(values, examples)
         change = checked(combined, count, self._strategy)
         self._squares += np.square(values - change).sum(axis=1)
         return change
@@ -414,9 +422,11 @@ def initial_data(upload: VerifiedUpload) -> Iterator[memoryview]:
 
 
 def next_data(
-    store: CheckpointStore, base: CheckpointInfo, change: Elements, block_elements: int
+    store: CheckpointStore, base: CheckpointInfo, change: Elements, block_elements: int, mean: Elements | None = None
 ) -> Iterator[memoryview]:
     """Yield the data of base + change, in the order of `TensorSchema.placements`.
+
+    Statistics change by ``mean`` instead: momentum would carry a variance below zero.
 
     Raises:
         OSError: A file cannot be read.
@@ -424,13 +434,17 @@ def next_data(
     """
     with store.open(checkpoint_name(base.round)) as model:
         header = file_header(model, base.bytes)
-        begins = flat_begins(header.schema)
+        begins, statistics = flat_begins(header.schema), store.statistics()
         for placement in header.schema.placements:
             begin, end = header.data_begin + placement.begin, header.data_begin + placement.end
-            element = begins[placement.spec.name]
+            name = placement.spec.name
+            element, step = begins[name], mean if mean and name in statistics else change
             for block in read_blocks(model, begin, end, block_elements * placement.spec.dtype.bytes):
                 values = np.frombuffer(block, dtype=placement.spec.dtype.numpy)
-                yield narrowed(placement.spec, change(element, values.size) + values).view(np.uint8).data
+                moved = step(element, values.size) + values
+                if name in statistics and name.endswith(VARIANCES):
+                    moved[moved < 0] = 0  # the rounding of an update can exceed a tiny variance
+                yield narrowed(placement.spec, moved).view(np.uint8).data
                 element += values.size
 
 

@@ -400,7 +400,7 @@ def _closed(current: Attempt) -> Refusal:
 def weight(spec: RoundSpec, examples: int) -> int:
     """Return the weight of an update in the sums."""
     if spec.weighting is Weighting.UNIFORM:
-        return 1
+        return min(examples, 1)
     return examples if spec.max_weight is None else min(examples, spec.max_weight)
 
 

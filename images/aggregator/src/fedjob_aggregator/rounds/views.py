@@ -17,6 +17,7 @@ from fedjob_protocol.aggregator_api import (
     Verdict,
     Weighting,
 )
+from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.tables.fit import Fit
@@ -87,6 +88,7 @@ def make_record(
     fingerprint: dict[str, str],
     judgements: Iterable[Judgement] = (),
     fit: Fit | None = None,
+    description: ModelDescription | None = None,
 ) -> RoundRecord:
     """Return the record of a committed attempt; ``judgements`` are the strategy's."""
     spec = attempt.spec
@@ -116,6 +118,7 @@ def make_record(
         fingerprint=fingerprint,
         survey=spec.survey,
         fit=fit,
+        description=description,
     )
 
 

@@ -38,6 +38,7 @@ from fedjob_protocol.aggregator_api import (
     checkpoint_name,
     state_name,
 )
+from fedjob_protocol.description import statistics_among
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.stored import (
@@ -213,6 +214,7 @@ class CheckpointStore:
     def __init__(self, folder: Path, disk: Disk | None = None, *, job_uid: str | None = None) -> None:
         self.folder = folder
         self._inherited: tuple[str, dict[str, str]] = "", {}
+        self._statistics: frozenset[str] | None = None
         self._disk = disk or Disk()
         self.staging_folder = folder / CHECKPOINT_FOLDER
         """Folder of the checkpoints; uploads may be staged there, too."""
@@ -289,6 +291,19 @@ class CheckpointStore:
             with self.open(checkpoint_name(committed.round)) as file:
                 self._inherited = committed.digest, inheritable(file_header(file, committed.bytes).metadata)
         return self._inherited[1]
+
+    def statistics(self) -> frozenset[str]:
+        """Return the names of the tensors that are measured, not learned.
+
+        Raises:
+            OSError: The round log cannot be read.
+        """
+        assert self.tensors is not None
+        if self._statistics is None:
+            first = self.log.record(0) or self.record
+            names = (tensor.name for tensor in self.tensors.tensors)
+            self._statistics = statistics_among(names, first.description if first else None)
+        return self._statistics
 
     def claim(self, job_uid: str, term: int) -> None:
         """Store the owner of the folder and the highest term seen.

@@ -53,7 +53,9 @@ def load_dataset(config: DataConfig, *, seed: int = 0, index: int = 0, role: Rol
         return source.part(whole, rows)
 
     dataset = Dataset(train=train, test=test, count_classes=source.count_classes)
-    if len(dataset.train if role is Role.TRAINER else dataset.test) == 0:
+    if role is Role.TRAINER:
+        dataset.train  # noqa: B018 - reports errors at the start
+    elif len(dataset.test) == 0:
         raise DataError(f"data {config.name}: there are no examples")
     return dataset
 

@@ -7,7 +7,8 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 
 from fedjob_client.data.disclosure import Disclosure
-from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.aggregator_api import Notice, TrainingReport
+from fedjob_protocol.metric_names import is_loss
 from fedjob_protocol.wire import Message
 
 DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
@@ -73,7 +74,9 @@ class Site(Message):
     def shown_report(self, report: TrainingReport) -> TrainingReport:
         """Return a report of a training with the metrics that the server may learn."""
         epochs = tuple(self.shown(epoch) for epoch in report.epochs)
-        return report.model_copy(update={"metrics": self.shown(report.metrics), "epochs": epochs})
+        tells_loss = self.report.metrics is None or any(map(is_loss, self.report.metrics))
+        notices = tuple(item for item in report.notices or () if tells_loss or item != Notice.NON_FINITE_LOSS) or None
+        return report.model_copy(update={"metrics": self.shown(report.metrics), "epochs": epochs, "notices": notices})
 
 
 class SiteFile(Site):

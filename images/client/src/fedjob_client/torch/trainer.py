@@ -1,72 +1,29 @@
-"""Train PyTorch modules. Subclass `TorchTrainer` and create the module.
+"""The trainer of a PyTorch module."""
 
-For example, with the manifest's data set::
-
-    import torch
-    from fedjob_client.torch import TorchTrainer
-
-    class MyTrainer(TorchTrainer):
-        def make_model(self):
-            return torch.nn.Sequential(torch.nn.Linear(64, 32), torch.nn.ReLU(), torch.nn.Linear(32, 10))
-
-For your own data override `TorchTrainer.make_loader`, for your own training loop `TorchTrainer.fit`. PyTorch is not a
-dependency of this package; install it yourself.
-
-Unless `TorchTrainer.shared` is ``"trainable"``, the job's model consists of the module's state dict as follows:
-
-- **Floating-point tensors** (parameters and buffers, frozen ones too) are included: float64 as it is, other types as
-  float32, which represents float16 and bfloat16 exactly. The client rounds them to the module's types again. An update
-  is the difference between the tensors after and before the training *in the module's types*, so a tensor that the
-  training does not change keeps its bits.
-- **Integer and boolean tensors** (BatchNorm's ``num_batches_tracked``, masks) stay in the module, since their mean is
-  not a value of their type. They are reset when the process restarts.
-- ``model.exclude`` of the manifest keeps further tensors at the client.
-"""
-
+import logging
 import math
 import os
-import sys
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sized
+from collections.abc import Iterable, Mapping, Sequence, Sized
 from contextlib import contextmanager
 from functools import cached_property
 from typing import Any, ClassVar, Final, Literal
 
 import torch
-from torch.optim.optimizer import register_optimizer_step_pre_hook
 
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, GpuUnavailableError, SettingsError, TrainerError
 from fedjob_client.gpu import named
+from fedjob_client.randomness import seed_training
+from fedjob_client.torch import fates, state_dict
+from fedjob_client.torch.proximal import WatchedConfig, check_term, each_step
+from fedjob_client.torch.tensors import from_array, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 from fedjob_protocol.config import Device
+from fedjob_protocol.description import ModelDescription
+from fedjob_protocol.errors import shortened
 
-
-@contextmanager
-def each_step(config: TrainConfig, parameters: Iterable[Any]) -> Iterator[None]:
-    """Before each optimizer step, stop a cancelled training and add the gradient of FedProx's proximal term.
-
-    The term is mu/2 · |w - w_start|²: Li et al. 2020, "Federated Optimization in Heterogeneous Networks",
-    arXiv:1812.06127, equation 2.
-
-    Args:
-        config: The training.
-        parameters: The model's parameters before the training.
-    """
-    mu = config.proximal_mu
-    start = {item: item.detach().clone() for item in parameters if item.requires_grad} if mu else {}
-
-    def prepare(optimizer: Any, *_: Any) -> None:
-        config.check_cancelled()
-        for item in (item for group in optimizer.param_groups for item in group["params"]):
-            if item in start and item.grad is not None:
-                item.grad.add_(item.detach() - start[item], alpha=mu)
-
-    handle = register_optimizer_step_pre_hook(prepare)
-    try:
-        yield
-    finally:
-        handle.remove()
+_log = logging.getLogger(__name__)
 
 
 @contextmanager
@@ -87,17 +44,24 @@ class Means:
     def __init__(self) -> None:
         self.count = 0
         self._sums: defaultdict[str, Any] = defaultdict(float)
+        self._others: dict[str, Any] = {}
 
     def add(self, means: Mapping[str, Any], count: int) -> None:
         """Add the means of a batch with ``count`` examples."""
         self.count += count
         for name, value in means.items():
-            exact = value.detach().double() if isinstance(value, torch.Tensor) else float(value)
-            self._sums[name] = self._sums[name] + exact * count
+            try:
+                exact = value.detach().double().reshape(()) if isinstance(value, torch.Tensor) else float(value)
+            except (TypeError, ValueError, RuntimeError):
+                self._others[name] = value
+            else:
+                self._sums[name] = self._sums[name] + exact * count
 
     def means(self) -> dict[str, float]:
-        """Return the means over all examples."""
-        return {name: float(value) / self.count if self.count else math.nan for name, value in self._sums.items()}
+        """Return the means over all examples, and the last of any values that are not numbers."""
+        return self._others | {
+            name: float(value) / self.count if self.count else math.nan for name, value in self._sums.items()
+        }
 
 
 class TorchTrainer:
@@ -110,11 +74,16 @@ class TorchTrainer:
     task: ClassVar[Literal["classification", "regression"]] = "classification"
     """Selects the default `loss`, `metrics` and `outputs`."""
     shared: ClassVar[Literal["all", "trainable"]] = "all"
-    """Tensors in the job's model: all floating-point ones, or only parameters that require a gradient.
+    """Tensors in the job's model: all real and complex ones, or only those that a training is expected to change.
 
-    With ``"trainable"`` nothing else is sent or stored. Each client creates the frozen part in `make_model`, which runs
-    with the job's seed. Adapters of PEFT are named as in ``adapter_model.safetensors``.
+    ``"trainable"`` means parameters that require a gradient, and the statistics of normalisation layers. Each client
+    creates the frozen part in `make_model`, which runs with the job's seed. Adapters of PEFT are named as in
+    ``adapter_model.safetensors``.
     """
+    also_shared: ClassVar[Sequence[str]] = ()
+    """Patterns of further tensors to share, such as ``["*.steps"]``. The mean of integers is rounded."""
+    adds_proximal_term: ClassVar[bool] = False
+    """Set it if your loop adds FedProx's term itself, from ``config.proximal_mu``."""
     num_test_examples: int | None = None
     """Number of held-out examples in the last evaluation. It is the weight of this client's metrics."""
 
@@ -124,7 +93,8 @@ class TorchTrainer:
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
-        is_partial = self.shared == "trainable"
+        is_partial = self.shared != "all"
+        self.lacks_tensors = False
         self._initial = _arrays(self._tensors()) if is_partial else None
         self._buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
 
@@ -139,7 +109,12 @@ class TorchTrainer:
         own_data = type(self).fit is not TorchTrainer.fit and type(self).make_loader is TorchTrainer.make_loader
         if self.context.role != "Trainer" or own_data:
             return None
-        examples = getattr(self.make_loader("train", 1, torch.Generator()), "dataset", None)
+        try:
+            examples = getattr(self.make_loader("train", 1, torch.Generator()), "dataset", None)
+        except ValueError as error:
+            if not str(error).endswith(_NOTHING_TO_SHUFFLE):
+                raise
+            return 0
         return len(examples) if isinstance(examples, Sized) else None
 
     # For subclasses
@@ -229,7 +204,11 @@ class TorchTrainer:
         optimizer = self.make_optimizer([item for item in self.model.parameters() if item.requires_grad], config)
         sums = Means()
         for epoch in range(1, config.epochs + 1):
-            sums = self._train_epoch(loader, optimizer)
+            before, sums = sums.count, self._train_epoch(loader, optimizer)
+            if before and not sums.count:
+                raise DataError(
+                    f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
+                )
             config.on_epoch(epoch, sums.means())
         return sums.count, sums.means()
 
@@ -239,27 +218,35 @@ class TorchTrainer:
         """Create the initial model: a new module from the seed, or the initial trainable parameters."""
         if self._initial is not None:
             return {name: array.copy() for name, array in self._initial.items()}
-        seed_everything(seed)
-        self.model = self.make_model().to(self.device)
-        return _arrays(self._tensors())
+        constants = self._create_module(seed)
+        params = _arrays(self._tensors())
+        # All clients need the same constants. If they are random, the weights that fit them are those of the same seed.
+        return params if self._create_module(self.context.seed) == constants else _arrays(self._tensors())
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Call `fit` and return the difference that it made, computed in the module's types."""
         with named("training on the GPU"), reproducible():
             self.load(params)
-            before = _arrays(self._tensors())
-            seed_everything(config.seed)
+            tensors = self._tensors()
+            before = _arrays(tensors)
+            seed_training(config.seed)
             self.model.train()
-            with each_step(config, self.model.parameters()):
-                answer = self.fit(config)
+            constants = fates.constants_of(self.model, self._fates)
+            watched = WatchedConfig(**dict(config))
+            with each_step(config, () if self.adds_proximal_term else self.model.parameters()) as term:
+                count, metrics = self._checked_fit(watched if config.proximal_mu else config)
+            fates.check_kept(self.model, self._fates, constants)
             after = _arrays(self._tensors())
-        if not isinstance(answer, tuple) or len(answer) != 2 or not isinstance(answer[1], Mapping):
-            raise TrainerError(f"fit returned {type(answer).__name__}, expected (number of examples, metrics)")
-        metrics = {
-            name: value.item() if isinstance(value, torch.Tensor) else value for name, value in answer[1].items()
-        }
-        delta = {name: after[name] - before[name] for name in after}
-        return Update(delta=delta, num_examples=answer[0], metrics=metrics)
+        check_shapes(after, before, "the training resized a tensor; give it its final shape in make_model")
+        if config.proximal_mu and count and not self.adds_proximal_term:
+            check_term(was_added=term.was_added, was_read=watched.has_told_mu)
+        if lost := [name for name in after if name not in params and (after[name] != before[name]).any()]:
+            self.lacks_tensors = True
+            _log.info("the job's model lacks %s, which the training changes", shortened(lost, 10))
+        for name in params:
+            if not (tensors[name].is_floating_point() or tensors[name].is_complex()):
+                before[name] = params[name]  # not the rounded mean, so that the next model is a mean of integers
+        return Update(delta={name: after[name] - before[name] for name in params}, num_examples=count, metrics=metrics)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Return loss and metrics over the held-out examples."""
@@ -283,6 +270,19 @@ class TorchTrainer:
             found: Array = self.outputs(self._in_own_type(torch.as_tensor(inputs).to(self.device))).cpu().numpy()
         return found
 
+    def tensor_fates(self) -> dict[str, str]:
+        """Return for each parameter and buffer whether it is shared, local, constant or unread."""
+        return {entry.name: entry.fate.value for entry in self._fates}
+
+    def describe_tensors(self) -> ModelDescription:
+        """Describe the job's model. A member's constants stay at its site, since they may hold its data."""
+        is_partial, is_member = self.shared == "trainable", self.context.is_member
+        return state_dict.describe(self.model, self._fates, is_partial=is_partial, with_constants=not is_member)
+
+    def convert_state_dict(self, saved: Params) -> Params:
+        """Return the job's tensors among those of the file that ``model.initFrom`` names."""
+        return state_dict.converted(self.model, self._fates, saved)
+
     @cached_property
     def data(self) -> Dataset:
         """The client's part of the manifest's data set."""
@@ -303,39 +303,56 @@ class TorchTrainer:
             loss.backward()
             optimizer.step()
             sums.add({"loss": loss.detach(), **self.metrics(outputs.detach(), targets)}, self.count(batch))
-        if sums.count == 0:
-            raise DataError("training: there are no examples")
         return sums
 
     def load(self, params: Params) -> None:
         """Copy the job's model into `model`. Use it in your own `evaluate`."""
         with torch.no_grad():
-            state = self._tensors()
-            check_shapes(params, state, "the job's model does not fit the module")
-            for name, value in state.items():
-                value.copy_(torch.from_numpy(params[name]))
+            absent = {entry.name for entry in self._fates if not entry.is_required} - params.keys()
+            state = {name: value for name, value in self._tensors().items() if name not in absent}
+            shapes = {name: stored_view(value) for name, value in state.items()}
+            check_shapes(params, shapes, "the job's model does not fit the module")
             for item, value in self._buffers:
                 item.copy_(value)
+            for name, value in state.items():
+                value.copy_(from_array(params[name], value))
+            if extra := {name: value for name, value in state.items() if name.endswith("_extra_state")}:
+                self.model.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
+
+    @cached_property
+    def _fates(self) -> list[fates.Entry]:
+        exclude = self.context.model.exclude
+        return fates.assign(self.model, shared=self.shared, also_shared=self.also_shared, exclude=exclude)
 
     def _tensors(self) -> dict[str, Any]:
-        """Return the module's tensors that belong to the job's model, by name."""
-        if self.shared == "all":
-            return _floating(self.model)
-        state = self.model.state_dict(keep_vars=True)
-        peft = sys.modules.get("peft")
-        if peft is not None and isinstance(self.model, peft.PeftModel):
-            adapter = self.model.active_adapter
-            state = peft.get_peft_model_state_dict(self.model, state, adapter, save_embedding_layers=False)
-        found = {name: value for name, value in state.items() if value.requires_grad}
-        known = {id(value) for value in found.values()}
-        left = [name for name, value in self.model.named_parameters() if value.requires_grad and id(value) not in known]
-        if not found:
-            raise TrainerError(f"shared is 'trainable', and all parameters of {type(self.model).__name__} are frozen")
-        if left:
-            raise TrainerError(f"PEFT saves no {left[0]!r}, which is trainable: add its module to modules_to_save")
-        return found
+        """Return the shared and local tensors, by their names in the job."""
+        tensors = tensors_of(self.model)
+        return {entry.name: tensors[entry.key] for entry in self._fates if entry.is_trained}
+
+    def _create_module(self, seed: int) -> Mapping[str, object]:
+        """Replace `model` by a new module, and return the fingerprints of its constants."""
+        seed_everything(seed)
+        self.model = self.make_model().to(self.device)
+        vars(self).pop("_fates", None)
+        return fates.constants_of(self.model, self._fates)
+
+    def _checked_fit(self, config: TrainConfig) -> tuple[int, dict[str, Any]]:
+        try:
+            answer = self.fit(config)
+        except ValueError as error:
+            if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self.num_examples:
+                raise
+            return 0, {}
+        if not isinstance(answer, tuple) or len(answer) != 2 or not isinstance(answer[1], Mapping):
+            raise TrainerError(f"fit returned {type(answer).__name__}, expected (number of examples, metrics)")
+        return answer[0], {
+            name: value.item() if torch.is_tensor(value) and value.numel() == 1 else value
+            for name, value in answer[1].items()
+        }
 
 
+_NOTHING_TO_SHUFFLE: Final = "num_samples=0"
+"""End of the error of a DataLoader that is to shuffle an empty data set."""
 _PLAIN: Final = {
     "momentum": "momentum",
     "dampening": "dampening",
@@ -346,20 +363,8 @@ _PLAIN: Final = {
 """Names of optimizer parameters in the manifest, and in PyTorch."""
 
 
-def _floating(model: Any) -> dict[str, Any]:
-    found = {name: value for name, value in model.state_dict().items() if value.is_floating_point()}
-    if not found:
-        raise TrainerError(f"the module {type(model).__name__} has no floating-point tensor")
-    return found
-
-
 def _arrays(tensors: Mapping[str, Any]) -> Params:
-    """Copy tensors to arrays: float64 as it is, other types as float32."""
-    arrays = {}
-    for name, value in tensors.items():
-        kind = torch.float64 if value.dtype == torch.float64 else torch.float32
-        arrays[name] = value.detach().to("cpu", kind, copy=True).contiguous().numpy()
-    return arrays
+    return {name: to_array(value) for name, value in tensors.items()}
 
 
 def _device(device: Device) -> Any:

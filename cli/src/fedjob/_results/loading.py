@@ -1,0 +1,20 @@
+"""The lines of Python that load a pulled model into a PyTorch module."""
+
+from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_protocol.description import ModelDescription
+
+
+def loading_lines(spec: FederatedJobSpec, description: ModelDescription | None, file: str) -> list[str]:
+    """Return code that loads ``file``, in the format ``pt``, into the module ``net``."""
+    kind, state = description.loading if description else None, f"torch.load({file!r})"
+    if kind == "Peft":
+        lines = ["import peft", f"peft.set_peft_model_state_dict(net, {state})"]
+    else:
+        lines = [f"net.load_state_dict({state}{', strict=False' if kind == 'Part' or spec.model.exclude else ''})"]
+    if spec.model.exclude:
+        excluded = ", ".join(spec.model.exclude)
+        lines.append(f"# {excluded} were kept on the clients: train these tensors before you use net elsewhere")
+    if description and description.lacks_constants:
+        lines.append(f"# constant tensors are not in the file: if some are random, call torch.manual_seed({spec.seed})")
+        lines.append("# before you create net")
+    return lines

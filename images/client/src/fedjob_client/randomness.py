@@ -1,0 +1,138 @@
+"""Seed a training: from the job's seed, or from the operating system if it adds noise for privacy.
+
+The server knows the job's seed. It could compute noise that follows from it, and subtract it from an update.
+"""
+
+import random
+import secrets
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import cache, wraps
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Any, Final
+
+import numpy as np
+
+from fedjob_client.data.dataset import seed_everything
+
+PRIVACY_LIBRARIES: Final = (
+    "opacus",
+    "diffprivlib",
+    "dp_transformers",
+    "fastDP",
+    "jax_privacy",
+    "opendp",
+    "private_transformers",
+    "pydp",
+    "pyvacy",
+    "tensorflow_privacy",
+)
+TWISTER: Final = slice(24, 24 + 624 * 8)
+"""Bytes of the Mersenne Twister's words in the state of a CPU generator (ATen/CPUGeneratorImpl.cpp)."""
+
+_marked: set[str] = set()
+
+
+def mark_private(name: str) -> None:
+    """Declare that this process adds noise for privacy with something that is not in `PRIVACY_LIBRARIES`."""
+    _marked.add(name)
+
+
+def privacy_source() -> str | None:
+    """Return the name of what adds noise for privacy in this process, if anything does."""
+    return next((name for name in PRIVACY_LIBRARIES if name in sys.modules), min(_marked, default=None))
+
+
+def seed_training(seed: int) -> None:
+    """Seed the generators of Python, NumPy and PyTorch; ignore the seed if there is a `privacy_source`."""
+    if privacy_source() is None:
+        seed_everything(seed)
+    else:
+        _seed_secretly()
+
+
+@contextmanager
+def secret_noise(replace_seed: Callable[[int], None]) -> Iterator[None]:
+    """Use secret random numbers if there is a `privacy_source`, also from the moment that the block imports one."""
+
+    def protect() -> None:
+        _seed_secretly()
+        replace_seed(secrets.randbits(63))
+
+    if privacy_source() is not None:
+        protect()
+    watcher = _ImportWatcher(protect)
+    sys.meta_path.insert(0, watcher)
+    try:
+        yield
+    finally:
+        sys.meta_path.remove(watcher)
+
+
+class _ImportWatcher:
+    """Calls a function after the import of a privacy library."""
+
+    def __init__(self, imported: Callable[[], None]) -> None:
+        self._imported = imported
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if name not in PRIVACY_LIBRARIES:
+            return None
+        others = (finder for finder in sys.meta_path if not isinstance(finder, _ImportWatcher))
+        spec = next(filter(None, (finder.find_spec(name, path, target) for finder in others)), None)
+        if spec is not None and spec.loader is not None:
+            execute = spec.loader.exec_module
+
+            def execute_and_tell(module: ModuleType) -> None:
+                execute(module)
+                self._imported()
+
+            spec.loader.exec_module = execute_and_tell  # type: ignore[method-assign]
+        return spec
+
+
+def _seed_secretly() -> None:
+    random.seed()
+    np.random.seed()  # noqa: NPY002 - the global generator is used by other code
+    if torch := sys.modules.get("torch"):
+        torch.manual_seed(secrets.randbits(63))
+        _scrambled(torch.default_generator)
+    if hasattr(sys.modules.get("opacus"), "PrivacyEngine"):
+        _protect_opacus()
+
+
+def _scrambled(generator: Any) -> Any:
+    """Give a generator of PyTorch a secret state. On a CPU a seed has 32 bits, few enough to try them all."""
+    generator.manual_seed(secrets.randbits(63))
+    if generator.device.type == "cpu":
+        state = generator.get_state()
+        state.numpy()[TWISTER] = np.frombuffer(secrets.token_bytes(TWISTER.stop - TWISTER.start), np.uint8)
+        generator.set_state(state)
+    return generator
+
+
+@cache
+def _protect_opacus() -> None:
+    """Give noise and sampling generators of their own, since a training may seed the global ones again."""
+    optimizer = sys.modules["opacus.optimizers"].DPOptimizer
+    for kind in _family(optimizer):
+        if "add_noise" in vars(kind):
+            kind.add_noise = _with_secret_generator(kind.add_noise, lambda owner: owner.params[0].device)
+    sampler = sys.modules["opacus.utils.uniform_sampler"].UniformWithReplacementSampler
+    sampler.__iter__ = _with_secret_generator(sampler.__iter__, lambda _: "cpu")
+
+
+def _family(kind: Any) -> set[Any]:
+    return {kind}.union(*map(_family, kind.__subclasses__()))
+
+
+def _with_secret_generator(method: Callable[..., Any], device_of: Callable[[Any], Any]) -> Callable[..., Any]:
+    @wraps(method)
+    def protected(owner: Any, *arguments: Any, **named: Any) -> Any:
+        if owner.generator is None or "torchcsprng" not in sys.modules:  # the generators of secure_mode stay
+            owner.generator = _scrambled(sys.modules["torch"].Generator(device_of(owner)))
+        return method(owner, *arguments, **named)
+
+    return protected

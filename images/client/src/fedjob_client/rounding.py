@@ -1,0 +1,45 @@
+"""Find the tensors of an update whose steps are too small for the aggregator's sums or the model's type."""
+
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.trainer import Array, Params
+from fedjob_protocol.aggregator_api import SCALE_BITS
+
+TOLERANCE: Final = 0.01
+"""Share of a tensor's largest step that rounding may change."""
+SAMPLE: Final = 256
+"""Elements that clear most tensors, so that a large model is not read once more."""
+NOISE: Final = 100
+"""Steps below this many roundings of the update's largest one stem from a gradient that is zero in theory."""
+CONVERGED: Final = 1e-6
+"""After round 1, an error below this share of a tensor's values only shows that the training has converged."""
+GRID: Final = 2.0**-SCALE_BITS
+
+
+def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
+    """Return the tensors that lose a real part of their change."""
+    suspects = [name for name in delta if _may_lose(_sample(delta[name]), _sample(base[name]))]
+    largest = max(map(_largest, delta.values())) if suspects else 0.0
+    found = []
+    for name in suspects:
+        steps, values = delta[name], base[name]
+        moved = (values + np.rint(steps.astype(np.float64) / GRID) * GRID).astype(values.dtype)
+        error, step = _largest(moved - values - steps), _largest(steps)
+        is_real = step > NOISE * float(np.finfo(values.dtype).eps) * largest
+        if is_real and error > TOLERANCE * step and (round_number == 1 or error > CONVERGED * _largest(values)):
+            found.append(name)
+    return found
+
+
+def _may_lose(steps: Array, values: Array) -> bool:
+    return 0 < TOLERANCE * _largest(steps) < GRID + float(np.finfo(values.dtype).eps) * _largest(values)
+
+
+def _sample(array: Array) -> Array:
+    return array.reshape(-1)[:: array.size // SAMPLE | 1]
+
+
+def _largest(array: Array) -> float:
+    return float(np.abs(array).max(initial=0))

@@ -1,0 +1,21 @@
+"""Train PyTorch modules. Subclass `TorchTrainer` and create the module.
+
+For example, with the manifest's data set::
+
+    import torch
+    from fedjob_client.torch import TorchTrainer
+
+    class MyTrainer(TorchTrainer):
+        def make_model(self):
+            return torch.nn.Sequential(torch.nn.Linear(64, 32), torch.nn.ReLU(), torch.nn.Linear(32, 10))
+
+For your own data override `TorchTrainer.make_loader`, for your own training loop `TorchTrainer.fit`. PyTorch is not a
+dependency of this package; install it yourself.
+
+`docs/trainer.md` says which tensors are shared.
+"""
+
+from fedjob_client.torch.proximal import each_step
+from fedjob_client.torch.trainer import Means, TorchTrainer, reproducible
+
+__all__ = ["Means", "TorchTrainer", "each_step", "reproducible"]

@@ -1,0 +1,134 @@
+"""Add FedProx's term to every step of every optimizer.
+
+The term is mu/2 · |w - w_start|²: Li et al. 2020, "Federated Optimization in Heterogeneous Networks",
+arXiv:1812.06127, equation 2.
+"""
+
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import torch
+from pydantic import PrivateAttr
+from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
+from typing_extensions import override
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.trainer import TrainConfig
+
+_log = logging.getLogger(__name__)
+
+
+class ProximalTerm:
+    """Adds the term to the gradient that an optimizer uses, and to the loss that its closure returns."""
+
+    def __init__(self, mu: float, parameters: Iterable[Any]) -> None:
+        self._mu = mu
+        self._parameters = set(parameters) if mu else set()
+        self._start = {item: item.detach().clone() for item in self._parameters if item.requires_grad}
+        self._has_term: set[Any] = set()  # the step of one optimizer may call that of another
+        self.was_added = False
+
+    def before_step(self, optimizer: Any, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
+        """Add the term, or return the step's arguments with a closure that adds it to each gradient."""
+        if callable(named.get("closure")):
+            return arguments, {**named, "closure": self._around(optimizer, named["closure"])}
+        if len(arguments) > 1 and callable(arguments[1]):
+            return (optimizer, self._around(optimizer, arguments[1]), *arguments[2:]), named
+        self._add(optimizer)
+        return None
+
+    def after_step(self, optimizer: Any, *_: Any) -> None:
+        """Expect new gradients."""
+        self._has_term.difference_update(self._stepped(optimizer))
+
+    def _around(self, optimizer: Any, closure: Callable[..., Any]) -> Callable[..., Any]:
+        def with_term(*arguments: Any, **named: Any) -> Any:
+            self.after_step(optimizer)
+            loss = closure(*arguments, **named)
+            added = self._add(optimizer)
+            if not isinstance(loss, torch.Tensor | float):
+                return loss
+            # A line search compares losses, so they have to fit the gradients.
+            device = getattr(loss, "device", "cpu")
+            return loss + self._mu / 2 * sum(self._distance(item).abs().square().sum().to(device) for item in added)
+
+        return with_term
+
+    def _stepped(self, optimizer: Any) -> list[Any]:
+        return [item for group in optimizer.param_groups for item in group["params"] if item in self._parameters]
+
+    def _distance(self, item: Any) -> Any:
+        if item not in self._start:  # it was frozen until now
+            self._start[item] = item.detach().clone()
+        return item.detach() - self._start[item].to(item.device)
+
+    def _add(self, optimizer: Any) -> list[Any]:
+        # GradScaler lets a fused optimizer divide the gradient by this.
+        scale = getattr(optimizer, "grad_scale", None)
+        due = [item for item in self._stepped(optimizer) if item.requires_grad and item not in self._has_term]
+        for item in due:
+            distance = self._distance(item) if scale is None else self._distance(item) * scale.to(item.device)
+            if item.grad is not None:
+                term = distance.to_sparse(item.grad.sparse_dim()) if item.grad.is_sparse else distance
+                item.grad.add_(term, alpha=self._mu)
+            elif distance.any():  # the batch did not use it, but the term does
+                is_sparse = isinstance(optimizer, torch.optim.SparseAdam)
+                item.grad = self._mu * (distance.to_sparse(1) if is_sparse else distance)
+        self._has_term.update(due)
+        self.was_added |= bool(due)
+        return due
+
+
+@contextmanager
+def each_step(config: TrainConfig, parameters: Iterable[Any]) -> Iterator[ProximalTerm]:
+    """Before each optimizer step, stop a cancelled training and add FedProx's term.
+
+    Args:
+        config: The training.
+        parameters: The model's parameters before the training.
+    """
+    term = ProximalTerm(config.proximal_mu, parameters)
+    handles = [register_optimizer_step_pre_hook(lambda *_: config.check_cancelled())]
+    if config.proximal_mu:
+        handles += [
+            register_optimizer_step_pre_hook(term.before_step),
+            register_optimizer_step_post_hook(term.after_step),
+        ]
+    try:
+        yield term
+    finally:
+        for handle in handles:
+            handle.remove()
+
+
+class WatchedConfig(TrainConfig):
+    """Notes whether a training loop reads ``proximal_mu``, as one that adds the term itself has to."""
+
+    _has_told_mu: bool = PrivateAttr(default=False)
+
+    @override
+    def __getattribute__(self, name: str) -> Any:
+        if name == "proximal_mu":
+            self._has_told_mu = True
+        return super().__getattribute__(name)
+
+    @property
+    def has_told_mu(self) -> bool:
+        """True once ``proximal_mu`` was read."""
+        return self._has_told_mu
+
+
+def check_term(*, was_added: bool, was_read: bool) -> None:
+    """Raise `TrainerError` if nothing can have added the term to a training; warn if it may count twice."""
+    if not was_added and not was_read:
+        raise TrainerError(
+            "strategy is FedProx, but no optimizer of torch.optim stepped the parameters of self.model, so its term "
+            "was not added; use one, or add config.proximal_mu * (w - w_start) to the gradient in fit"
+        )
+    if was_added and was_read:
+        _log.warning(
+            "the trainer reads config.proximal_mu; if it adds FedProx's term, that counts twice: "
+            "set adds_proximal_term = True in its class"
+        )

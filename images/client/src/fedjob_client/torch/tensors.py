@@ -1,0 +1,76 @@
+"""Find, copy and compare the tensors of a module."""
+
+import zlib
+from typing import Any, NamedTuple
+
+import numpy as np
+import torch
+
+from fedjob_client.trainer import Array
+from fedjob_protocol.state_dict import as_floats, as_type
+
+
+def tensors_of(model: Any) -> dict[str, Any]:
+    """Return the tensors of a module's state dict, and the buffers that it leaves out."""
+    found = {name: value for name, value in model.state_dict(keep_vars=True).items() if torch.is_tensor(value)}
+    saved = {id(value) for value in found.values()}
+    return {name: value for name, value in model.named_buffers() if id(value) not in saved} | found
+
+
+def is_dense(value: Any) -> bool:
+    """Return whether a tensor has values that NumPy can hold."""
+    return bool(value.layout == torch.strided and not value.is_quantized and not value.is_meta)
+
+
+def is_finite(value: Any) -> bool:
+    """Return whether a dense tensor has neither infinity nor NaN."""
+    return bool(torch.isfinite(value.float() if value.element_size() == 1 else value).all())
+
+
+def to_numpy(value: Any) -> Array:
+    """Copy a tensor; floating-point types below float32 become float32."""
+    is_narrow = value.is_floating_point() and value.dtype != torch.float64
+    kind = torch.float32 if is_narrow else torch.complex64 if value.dtype == torch.complex32 else value.dtype
+    array: Array = value.detach().to("cpu", kind, copy=True).contiguous().numpy()
+    return array
+
+
+def to_array(value: Any) -> Array:
+    """Copy a tensor as a checkpoint stores it."""
+    return as_floats(to_numpy(value))
+
+
+def type_name(value: Any) -> str | None:
+    """Return NumPy's name for the type of a tensor; ``None`` for real numbers."""
+    return None if value.is_floating_point() else to_numpy(value.new_empty(0)).dtype.name
+
+
+def stored_view(value: Any) -> Any:
+    """Return a tensor in the shape that a checkpoint stores it in."""
+    return torch.view_as_real(value) if value.is_complex() else value
+
+
+def from_array(array: Array, like: Any) -> Any:
+    """Undo `to_array`."""
+    return torch.from_numpy(np.require(as_type(array, type_name(like)), requirements="W"))
+
+
+class Fingerprint(NamedTuple):
+    """Stands in for a tensor that is too large to keep twice."""
+
+    dtype: Any
+    shape: tuple[int, ...]
+    checksum: int
+
+
+def fingerprint(value: Any) -> Fingerprint:
+    """Return a checksum of the values: PyTorch's count of changes misses those through ``.data``."""
+    plain = value.detach()
+    if plain.layout != torch.strided:
+        plain = plain.to_sparse().coalesce().values()
+    try:
+        plain = plain.int_repr() if plain.is_quantized else plain
+        checksum = zlib.crc32(plain.cpu().contiguous().reshape(-1).view(torch.uint8).numpy())
+    except (RuntimeError, TypeError):  # offloaded, or a quantisation library's own kind of tensor
+        checksum = 0
+    return Fingerprint(value.dtype, tuple(value.shape), checksum)
