@@ -59,6 +59,12 @@ MLFLOW = click.option(
     metavar="URI",
     help="Also record settings, metrics and the best model on an MLflow tracking server. Requires mlflow.",
 )
+SUBSTITUTE = click.option(
+    "--replace-aggregation",
+    "substitute",
+    is_flag=True,
+    help="Use the nearest strategy of fedjob instead of a Flower app's own. The model may differ from Flower's.",
+)
 TARGET = click.argument("target", metavar="TARGET")
 CHECKPOINT = click.option(
     "--checkpoint",
@@ -242,6 +248,7 @@ def cli() -> None:
 @click.option(
     "--run-config", multiple=True, metavar="KEY=VALUE ...", help="Override settings of a Flower app, as in flwr run."
 )
+@SUBSTITUTE
 @click.option("--open", "opens_page", is_flag=True, help="Open the page of the run in your browser.")
 @security_options
 @TENSORBOARD
@@ -252,9 +259,10 @@ def run_command(**options: Any) -> None:
     Exit codes: 0 Complete, 1 Failed, 2 wrong manifest or usage (nothing was started), 130 interrupted (can be resumed).
     """
     with _programs() as forks:
+        from fedjob._cli.flower import run_app
         from fedjob.run import RunOptions, run
 
-        sys.exit(run(RunOptions(**options), forks))
+        sys.exit((run_app if options["file"].is_dir() else run)(RunOptions(**options), forks))
 
 
 @cli.command("validate")
@@ -333,6 +341,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     metavar="DIR",
     help="Write a manifest and a Dockerfile for the Flower app in DIR.  [default FILE: DIR/job.yaml]",
 )
+@SUBSTITUTE
 @click.option(
     "--table",
     "tables",
@@ -350,15 +359,18 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
 @click.option("--model", metavar="NAME", help="Built-in model for the tables.  [default: chosen by the label]")
 @click.option("--clients", type=click.IntRange(1, 10_000), help="Divide one table among this many clients.")
 @OVERRIDES
-def init_command(file: Path | None, flower: Path | None, **study: Any) -> None:
+def init_command(file: Path | None, flower: Path | None, *, substitute: bool, **study: Any) -> None:
     """Write a commented manifest to FILE (default: job.yaml).
 
     With --table, read the tables, choose a model for them, and write what was found as comments.
     """
+    if substitute and flower is None:
+        raise click.UsageError("--replace-aggregation needs --flower")
+    overrides = study.pop("overrides") if flower else ()
     if not any(study.values()):
         from fedjob.init import init
 
-        init(file, flower)
+        init(file, flower, overrides, substitute=substitute)
     elif flower is None:
         from fedjob._cli.study import init_study
 

@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import aiohttp
 
@@ -20,12 +20,24 @@ from fedjob_operator.adapters.local import JobFile, LocalPods, LocalSettings
 from fedjob_operator.api.spec import External
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.context import LOCAL
+from fedjob_operator.core.observed import Direction, Observed
 from fedjob_operator.reconcile import OnChange, Reconciler
 from fedjob_protocol.concurrency import background
 from fedjob_protocol.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen, utc_now
 from fedjob_protocol.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
 
 Result = TypeVar("Result")
+
+
+class Directing(Protocol):
+    """A program that decides on the participants and metrics of a job's rounds."""
+
+    wake: Callable[[], None]
+    """Set by the engine; to be called when the direction has changed."""
+
+    def direct(self, job: FederatedJob, seen: Observed) -> Direction:
+        """Return the direction for one pass of the loop."""
+        ...
 
 
 def check_registration(host: str, groups: Sequence[External] = ()) -> None:
@@ -122,7 +134,11 @@ def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 
 async def execute(
-    settings: LocalSettings, on_change: OnChange, *, stopped: asyncio.Event | None = None
+    settings: LocalSettings,
+    on_change: OnChange,
+    *,
+    stopped: asyncio.Event | None = None,
+    director: Directing | None = None,
 ) -> FederatedJob:
     """Run the job in a folder until it is finished, and stop its processes.
 
@@ -130,6 +146,7 @@ async def execute(
         settings: Settings of its processes.
         on_change: Called after each change of the status.
         stopped: Once it is set, the job ends with its last model.
+        director: Directs the rounds.
 
     Raises:
         CommandError: If the file of the job disappears.
@@ -147,6 +164,8 @@ async def execute(
             platform=replace(LOCAL, fails_at_once=True),  # the user is there to correct the mistake
         )
         pods.on_event = reconciler.wake
+        if director:
+            reconciler.direct, director.wake = director.direct, reconciler.wake
 
         async def stop() -> None:
             if stopped is not None:

@@ -140,6 +140,8 @@ class RunFolder:
         """
         self.check_deletable()
         own = [path for path in self.path.iterdir() if _OWN.fullmatch(path.name)]
+        if any(self.path.glob("flower/stage-[0-9]*")):
+            own += [self.path / "flower", *(file.parent for file in self.path.glob(f"stage-[0-9]*/{JOB_FILE}"))]
         with file_errors(self.path):
             for path in own:
                 if path.is_dir() and not path.is_symlink():

@@ -6,19 +6,28 @@ import shlex
 import sys
 import tomllib
 from collections.abc import Sequence
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
 import yaml
 
 from fedjob import EXIT_USAGE, CommandError, answer, say
+from fedjob._flower.overrides import clients_in
 from fedjob.child import run_module
+from fedjob.manifest import apply_overrides, check_document
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
 from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.routes import __version__
 
 FLOWER_TRAINER: Final = "fedjob_client.flower:App"
 """Trainer of every Flower app; it has no method predict."""
+LEFT_OUT_ANNOTATION: Final = "fedjob.dev/left-out"
+"""Parts of a Flower app that its manifest does not have, one per line."""
+WITHOUT_SERVER: Final = (
+    "with a manifest, the ServerApp's code after start does not run, and evaluate_fn runs in the evaluator, from round "
+    "1 on; fedjob model pull saves the model, and fedjob rounds shows the metrics"
+)
 
 TEMPLATE: Final = f"""\
 # A federated training job. Run it on this machine with `fedjob run FILE`, check it with `fedjob validate FILE`, or
@@ -78,6 +87,7 @@ _FLOWER_COMMENT: Final = """\
 # A Flower app. Run it on this machine with: fedjob run FILE. For a cluster: build the image with the Dockerfile in
 # this folder, push it to your registry, replace {image} below with its name, then run kubectl apply -f FILE.
 # training.parameters is what the ServerApp sends to clients, model.parameters.config is context.run_config.
+# The ServerApp's code after start does not run: `fedjob model pull` saves the model, `fedjob rounds` shows the metrics.
 """
 _DOCKERFILE: Final = """\
 # The client image with this Flower app and its dependencies: docker build --tag {image} .
@@ -90,12 +100,14 @@ USER 10001:10001
 """
 
 
-def init(file: Path | None, flower: Path | None) -> None:
+def init(file: Path | None, flower: Path | None, overrides: Sequence[str] = (), *, substitute: bool = False) -> None:
     """Write a manifest; existing files are never replaced.
 
     Args:
         file: The manifest; ``None`` means ``job.yaml``.
         flower: Folder of a Flower app, which gets a manifest and a Dockerfile; ``None`` writes the template.
+        overrides: Changes of the app's manifest.
+        substitute: Leave out what the app's manifest cannot do.
 
     Raises:
         CommandError: If a file exists or cannot be written, or the Flower app cannot be read.
@@ -103,7 +115,12 @@ def init(file: Path | None, flower: Path | None) -> None:
     file = file or (flower or Path()) / "job.yaml"
     files = {file: TEMPLATE}
     if flower is not None:
-        files[file], dockerfile = app_files(flower)
+        document = app_document(flower, clients=clients_in(overrides), substitute=substitute)
+        check_document(document, overrides)
+        left_out = document["metadata"].get("annotations", {}).get(LEFT_OUT_ANNOTATION, "")
+        for line in [WITHOUT_SERVER, *left_out.splitlines()]:
+            say(f"warning: {line}", stream=sys.stderr)
+        files[file], dockerfile = app_files(flower, apply_overrides(document, overrides))
         if (flower / "Dockerfile").exists():
             say(f"kept {flower / 'Dockerfile'}")
         else:
@@ -121,42 +138,60 @@ def init(file: Path | None, flower: Path | None) -> None:
     answer({"files": [str(path) for path in files]})
 
 
-def app_document(folder: Path, run_config: Sequence[str] = ()) -> dict[str, Any]:
+def app_document(
+    folder: Path, run_config: Sequence[str] = (), clients: int | None = None, *, substitute: bool = False
+) -> dict[str, Any]:
     """Return the manifest of a Flower app.
 
     Args:
         folder: Folder with the app's ``pyproject.toml``.
         run_config: Overrides of its settings, as for `flwr run --run-config`.
+        clients: Number of clients, instead of the app's.
+        substitute: Leave out what a manifest cannot do.
 
     Raises:
         CommandError: If there is no app, or it cannot be run.
     """
+    check_app(folder)
+    say(f"reading the Flower app in {folder}", stream=sys.stderr)
+    options = [*([f"--clients={clients}"] if clients else []), *(["--replace-aggregation"] if substitute else [])]
+    done = run_module("fedjob_client.flower", *options, *run_config, folder=folder, task="starting the ServerApp")
+    if done.returncode != 0:
+        raise app_error(folder, done.stderr)
+    found = json.loads(done.stdout)
+    document = document_of(found["name"], found["spec"])
+    if found["notes"]:
+        document["metadata"]["annotations"] = {LEFT_OUT_ANNOTATION: "\n".join(found["notes"])}
+    return document
+
+
+def check_app(folder: Path) -> None:
+    """Raise `CommandError` if a folder has no app, or Flower is not installed."""
     if not (folder / "pyproject.toml").is_file():
         message = "has no pyproject.toml; use a manifest, or the folder of a Flower app"
         raise CommandError(f"{folder} {message}", exit_code=EXIT_USAGE)
-    say(f"reading the Flower app in {folder}", stream=sys.stderr)
-    done = run_module("fedjob_client.flower", *run_config, folder=folder, task="starting the ServerApp")
-    if done.returncode != 0:
-        missing = re.search(r"No module named '(\w+)", done.stderr)
-        is_here = missing and ((folder / missing[1]).is_dir() or (folder / f"{missing[1]}.py").is_file())
-        hint = f"; install the app with fedjob: pip install -e {folder}" if missing and not is_here else ""
-        raise CommandError(f"Flower app {folder}: {done.stderr}{hint}", exit_code=EXIT_USAGE)
-    found = json.loads(done.stdout)
-    for note in found["notes"]:
-        say(f"note: {note}", stream=sys.stderr)
-    name = re.sub(r"[^a-z0-9]+", "-", found["name"].lower()).strip("-")[:40].strip("-")
-    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": found["spec"]}
+    if find_spec("flwr") is None:
+        raise app_error(folder, "No module named 'flwr'")
 
 
-def app_files(folder: Path) -> tuple[str, str]:
-    """Return the texts of a Flower app's manifest and Dockerfile.
+def app_error(folder: Path, message: str) -> CommandError:
+    """Return the error for a Flower app that cannot start."""
+    missing = re.search(r"No module named '(\w+)", message)
+    is_here = missing and ((folder / missing[1]).is_dir() or (folder / f"{missing[1]}.py").is_file())
+    hint = f"; install the app with fedjob: pip install -e {folder}" if missing and not is_here else ""
+    return CommandError(f"Flower app {folder}: {message}{hint}", exit_code=EXIT_USAGE)
 
-    Raises:
-        CommandError: If there is no app, or it cannot be run.
-    """
-    document = app_document(folder)
+
+def document_of(project: str, spec: dict[str, Any]) -> dict[str, Any]:
+    """Return a manifest that is named after a Python project."""
+    name = re.sub(r"[^a-z0-9]+", "-", project.lower()).strip("-")[:40].strip("-")
+    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}
+
+
+def app_files(folder: Path, document: dict[str, Any]) -> tuple[str, str]:
+    """Return the texts of a Flower app's manifest and Dockerfile."""
     image = f"registry.example.org/{document['metadata']['name']}:1"
-    document["spec"]["clientGroups"][0]["image"] = image
+    image = document["spec"]["clientGroups"][0].setdefault("image", image)
     project = tomllib.loads((folder / "pyproject.toml").read_text(encoding="utf-8"))
     needs = [re.sub(r"^flwr\[[^]]*\]", "flwr", need) for need in project["project"].get("dependencies", ["flwr"])]
     apps = project["tool"]["flwr"]["app"]["components"].values()

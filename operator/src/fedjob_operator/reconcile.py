@@ -23,6 +23,7 @@ from fedjob_operator.core.context import LOCAL, Platform, Step
 from fedjob_operator.core.decide import as_accepted, decide
 from fedjob_operator.core.observed import (
     CallFailure,
+    Direction,
     ModelServersSeen,
     Observed,
     OriginSeen,
@@ -357,6 +358,8 @@ class Reconciler:
     platform: Platform = LOCAL
     others_lack_room: Callable[[], bool] = lambda: False
     """Returns whether a pod of any job waits for resources that others hold."""
+    direct: Callable[[FederatedJob, Observed], Direction] | None = None
+    """Called before each decision if another program directs the rounds."""
 
     def __post_init__(self) -> None:
         self._woken = asyncio.Event()
@@ -430,6 +433,7 @@ class Reconciler:
                 return None
             started, now = loop.time(), self.clock()
             seen = self._observations.look(self.pods.pods(), others_lack_room=self.others_lack_room())
+            seen = replace(seen, direction=self.direct(job, seen)) if self.direct else seen
             decision = decide(job, seen, now, platform=self.platform)
             self._performer.start(job, decision.actions)
             held_back = self._held_back(job.status, decision.status)

@@ -67,13 +67,14 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
         max_model_bytes=config.max_model_bytes,
         column_order=column_order(config),
         disclosure=settings.site.statistics if settings.server_urls else OWN_CLIENT,
+        state_folder=settings.state_dir / config.job_uid / f"client-{config.index}" if settings.state_dir else None,
     )
     own = config.trainer
     factory = BuiltinTrainer.from_context if own is None else load_trainer(own, config.trainer_path)
     is_trainer = config.role is Role.TRAINER
     store: Store = {}
-    if settings.state_dir is not None and is_trainer:
-        store = Folder(settings.state_dir / config.job_uid / f"client-{config.index}")
+    if context.state_folder is not None and is_trainer:
+        store = Folder(context.state_folder)
 
     model = None
     if config.model_file is not None:

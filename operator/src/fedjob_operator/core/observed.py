@@ -185,6 +185,24 @@ class CallFailure:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Direction:
+    """Decisions of a program that directs a local job round by round, such as the server of a Flower app."""
+
+    round: int = 0
+    """The last round that may begin."""
+    participants: tuple[int, ...] = ()
+    evaluators: tuple[int, ...] = ()
+    """Clients that evaluate the model of that round."""
+    min_reports: int | None = None
+    """Replaces that of the spec."""
+    reported: int = 0
+    """The round that `metrics` belong to. A round ends only with them."""
+    metrics: Mapping[str, float] = field(default_factory=dict)
+    has_ended: bool = False
+    """True if no further round will follow."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Observed:
     """Everything that a decision depends on besides the resource and the platform."""
 
@@ -194,6 +212,7 @@ class Observed:
     """True if another operator drives the job, too."""
     is_stopped: bool = False
     """True if the job was asked to end."""
+    direction: Direction | None = None
     pods: tuple[PodView, ...] = ()
     others_lack_room: bool = False
     """True if a pod of any job waits for resources that others hold."""

@@ -113,6 +113,9 @@ def _needed_clients(context: Context, number: int) -> int:
 
 
 def _needed_reports(context: Context, number: int) -> int:
+    direction, current = context.seen.direction, context.status.current_round
+    if direction and current:
+        return min(direction.min_reports or min_reports(context.spec), len(current.selected))
     return 1 if number == 0 else min_reports(context.spec)
 
 
@@ -428,7 +431,8 @@ def _after_failure(context: Context, current: CurrentRound, why: str, *, view: R
     if count < policy.max_attempts:
         return _retry_with_others(context, status, current, count)
     permanent = permanent_reason(failures, participants=len(current.selected), needed=needed)
-    if permanent is Reason.NON_FINITE_UPDATE and context.spec.objective is not None and current.number > 0:
+    may_recover = context.spec.objective is not None and context.seen.direction is None
+    if permanent is Reason.NON_FINITE_UPDATE and may_recover and current.number > 0:
         return _recover_updates(context, current, message)
     if permanent or policy.on_quorum_loss is OnQuorumLoss.FAIL:
         return failed(context, status, permanent or Reason.QUORUM_LOST, message)
@@ -518,7 +522,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         initial_model=initial_model(context, current.attempt) if starts_at_member else None,
         participants=_participants(context, current.selected),
         clients_per_round=wanted,
-        min_reports=min(min_reports(spec), wanted),
+        min_reports=min(_needed_reports(context, current.number), wanted),
         deadline_seconds=spec.round_policy.deadline_seconds,
         weighting=_weighting(spec),
         max_weight=current.max_weight,

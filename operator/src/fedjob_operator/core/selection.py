@@ -39,6 +39,9 @@ def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ..
         # Only clients with a pod can load an initial model from a volume or another job.
         ready = sorted(pods.ready, key=lambda index: (pods.clients[index].relay is not None, index))
         return tuple((ready or candidates)[:1])
+    if direction := context.seen.direction:
+        current = context.status.current_round
+        return current.selected if current and current.number == round_number else direction.participants
     count = clients_per_round(spec) + over_select(spec)
     return select(seed=spec.seed, round_number=round_number, resample=resample, candidates=candidates, count=count)
 

@@ -1,14 +1,20 @@
-"""Run a Flower app: its `ClientApp` trains and evaluates, its `ServerApp` creates the initial model.
+"""Run a Flower app. Flower is installed with the app.
 
-``fedjob run DIR`` and ``fedjob init --flower DIR`` run ``python -m fedjob_client.flower`` in DIR. It reads strategy,
-initial model, rounds and settings from the `ServerApp` without training, for a manifest with ``trainer:
-fedjob_client.flower:App``. In its ``model.parameters``, ``serverapp`` and ``clientapp`` are the apps as in
-``pyproject.toml``, ``config`` is ``context.run_config``, ``evaluate`` the config record of evaluations, and ``order``
-the position of each of the app's arrays among their sorted names. ``training.parameters`` is the config record of
-trainings; ``changes`` has the settings that change in later rounds.
+``fedjob run DIR`` starts `server_app`, in which the `ServerApp` runs from start to end. Each start of a strategy is a
+`stage`, and one job. Its messages reach the clients as `files`; the job aggregates and commits the updates.
 
-Flower (flwr 1.22 or later) is installed with the app. Float16 arrays are sent as float32, integers as float64, so that
-their mean is exact. ``context.state`` lasts as long as the client's process.
+``fedjob init --flower DIR`` starts ``python -m fedjob_client.flower``, which writes a `manifest`. Its clients build
+the messages themselves: ``training.parameters`` is the config record of trainings.
+
+Both have ``trainer: fedjob_client.flower:App``, with these ``model.parameters``:
+
+- ``serverapp``, ``clientapp``: the apps, as in ``pyproject.toml``; ``config``: ``context.run_config``.
+- ``order``: the position of each of the app's arrays among their sorted names.
+- ``weightKey``: the metric that weights an update; ``unweighted``: none does.
+- In a manifest, ``evaluate``: the config record of evaluations; ``changes``, ``evaluateChanges``: the settings that
+  change in later rounds; ``records``: the names of the array record and the config record.
+- With a running `ServerApp`, ``stage``: its number, from 1; ``nodes``: the size of the grid; ``readsUpdates``: the
+  strategy gets the arrays of each reply.
 """
 
 from fedjob_client.flower.client_app import App

@@ -1,8 +1,9 @@
-"""Write the job of a Flower app."""
+"""Write the job of the Flower app in the current directory as JSON."""
 
 import json
 import os
 import sys
+from argparse import ArgumentParser
 from pathlib import Path
 
 from fedjob_client.errors import explained
@@ -10,17 +11,23 @@ from fedjob_client.flower.manifest import job_of
 
 
 def main() -> None:
-    """Write the job of the app in the current directory as JSON. Arguments are overrides as for `job_of`."""
+    """Call `job_of` with the arguments."""
+    parser = ArgumentParser(description=__doc__)
+    parser.add_argument("run_config", nargs="*")
+    parser.add_argument("--clients", type=int)
+    parser.add_argument("--replace-aggregation", action="store_true")
+    given = parser.parse_args()
     output = os.dup(1)
     os.dup2(2, 1)  # the app may print
     folder = Path.cwd()
     sys.path.insert(0, str(folder))
     try:
-        found = job_of(folder, sys.argv[1:])
+        found = json.dumps(job_of(folder, given.run_config, given.clients, substitute=given.replace_aggregation))
     except Exception as error:  # noqa: BLE001 - an app may raise anything
+        sys.stdout.flush()  # the error has to be the last line
         sys.exit(explained(error))
     with os.fdopen(output, "w") as answer:
-        json.dump(found, answer)
+        answer.write(found)
 
 
 if __name__ == "__main__":

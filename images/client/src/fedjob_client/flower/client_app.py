@@ -1,46 +1,73 @@
-"""Trainer that runs a `ClientApp`."""
+"""The trainer that runs a `ClientApp`."""
 
+import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from functools import cached_property
+from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
-from flwr.app import Array as FlowerArray
-from flwr.app import ArrayRecord, ConfigRecord, Context, Message, RecordDict
-from flwr.clientapp.mod import localdp_mod
+from flwr.app import ConfigRecord, Context, Message, RecordDict
 
 from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import TrainerError
-from fedjob_client.flower.manifest import ROUND_NAMES
-from fedjob_client.flower.start import Start, identify, load_app, start
-from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_client.flower.archive import load, names_in, save
+from fedjob_client.flower.arrays import (
+    arrays_in,
+    in_order,
+    infinities,
+    masked,
+    model_of,
+    places,
+    record_of,
+    shared,
+    without_values,
+)
+from fedjob_client.flower.files import FOLDER_VARIABLE, StageFiles
+from fedjob_client.flower.noise import protect_noise
+from fedjob_client.flower.replies import EXAMPLES, failed_status, measured, numbers, whole_weight
+from fedjob_client.flower.settings import ROUND_NAMES, settings_in
+from fedjob_client.flower.start import SUPERNODES, Start, identify, load_app, start
+from fedjob_client.flower.state import States
+from fedjob_client.randomness import seed_training
+from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol.config import Role
+from fedjob_protocol.description import ModelDescription
 
-EXAMPLES: Final = ("num-examples", "num_examples")
-"""Name of the number of examples in replies of the Message API, and of a `NumPyClient`."""
 OLDER_PREFIXES: Final = {"train": "fitins.", "evaluate": "evaluateins.", "get_parameters": "getparametersins."}
 """Prefixes of the records in messages to a `ClientApp` with a ``client_fn``."""
+NEEDS_SERVER: Final = "which needs a running ServerApp: use fedjob run with the folder of the app, not with a manifest"
 
 
 class App:
-    """Trainer of a Flower app. See the module for the parameters in the context."""
+    """Trainer of a Flower app. See the package for the parameters in the context."""
 
     def __init__(self, context: ClientContext) -> None:
-        seed_everything(context.seed)
+        seed_training(context.seed)
         self._seed, self._index = context.seed, context.index
-        parameters = context.model.parameters
-        self._server: str = parameters["serverapp"]
-        self._evaluate_config: Mapping[str, Any] = parameters.get("evaluate", {})
-        self._changes: Mapping[str, Mapping[str, Any]] = parameters.get("changes", {})
-        self._order: Sequence[int] = parameters.get("order", ())
-        self._run_config: dict[str, Any] = parameters.get("config", {})
-        localdp_mod.add_gaussian_noise_inplace = _add_noise
-        self._client = load_app(parameters["clientapp"])
+        self._parameters: Mapping[str, Any] = context.model.parameters
+        self._weight_key: str = self._parameters.get("weightKey", EXAMPLES[0])
+        self._run_config: dict[str, Any] = self._parameters.get("config", {})
+        self._stage: int = self._parameters.get("stage", 0)
+        self._files: StageFiles | None = None
+        self._states = States(context.state_folder)
+        if self._stage:
+            if not (folder := os.environ.get(FOLDER_VARIABLE)):
+                raise TrainerError(f"spec.model.parameters has a stage, {NEEDS_SERVER}")
+            self._files = StageFiles(Path(folder), self._stage)
+            self._states = States(Path(folder) / f"client-{context.index}")  # it lasts through all stages
+        protect_noise()
+        self._client = load_app(self._parameters["clientapp"])
         if torch := sys.modules.get("torch"):
             torch.set_num_threads(context.threads)
-        part = context.data.partition
-        node = {"partition-id": context.index, "num-partitions": part.count if part else 1}
-        self._context = Context(0, context.index + 1, node, RecordDict(), self._run_config)
+        self._clients = context.data.partition.count if context.data.partition else 1
+        self._node = {"partition-id": self._index, "num-partitions": self._clients} | {
+            name: value.replace("{partition-id}", str(self._index)).replace("{node-id}", str(self._index + 1))
+            if isinstance(value, str)
+            else value
+            for name, value in context.data.parameters.items()
+        }
         self.num_test_examples: int | None = None
         self._evaluate_fn = None
         if context.role is Role.EVALUATOR:
@@ -51,110 +78,109 @@ class App:
                     "so that each client evaluates on its own held-out examples"
                 )
 
+    def describe_tensors(self) -> ModelDescription:
+        """Name no statistics: Flower's server optimizers treat all arrays alike."""
+        return ModelDescription()
+
     def init(self, seed: int) -> Params:
         """Return the initial arrays of the `ServerApp`'s strategy, or the client's ``get_parameters``."""
-        arrays = self._start(seed).arrays or self._ask("get_parameters", {}, {}, 0)[0]
+        if self._files:
+            seed_everything(seed)
+            arrays = load(self._files.initial, "arrays")
+        else:
+            arrays = self._start(seed).arrays
+        if not arrays:
+            arrays = arrays_in(self._ask("get_parameters", self._message("get_parameters", {}, {}, 0), 0))
+            if self._files:
+                save(self._files.initial, {"arrays": arrays})
         if not arrays:
             raise TrainerError(
                 "the app has no initial model: give its strategy initial_parameters, or its client get_parameters"
             )
-        return _model(arrays)
+        return masked(model_of(arrays), self._infinite)
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Send a message of type ``train`` to the `ClientApp`."""
-        seed_everything(config.seed)
-        settings = dict(config.parameters)
-        for number, new in sorted(self._changes.items(), key=lambda change: int(change[0])):
-            settings |= new if int(number) <= config.round else {}
-        arrays, metrics = self._ask("train", params, settings, config.round)
-        count = next((metrics.pop(name) for name in EXAMPLES if name in metrics), None)
-        if count is None:
-            raise TrainerError("the ClientApp's reply to train has no metric num-examples, the weight of its update")
-        return Update(params=_model(arrays), num_examples=int(count), metrics=metrics)
+        if self._files and not names_in(self._files.messages(config.round, "train")):
+            return Update(params=params, num_examples=1)  # the round only evaluates
+        seed_training(config.seed)
+        params = self._ordered(params)
+        settings = settings_in(config.round, config.parameters, self._parameters.get("changes", {}))
+        reply = self._ask("train", self._message("train", params, settings, config.round), config.round)
+        weight, metrics = measured(reply, self._weight_key)
+        arrays = arrays_in(reply)
+        if not arrays:
+            raise TrainerError("the ClientApp's reply to train has no arrays")
+        if len(arrays) < len(params) and not self._files:
+            raise TrainerError(f"the ClientApp returns {len(arrays)} of {len(params)} arrays, {NEEDS_SERVER}")
+        trained = params | {place: shared(arrays[name].numpy()) for name, place in places(arrays, params).items()}
+        return Update(params=masked(trained, self._infinite), num_examples=self._weight(weight), metrics=metrics)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Send a message of type ``evaluate`` to the `ClientApp`. An evaluator calls the server's ``evaluate_fn``."""
-        seed_everything(int(np.random.SeedSequence((self._seed, self._index, config.round)).generate_state(1)[0]))
+        seed_training(int(np.random.SeedSequence((self._seed, self._index, config.round)).generate_state(1)[0]))
+        params = self._ordered(params)
         if self._evaluate_fn is not None:
-            return _numbers(self._evaluate_fn(config.round, _record(params, self._names(params))) or {})
-        _, metrics = self._ask("evaluate", params, self._evaluate_config, config.round)
-        count = next((metrics.pop(name) for name in EXAMPLES if name in metrics), None)
-        self.num_test_examples = None if count is None else int(count)
+            return numbers(self._evaluate_fn(config.round, record_of(params)) or {})
+        first, changes = self._parameters.get("evaluate", {}), self._parameters.get("evaluateChanges", {})
+        message = self._message("evaluate", params, settings_in(config.round, first, changes), config.round)
+        weight, metrics = measured(self._ask("evaluate", message, config.round), self._weight_key)
+        self.num_test_examples = None if weight is None else whole_weight(weight, self._weight_key)
         return metrics
 
-    def _start(self, seed: int) -> Start:
-        load_app(self._server)  # its imports may need the seed
-        seed_everything(seed)
-        return start(self._server, self._run_config)
+    @cached_property
+    def _infinite(self) -> Params:
+        return infinities(model_of(load(self._files.initial, "arrays"))) if self._files else {}
 
-    def _ask(
-        self, kind: str, params: Params, config: Mapping[str, Any], number: int
-    ) -> tuple[Mapping[str, Any], Metrics]:
-        """Send a message to the `ClientApp`, and return the arrays and metrics of its reply.
+    def _ordered(self, params: Params) -> Params:
+        return in_order(params, self._parameters.get("order", ()))
+
+    def _weight(self, weight: float | None) -> int:
+        key = self._weight_key
+        if self._parameters.get("unweighted"):  # the aggregator would leave out a client without examples
+            return max(int(weight or 0), 1)
+        if weight is None:
+            raise TrainerError(f"the ClientApp's reply to train has no metric {key}, the weight of its update")
+        whole = whole_weight(weight, key)
+        if self._files:  # the ServerApp checks that all clients use the same scale
+            return whole
+        if weight != int(weight):
+            raise TrainerError(f"the weight {key} is {weight}, not a whole number, {NEEDS_SERVER}")
+        return int(weight)
+
+    def _start(self, seed: int) -> Start:
+        load_app(self._parameters["serverapp"])  # its imports may need the seed
+        seed_everything(seed)
+        return start(self._parameters["serverapp"], self._run_config, max(self._clients, SUPERNODES))
+
+    def _message(self, kind: str, params: Params, config: Mapping[str, Any], number: int) -> Message:
+        """Return the message of the running `ServerApp`, or build it from the manifest.
 
         Mods such as `LocalDpMod` need one record of each kind, with the arrays in the app's order.
         """
         identify()
-        names = self._names(params)
-        arrays = _record(params, names)
-        settings = ConfigRecord({**config, **dict.fromkeys(ROUND_NAMES, number)})
-        prefix = OLDER_PREFIXES[kind] if getattr(self._client, "_call", None) else ""  # set if it has a client_fn
-        content = {f"{prefix}parameters" if prefix else "arrays": arrays, f"{prefix}config": settings}
-        message = Message(RecordDict(content), dst_node_id=self._context.node_id, message_type=kind)
-        reply = self._client(message, self._context)
+        if self._files and number:
+            content, action, group = load(self._files.messages(number, kind), str(self._index))
+            return Message(content, dst_node_id=self._index + 1, message_type=action, group_id=group)
+        keys = self._parameters.get("records", ("arrays", "config"))
+        if getattr(self._client, "_call", None):  # set if it has a client_fn
+            keys = [OLDER_PREFIXES[kind] + name for name in ("parameters", "config")]
+        records = record_of(params), ConfigRecord({**config, **dict.fromkeys(ROUND_NAMES, number)})
+        content = RecordDict(dict(zip(keys, records, strict=True)))
+        return Message(content, dst_node_id=self._index + 1, message_type=kind)
+
+    def _ask(self, kind: str, message: Message, number: int) -> RecordDict:
+        """Return the `ClientApp`'s reply, and leave it for a running `ServerApp`."""
+        step = (self._stage, number, int(kind == "evaluate"))
+        context = Context(0, self._index + 1, self._node, self._states.before(step), self._run_config)
+        reply = self._client(message, context)
+        self._states.keep(step, context.state)
         if reply.has_error():
             raise TrainerError(f"the ClientApp answered {kind} with an error: {reply.error.reason}")
-        metrics: Metrics = {}
-        for name, record in reply.content.items():
-            if not isinstance(record, ArrayRecord) and not name.endswith(".status"):
-                metrics |= _numbers(record)
-        found: Mapping[str, Any] = next(iter(reply.content.array_records.values()), {})
-        if params and found and found.keys() != params.keys():  # named by the server, returned as a list
-            found = dict(zip(names, found.values(), strict=True))
-        return found, metrics
-
-    def _names(self, params: Params) -> list[str]:
-        """Return the names of the arrays in the app's order. The job's model is sorted by name."""
-        if all(name.isdigit() for name in params):
-            return sorted(params, key=int)
-        if len(self._order) != len(params):
-            raise TrainerError(
-                f"spec.model.parameters.order has {len(self._order)} numbers, the model {len(params)} arrays: write "
-                "the manifest again with fedjob init --flower"
-            )
-        by_name = sorted(params)
-        return [by_name[position] for position in self._order]
-
-
-def _record(params: Params, names: Sequence[str]) -> ArrayRecord:
-    return ArrayRecord({str(int(name)) if name.isdigit() else name: FlowerArray(params[name]) for name in names})
-
-
-def _model(record: Mapping[str, Any]) -> Params:
-    """Return arrays by name. Those of a list are named 0000, 0001 and so on, which sorts them."""
-    return {f"{int(name):04}" if name.isdigit() else name: _shared(array.numpy()) for name, array in record.items()}
-
-
-def _shared(array: Array) -> Array:
-    """Convert an array to a type that the job's model supports."""
-    if array.dtype.kind == "f" and array.dtype.itemsize <= np.dtype(np.float32).itemsize:
-        return array.astype(np.float32, copy=False)
-    return array.astype(np.float64, copy=False)
-
-
-def _numbers(record: Mapping[str, Any]) -> Metrics:
-    """Return the numbers in a record; those of a list are named ``name.0``, ``name.1`` and so on."""
-    numbers: Metrics = {}
-    for name, value in record.items():
-        parts = (
-            {f"{name}.{index}": part for index, part in enumerate(value)} if isinstance(value, list) else {name: value}
-        )
-        numbers |= {key: float(part) for key, part in parts.items() if isinstance(part, int | float)}
-    return numbers
-
-
-def _add_noise(arrays: list[Array], deviation: float) -> None:
-    """Add the noise of `LocalDpMod` from an unseeded generator, since the server knows the job's seed."""
-    generator = np.random.default_rng()
-    for array in arrays:
-        array[...] += generator.normal(0, deviation, array.shape).astype(array.dtype)
+        if number and (problem := failed_status(reply.content)) is not None:
+            raise TrainerError(f"the ClientApp answered {kind} with an error: {problem}")
+        if self._files and number:
+            is_whole = kind != "train" or self._parameters.get("readsUpdates")
+            content = reply.content if is_whole else without_values(reply.content)
+            save(self._files.reply(number, kind, self._index), {"content": content})
+        return reply.content

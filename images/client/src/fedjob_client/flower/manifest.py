@@ -1,98 +1,108 @@
-"""Convert a Flower app to a job."""
+"""Convert a Flower app to a manifest, which runs without its `ServerApp`."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from itertools import pairwise
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from flwr.app import ConfigRecord
-from flwr.common import Parameters
-from flwr.common.config import get_fused_config_from_dir, get_project_config, parse_config_args
-from flwr.serverapp.strategy import Strategy
+from flwr.app import ArrayRecord, ConfigRecord, Context, Message, RecordDict
+from flwr.common import ndarrays_to_parameters
 
-from fedjob_client.flower.start import SUPERNODES, Start, _Nodes, start
-from fedjob_client.flower.strategies import _strategy
+from fedjob_client.errors import TrainerError
+from fedjob_client.flower.arrays import arrays_in
+from fedjob_client.flower.legacy import messages_of
+from fedjob_client.flower.limits import array_limits, later_stages, message_limits, metric_limits, schedule_limits
+from fedjob_client.flower.nodes import Nodes, Refused, sampled_like_jobs, without_waiting
+from fedjob_client.flower.project import Project, read_project
+from fedjob_client.flower.settings import changes_of, settings_of
+from fedjob_client.flower.start import SUPERNODES, Start, load_app, start
+from fedjob_client.flower.strategies import translate
 
-ROUND_NAMES: Final = ("server-round", "server_round")
-"""Settings with the number of the round, which clients always get."""
 MAX_ROUNDS: Final = 1000
-"""Rounds whose settings are read. Later rounds use the last ones."""
+"""Rounds whose settings are read."""
 
 
-def job_of(folder: Path, run_config: Sequence[str]) -> dict[str, Any]:
+def job_of(
+    folder: Path, run_config: Sequence[str], clients: int | None = None, *, substitute: bool = False
+) -> dict[str, Any]:
     """Convert a Flower app to the name, spec and notes of a job.
 
     Args:
         folder: Directory with its `pyproject.toml`.
         run_config: Overrides as for `flwr run --run-config`.
+        clients: Number of clients, instead of the app's.
+        substitute: Leave out what a manifest cannot do, with a note.
 
     Raises:
         TrainerError: The app is not supported.
     """
-    project = get_project_config(folder)
-    flower = project["tool"]["flwr"]
-    config = get_fused_config_from_dir(folder, parse_config_args(list(run_config) or None))
-    apps = flower["app"]["components"]
-    found = start(apps["serverapp"], config)
-    clients = _supernodes(flower)
-    strategy, notes = _strategy(found.strategy)
-    sent = _sent(found, "train", clients, min(found.rounds, MAX_ROUNDS))
-    train, trained = sent[0]
-    ((evaluate, evaluated),) = _sent(found, "evaluate", clients, 1)
-    more = {"order": _order(found.arrays or ()), "changes": _changes(sent), "evaluate": evaluate}
-    parameters = {**apps, "config": config, **{name: value for name, value in more.items() if value}}
-    # A percentage also fits other numbers of clients.
-    share = f"{100 * trained // clients}%" if clients <= 100 else trained
-    modes = [*(["Evaluator"] if found.evaluate_fn else []), *(["Clients"] if evaluated else [])]
-    spec = {
-        "rounds": found.rounds,
-        "model": {"name": "flower", "parameters": parameters},
-        "data": {"name": "flower", "partition": {"scheme": "IID"}},
-        **({"training": {"parameters": train}} if train else {}),
-        **({"strategy": strategy} if strategy["name"] != "FedAvg" else {}),
-        **({"roundPolicy": {"clientsPerRound": share}} if trained < clients else {}),
-        "clientGroups": [{"name": "clients", "replicas": clients, "trainer": "fedjob_client.flower:App"}],
-        "evaluation": {"modes": modes},
-    }
-    return {"name": project["project"]["name"], "spec": spec, "notes": notes}
+    project = read_project(folder, run_config)
+    clients = clients or project.supernodes or SUPERNODES
+    limits: list[str] = []
+    found = start(project.apps["serverapp"], project.config, clients, lambda: limits.extend(later_stages()))
+    translation = translate(found, clients, substitute=substitute, initial=lambda: _from_client(project, clients))
+    limits += [*array_limits(found), *metric_limits(found.strategy)]
+    settings: dict[str, list[dict[str, Any]]] = {"train": [], "evaluate": []}
+    counts: dict[str, list[int]] = {"train": [], "evaluate": []}
+    for number, kind, messages in _sent(found, Nodes(clients)):
+        limits += message_limits(found, number, kind, messages, clients)
+        settings[kind].append(settings_of(messages[0]) if messages else {})
+        counts[kind].append(len(messages))
+    if not any(counts["train"][:1]):
+        raise TrainerError("the strategy trains no client in round 1, so the app has no manifest; use fedjob run DIR")
+    limits = list(dict.fromkeys([*limits, *schedule_limits(settings["train"], counts["train"], found.rounds)]))
+    if limits and not substitute:
+        raise TrainerError(
+            f"a manifest runs without the ServerApp, so it cannot have {'; '.join(limits)}. Run the folder of the app "
+            "with fedjob run, or do without this with --replace-aggregation"
+        )
+    records = [
+        getattr(found.strategy, "arrayrecord_key", "arrays"),
+        getattr(found.strategy, "configrecord_key", "config"),
+    ]
+    spec = project.spec_of(
+        found,
+        translation,
+        clients,
+        changes=changes_of(settings["train"]),
+        evaluate=next((each for each in settings["evaluate"] if each), None),
+        evaluateChanges=changes_of(settings["evaluate"]),
+        records=None if records == ["arrays", "config"] else records,
+    )
+    if settings["train"][0]:
+        spec["training"] = {"parameters": settings["train"][0]}
+    if (trained := counts["train"][0]) < clients:  # a percentage also fits other numbers of clients
+        spec["roundPolicy"] = {"clientsPerRound": f"{100 * trained // clients}%" if clients <= 100 else trained}
+    evaluates = any(counts["evaluate"])
+    spec["evaluation"] = {"modes": [*(["Evaluator"] if found.evaluate_fn else []), *(["Clients"] if evaluates else [])]}
+    notes = [*translation.warnings, *(f"the job runs without {limit}" for limit in limits)]
+    if evaluates and min(counts["evaluate"]) < clients:
+        notes.append(f"all {clients} clients evaluate each round, not only those that the strategy samples")
+    return {"name": project.name, "spec": spec, "notes": notes}
 
 
-def _supernodes(flower: Mapping[str, Any]) -> int:
-    federations = flower.get("federations", {})
-    options = federations.get(federations.get("default"), {}).get("options", {})
-    return int(options.get("num-supernodes", SUPERNODES))
+def _from_client(project: Project, clients: int) -> ArrayRecord:
+    """Return the initial model of a legacy app whose strategy has none."""
+    message = Message(RecordDict({"getparametersins.config": ConfigRecord()}), 1, "get_parameters")
+    context = Context(0, 1, {"partition-id": 0, "num-partitions": clients}, RecordDict(), dict(project.config))
+    return arrays_in(load_app(project.apps["clientapp"])(message, context).content)
 
 
-def _sent(found: Start, kind: str, clients: int, rounds: int) -> list[tuple[dict[str, Any], int]]:
-    """Return the settings that a strategy sends in each round, and the number of receivers."""
-    strategy, nodes = found.strategy, _Nodes(clients)
-    is_new, is_train = isinstance(strategy, Strategy), kind == "train"
-    given = ConfigRecord(dict(found.train_config if is_train else found.evaluate_config))
-    sent = []
-    for number in range(1, rounds + 1):
-        if is_new:
-            configure = strategy.configure_train if is_train else strategy.configure_evaluate
-            messages = list(configure(number, found.arrays, given, nodes))
-            records = list(messages[0].content.config_records.values()) if messages else []
-        else:
-            configure = strategy.configure_fit if is_train else strategy.configure_evaluate
-            messages = configure(number, Parameters([], ""), nodes)
-            records = [instructions.config for _, instructions in messages[:1]]
-        settings = {name: value for record in records for name, value in record.items() if name not in ROUND_NAMES}
-        sent.append((settings, len(messages)))
-    return sent
-
-
-def _order(names: Iterable[str]) -> list[int]:
-    """Return the position of each name among the sorted ones; nothing if the names are numbers."""
-    positions = {name: position for position, name in enumerate(sorted(names))}
-    return [] if all(name.isdigit() for name in positions) else [positions[name] for name in names]
-
-
-def _changes(sent: Sequence[tuple[Mapping[str, Any], int]]) -> dict[str, dict[str, Any]]:
-    """Return the settings that change in a round, by its number."""
-    changes = {}
-    for number, ((before, _), (now, _)) in enumerate(pairwise(sent), start=2):
-        if new := {name: value for name, value in now.items() if before.get(name) != value}:
-            changes[str(number)] = new
-    return changes
+def _sent(found: Start, nodes: Nodes) -> Iterator[tuple[int, str, list[Message]]]:
+    """Yield round, kind and messages of each training and evaluation, as if the model stayed the same."""
+    strategy = found.strategy
+    configs = {"train": ConfigRecord(dict(found.train_config)), "evaluate": ConfigRecord(dict(found.evaluate_config))}
+    parameters = ndarrays_to_parameters(found.arrays.to_numpy_ndarrays() if found.server and found.arrays else [])
+    nodes.deliver = nodes.own_messages
+    for number in range(1, min(found.rounds, MAX_ROUNDS) + 1):
+        for kind, config in configs.items():
+            try:
+                with without_waiting(nodes), sampled_like_jobs(0, number):
+                    if found.server:
+                        configure = strategy.configure_fit if kind == "train" else strategy.configure_evaluate
+                        instructions = configure(number, parameters, found.server.client_manager())
+                        messages = messages_of(kind, instructions or [], number)
+                    else:
+                        messages = list(getattr(strategy, f"configure_{kind}")(number, found.arrays, config, nodes))
+            except Refused as refusal:
+                raise TrainerError(str(refusal)) from None
+            yield number, kind, messages

@@ -1,0 +1,140 @@
+"""Run the job of one stage as its strategy directs. This is where a Flower app calls the engine."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from fedjob._flower.process import AppError, Request, ServerProcess
+from fedjob.engine import execute
+from fedjob.folder import RunFolder
+from fedjob_operator.adapters.local import LocalSettings
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.observed import Direction, Observed
+from fedjob_operator.reconcile import OnChange
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.client_api import EvaluationState, EvaluationView
+
+Found = TypeVar("Found")
+CHANGED = "the ServerApp trains a round that the stored run has finished without it; restore the app and the folder"
+
+
+class Director:
+    """Translates between the requests of a `ServerApp` and the operator's loop.
+
+    Args:
+        app: The app, which has begun a stage.
+        folder: The folder with the stage's job.
+        needs_all: The strategy accepts no round in which a client failed.
+    """
+
+    def __init__(self, app: ServerProcess, folder: RunFolder, *, needs_all: bool) -> None:
+        self._app, self._folder, self._job, self._seen = app, folder, folder.load(), Observed()
+        spec = self._job.spec
+        parameters = STRATEGIES[spec.strategy.name].model_validate(dict(spec.strategy.parameters))
+        least = getattr(parameters, "least_updates", 1)
+        self._direction = Direction(min_reports=None if needs_all or spec.round_policy.min_reports else least)
+        self._changed = asyncio.Event()
+        self.wake: Callable[[], None] = lambda: None
+        self.failures: list[str] = []
+        """The error replies that the strategy got."""
+
+    def direct(self, job: FederatedJob, seen: Observed) -> Direction:
+        """Take what the loop has seen, and return what the app wants."""
+        self._job, self._seen = job, seen
+        self._changed.set()
+        return self._direction
+
+    async def execute(self, settings: LocalSettings, on_change: OnChange) -> FederatedJob:
+        """Run the job until it fails, or the app asks to finish the stage; that request is not answered.
+
+        Raises:
+            AppError: The app failed. The job can be resumed.
+        """
+        await self._app.readable()  # by then it has written the initial model
+        engine = asyncio.create_task(execute(settings, on_change, director=self))
+        serving = asyncio.create_task(self._serve())
+        try:
+            await asyncio.wait({engine, serving}, return_when=asyncio.FIRST_COMPLETED)
+            if not engine.done() or engine.result().status.phase is Phase.COMPLETE:
+                await serving
+            return await asyncio.shield(engine)
+        finally:
+            engine.cancel()
+            serving.cancel()
+            await asyncio.gather(engine, serving, return_exceptions=True)
+
+    async def _serve(self) -> None:
+        while True:
+            await self._app.readable()
+            request, answer = self._app.receive(), {}
+            match request["kind"]:
+                case "initialize":
+                    await self._until(lambda: self._job.status.model)
+                case "train":
+                    answer = await self._train(request)
+                case "evaluate":
+                    answer = await self._evaluate(request)
+                case "report":
+                    self._want(reported=request["round"], metrics=request["metrics"])
+                case "finish":
+                    self.failures = request["failures"]
+                    self._want(has_ended=True)
+                    return
+                case "stage" | "end":
+                    raise AppError("the ServerApp went on after an exception in its strategy; correct that")
+            self._app.answer(**answer)
+
+    async def _train(self, request: Request) -> dict[str, Any]:
+        number, clients, status = request["round"], request["clients"], self._job.status
+        if number <= status.rounds.committed or status.phase is Phase.COMPLETE:
+            raise AppError(CHANGED)
+        self._want(round=number, participants=tuple(clients), evaluators=())
+        record = await self._until(lambda: self._record(number))
+        reasons = {failure.client: failure.message for failure in record.failed}
+        missing = set(clients) - {each.client for each in record.contributors}
+        errors = {index: reasons.get(index) or "no update before the deadline" for index in missing}
+        return {"model": str(self._folder.checkpoint(self._job, number).resolve()), "errors": errors}
+
+    async def _evaluate(self, request: Request) -> dict[str, Any]:
+        number, clients = request["round"], request["clients"]
+        self._want(evaluators=tuple(clients))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._job.spec.evaluation.deadline_seconds):
+                await self._until(
+                    lambda: {*self._answers(number), *self._job.status.clients.lost_indices} >= {*clients}
+                )
+        views = self._answers(number)
+        failed = {index: view.message for index, view in views.items() if view.state is EvaluationState.FAILED}
+        missing = [index for index in clients if index in failed or index not in views]
+        return {"errors": {index: failed.get(index) or "the client did not answer" for index in missing}}
+
+    def _record(self, number: int) -> RoundRecord | None:
+        views = (replica.round for replica in self._seen.replicas.values())
+        records = (view.record for view in views if view and view.round == number and view.replication is None)
+        return next(filter(None, records), None)
+
+    def _answers(self, number: int) -> dict[int, EvaluationView]:
+        views = self._seen.client_evaluations.items()
+        return {i: view for i, view in views if view.base.round == number and view.state is not EvaluationState.RUNNING}
+
+    def _want(self, **fields: Any) -> None:
+        self._direction = replace(self._direction, **fields)
+        self.wake()
+
+    async def _until(self, find: Callable[[], Found | None]) -> Found:
+        while not (found := find()):
+            self._changed.clear()
+            await self._changed.wait()
+        return found
+
+
+def replay(app: ServerProcess) -> None:
+    """Answer an app that goes through a finished stage, up to its request to finish it."""
+    while (kind := app.receive()["kind"]) != "finish":
+        if kind not in {"initial", "initialize", "report"}:
+            raise AppError(CHANGED)
+        app.answer()

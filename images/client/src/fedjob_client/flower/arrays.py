@@ -1,0 +1,121 @@
+"""Convert between an app's arrays and the job's model, which is sorted by name and has only float32 and float64."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+import numpy as np
+from flwr.app import Array as FlowerArray
+from flwr.app import ArrayRecord, RecordDict
+
+from fedjob_client.errors import TrainerError
+from fedjob_client.trainer import Array, Params
+
+
+def order_of(names: Iterable[str]) -> list[int]:
+    """Return the position of each name among the sorted ones; nothing if the names are numbers."""
+    stored = [_stored_name(name) for name in names]
+    positions = {name: position for position, name in enumerate(sorted(stored))}
+    return [] if all(name.isdigit() for name in stored) else [positions[name] for name in stored]
+
+
+def in_order(params: Params, order: Sequence[int]) -> Params:
+    """Return the job's model in the app's order."""
+    if all(name.isdigit() for name in params):
+        return {name: params[name] for name in sorted(params, key=int)}
+    if len(order) != len(params):
+        raise TrainerError(
+            f"spec.model.parameters.order has {len(order)} numbers, the model {len(params)} arrays: write "
+            "the manifest again with fedjob init --flower"
+        )
+    by_name = sorted(params)
+    return {by_name[position]: params[by_name[position]] for position in order}
+
+
+def arrays_in(content: RecordDict) -> ArrayRecord:
+    """Return the first array record of a message, or an empty one."""
+    return next(iter(content.array_records.values()), ArrayRecord())
+
+
+def record_of(params: Params) -> ArrayRecord:
+    """Return the job's model with the app's names."""
+    return ArrayRecord({str(int(name)) if name.isdigit() else name: FlowerArray(params[name]) for name in params})
+
+
+def model_of(record: Mapping[str, Any]) -> Params:
+    """Return an app's arrays as a model of the job."""
+    return {_stored_name(name): shared(array.numpy()) for name, array in record.items()}
+
+
+def shared(array: Array) -> Array:
+    """Convert an array to a type of the job's model. Integers become float64, so that their mean is exact."""
+    if array.dtype.kind not in "biufc":
+        raise TrainerError(f"an array of type {array.dtype} cannot be averaged; send it in a ConfigRecord")
+    if array.dtype.kind == "c":
+        array = np.stack([array.real, array.imag], axis=-1)
+    is_small = array.dtype.kind == "f" and array.dtype.itemsize <= np.dtype(np.float32).itemsize
+    return array.astype(np.float32 if is_small else np.float64, copy=False)
+
+
+def places(record: Mapping[str, Any], model: Params) -> dict[str, str]:
+    """Return the model's name for each array of a reply, which may have fewer arrays, or name them differently.
+
+    Raises:
+        TrainerError: The model has no place for one.
+    """
+    shapes = {name: (*item.shape, *([2] if "complex" in item.dtype else [])) for name, item in record.items()}
+    found = {name: _stored_name(name) for name in record}
+    if all(place in model and model[place].shape == shapes[name] for name, place in found.items()):
+        return found
+    remaining = iter(model)
+    for name, shape in shapes.items():
+        place = next((place for place in remaining if model[place].shape == shape), None)
+        if place is None:
+            raise TrainerError(
+                f"the initial model has no place for the array {name!r} of shape {shape}; start the strategy with "
+                "all arrays that clients return, in their order and shapes"
+            )
+        found[name] = place
+    return found
+
+
+def filled(layout: Mapping[str, Any], model: Params) -> ArrayRecord:
+    """Return the values of the job's model with the names and types of other arrays."""
+    typed = {name: _typed(model[place], np.dtype(layout[name].dtype)) for name, place in places(layout, model).items()}
+    return ArrayRecord({name: FlowerArray(array) for name, array in typed.items()})
+
+
+def without_values(content: RecordDict) -> RecordDict:
+    """Return a message's content with only the names, types and shapes of its arrays."""
+    layouts = {
+        key: ArrayRecord({name: FlowerArray(item.dtype, item.shape, item.stype, b"") for name, item in record.items()})
+        for key, record in content.array_records.items()
+    }
+    return RecordDict({**content, **layouts})
+
+
+def infinities(model: Params) -> Params:
+    """Return the arrays with infinite values, such as attention masks. The job's model has zeros in their place."""
+    return {name: array for name, array in model.items() if np.isinf(array).any()}
+
+
+def masked(model: Params, infinite: Params) -> Params:
+    """Replace the infinite values that the initial model has, too, by zeros."""
+    kept = {name: np.isinf(first) & (model[name] == first) for name, first in infinite.items()}
+    return model | {name: np.where(where, 0, model[name]) for name, where in kept.items()}
+
+
+def unmasked(model: Params, infinite: Params) -> Params:
+    """Undo `masked`."""
+    kept = {name: np.isinf(first) & (model[name] == 0) for name, first in infinite.items()}
+    return model | {name: np.where(where, infinite[name], model[name]) for name, where in kept.items()}
+
+
+def _typed(array: Array, dtype: np.dtype[Any]) -> Array:
+    if dtype.kind == "c":
+        array = array[..., 0] + 1j * array[..., 1]
+    return np.asarray(np.rint(array) if dtype.kind in "biu" else array, dtype)
+
+
+def _stored_name(name: str) -> str:
+    """Name the arrays of a list 0000, 0001 and so on, which sorts them."""
+    return f"{int(name):04}" if name.isdigit() else name

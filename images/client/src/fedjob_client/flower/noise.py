@@ -1,0 +1,24 @@
+"""Keep the noise of Flower's mods for differential privacy secret: the server knows the job's seed."""
+
+import sys
+from functools import cache
+
+import numpy as np
+from flwr.clientapp.mod import localdp_mod
+
+from fedjob_client.randomness import mark_private
+from fedjob_client.trainer import Array
+
+
+@cache
+def protect_noise() -> None:
+    """Replace the function that both kinds of `LocalDpMod` draw their noise with."""
+    for module in (sys.modules[localdp_mod.add_gaussian_noise_inplace.__module__], localdp_mod):
+        vars(module)["add_gaussian_noise_inplace"] = _add_noise
+
+
+def _add_noise(input_arrays: list[Array], std_dev: float) -> None:
+    mark_private("LocalDpMod")
+    generator = np.random.default_rng()
+    for array in input_arrays:
+        array[...] += generator.normal(0, std_dev, array.shape).astype(array.dtype)

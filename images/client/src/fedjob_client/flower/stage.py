@@ -1,0 +1,146 @@
+"""Run each start of a strategy as one job, or return the result that an earlier run stored."""
+
+import math
+import shutil
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
+from pathlib import Path
+from typing import Any, Final
+
+from flwr.serverapp.strategy import Result
+
+from fedjob_client.data.dataset import seed_everything
+from fedjob_client.errors import TrainerError
+from fedjob_client.flower.archive import load, save
+from fedjob_client.flower.arrays import model_of
+from fedjob_client.flower.files import StageFiles
+from fedjob_client.flower.hooks import Hooks, is_flowers, train_metric_function
+from fedjob_client.flower.nodes import Nodes, check_minimums
+from fedjob_client.flower.project import Project
+from fedjob_client.flower.rounds import Rounds
+from fedjob_client.flower.start import Loop, Start
+from fedjob_client.flower.strategies import Translation, translate
+
+NO_DEADLINE: Final = 365 * 24 * 3600
+
+
+@dataclass(kw_only=True)
+class Stages:
+    """The stages of one run of a `ServerApp`."""
+
+    project: Project
+    nodes: Nodes
+    ask: Callable[..., Any]
+    """Sends a request to `fedjob run`, and returns the answer."""
+    folder: Path
+    seed: int
+    rounds: int | None
+    """Rounds of each stage, instead of the app's."""
+    substitute: bool
+    _strategies: list[Any] = field(default_factory=list)
+
+    def run(self, found: Start, loop: Loop) -> Any:
+        """Return the result of a start of a strategy."""
+        found = replace(found, rounds=self.rounds or found.rounds)
+        translation = self._translated(found)
+        self._strategies.append(found.strategy)
+        number = len(self._strategies)
+        files, spec = StageFiles(self.folder, number), self._spec(found, translation, number)
+
+        @cache
+        def begin() -> None:
+            self.ask(
+                "stage",
+                spec=spec,
+                warnings=translation.warnings,
+                needs_all=not getattr(found.strategy, "accept_failures", True),
+            )
+            if not files.initial.exists() and not files.result.exists():
+                save(files.initial, {"arrays": found.arrays})
+
+        if files.path.exists():  # a new job waits for its first message, so that a refused app leaves no run
+            begin()
+        if files.result.exists():
+            fields, failures = load(files.result, "result")
+            result = fields and Result(**fields)
+        else:
+            keeps_models = bool(found.evaluate_fn) or translation.is_own
+            rounds = Rounds(self.ask, begin, files, self.nodes, spec, keeps_models=keeps_models)
+            result, failures = (
+                self._train(found, loop, rounds, spec["seed"], is_own=translation.is_own),
+                rounds.failures,
+            )
+        if files.path.exists():
+            self.ask("finish", failures=failures)
+            _store(files, result, failures)
+            if not translation.is_own:  # later code may read what a strategy of the app has collected
+                _settle(files)
+        seed_everything(self.seed + number)  # the same with a stored result
+        return result
+
+    def close(self) -> None:
+        """Replace the remaining journals by results, once the app has ended."""
+        for number in range(1, len(self._strategies) + 1):
+            _settle(StageFiles(self.folder, number))
+
+    def _translated(self, found: Start) -> Translation:
+        check_minimums(found.strategy, self.nodes)
+        try:
+            translation = translate(found, self.nodes.count, substitute=self.substitute, live=True)
+            is_empty = found.arrays is not None and not model_of(found.arrays)
+        except TrainerError as error:
+            self.nodes.refuse(str(error))
+        if is_empty:
+            self.nodes.refuse("the strategy starts without arrays; give it an initial model like the clients' replies")
+        name = translation.strategy["name"]
+        if translation.has_state and any(found.strategy is other for other in self._strategies):
+            self.nodes.refuse(
+                f"the momentum of {name} does not last into a further stage; create a new strategy for it"
+            )
+        return translation
+
+    def _spec(self, found: Start, translation: Translation, number: int) -> dict[str, Any]:
+        function, count = train_metric_function(found.strategy), self.nodes.count
+        # Krum combines the metrics of the updates that it selects.
+        reads = translation.is_own or "Krum" in translation.strategy["name"]
+        reads |= found.server is None and function is not None and not is_flowers(function)
+        deadline = math.ceil(min(found.timeout or NO_DEADLINE, NO_DEADLINE))
+        return self.project.spec_of(found, translation, count, stage=number, nodes=count, readsUpdates=reads) | {
+            "seed": self.seed + number - 1,
+            "roundPolicy": {"deadlineSeconds": deadline, "onQuorumLoss": "Fail"},
+            "evaluation": {"modes": ["Clients"], "deadlineSeconds": deadline},
+        }
+
+    def _train(self, found: Start, loop: Loop, rounds: Rounds, seed: int, *, is_own: bool) -> Any:
+        substitute = self.substitute and is_own
+        hooks = Hooks(found.strategy, rounds, seed=seed, is_own=is_own, substitute=substitute)
+        hooks.on_initial = lambda metrics: self.ask("initial", metrics=metrics)
+        if found.evaluate_fn:
+            found = replace(found, evaluate_fn=partial(hooks.evaluate, found.evaluate_fn))
+        self.nodes.deliver = rounds.deliver
+        try:
+            with hooks.installed():
+                result = loop(found, substitute)
+        finally:
+            self.nodes.deliver = None
+        if self.nodes.refusal:
+            raise self.nodes.refusal
+        rounds.close()
+        return result
+
+
+def _store(files: StageFiles, result: Any, failures: list[str]) -> None:
+    """Add a result to the journal. One of another kind is not stored, and a resume replays its stage."""
+    is_plain = type(result) is Result and vars(result).keys() == vars(Result()).keys()
+    if not files.result.exists() and (result is None or is_plain):
+        with suppress(TypeError):
+            save(files.journal / files.result.name, {"result": (result and vars(result), failures)})
+
+
+def _settle(files: StageFiles) -> None:
+    with suppress(FileNotFoundError):
+        (files.journal / files.result.name).replace(files.result)
+    if files.result.exists():
+        shutil.rmtree(files.journal, ignore_errors=True)
