@@ -1370,8 +1370,8 @@ spec:
                     type: string
                   parameters:
                     default: {}
-                    description: 'Parameters of the strategy, which are numbers for
-                      all built-in ones. Default: those of the strategy.'
+                    description: 'Parameters of the strategy. Default: those of the
+                      strategy.'
                     properties:
                       beta1:
                         description: Decay of the mean of the updates (FedAdam, FedYogi,
@@ -1400,6 +1400,10 @@ spec:
                         maximum: 1000000000000
                         minimum: 0
                         type: number
+                      flowerArithmetic:
+                        description: Compute as Flower's strategy does (FedAdam, FedYogi,
+                          FedAdagrad, TrimmedMean, MultiKrum).
+                        type: boolean
                       momentum:
                         description: Share of the last step that is added to the next
                           one (FedAvgM).
@@ -1485,6 +1489,11 @@ spec:
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.clipNorm) || !(self.name in [''Krum'',
                     ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                - fieldPath: .parameters.flowerArithmetic
+                  message: is not a parameter of this strategy
+                  reason: FieldValueForbidden
+                  rule: '!has(self.parameters.flowerArithmetic) || !(self.name in
+                    [''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'', ''Newton''])'
                 - fieldPath: .parameters.momentum
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
@@ -2629,6 +2638,11 @@ spec:
                       maxItems: 64
                       type: array
                       x-kubernetes-list-type: atomic
+                    notFinite:
+                      description: The loss that is not finite, if there is one. A
+                        job that ends with such a round fails.
+                      maxLength: 1024
+                      type: string
                     number:
                       description: Number of the round.
                       maximum: 1000000
@@ -2813,6 +2827,34 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              warnings:
+                description: Warnings about the result, one of each kind.
+                items:
+                  description: A way in which the result differs from what the manifest
+                    suggests.
+                  properties:
+                    message:
+                      description: The difference, and its setting or remedy.
+                      maxLength: 1024
+                      type: string
+                    reason:
+                      description: WeightLimited, MetricWeightLimited, NoExamples,
+                        Rounded, SecretNoise or TensorsMissing.
+                      maxLength: 1024
+                      type: string
+                    round:
+                      description: The first round with it.
+                      maximum: 1000000
+                      minimum: 0
+                      type: integer
+                  required:
+                  - reason
+                  - round
+                  - message
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
             type: object
         required:
         - spec

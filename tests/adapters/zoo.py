@@ -132,12 +132,14 @@ ZOO = {
     ),
     "torchvision-frozen-resnet": Architecture(frozen_resnet, "images", "trainable"),
     "timm-vit": Architecture(timm("vit_tiny_patch16_224", img_size=32, depth=1, embed_dim=12), "images"),
-    "timm-efficientnet": Architecture(timm("test_efficientnet"), "images", tolerance=1e-4),
+    # Larger images: BatchNorm over four values amplifies the last bits in which the means of round 1 differ.
+    "timm-efficientnet": Architecture(lambda: nn.Sequential(nn.Upsample(128), timm("test_efficientnet")()), "images"),
     "transformers-bert": Architecture(lambda: transformer("Bert", "ForSequenceClassification"), "words"),
     "transformers-tied-gpt2": Architecture(
         lambda: transformer("GPT2", "LMHeadModel", n_embd=8, n_layer=1, n_head=2), "words"
     ),
     "peft-dora": llama("Lora", "ForSequenceClassification", r=2, use_dora=True, task_type="SEQ_CLS"),
+    "peft-vera": llama("Vera", r=2),
     "peft-ia3": llama("IA3"),
     "peft-prompt": llama("PromptTuning", num_virtual_tokens=2, task_type="CAUSAL_LM"),
     "peft-lora-batchnorm": Architecture(

@@ -141,6 +141,7 @@ async def test_the_page_reads_each_round_of_the_log_once(server, monkeypatch):
     api = server
     await api.initialise()
     await logged(api, 0)
+    api.service.store.statistics()  # the first commit reads round 0 for these
     log, read = api.service.store.log, []
     record = log.record
     monkeypatch.setattr(log, "record", lambda number: read.append(number) or record(number))

@@ -135,7 +135,7 @@ def test_the_delta_of_a_float32_model_is_taken_in_float32_and_is_the_clients_own
         (Update(params=a_base() | {"b": [1.0, 2.0, 3.0]}, num_examples=1), "'b' as list, expected a numpy array"),
         (Update(params={}, num_examples=1), "at least one numpy array"),
         (Update(params={3: np.ones(1)}, num_examples=1), "with the key 3"),  # type: ignore[dict-item]
-        (Update(params=a_base(), num_examples=0), "num_examples is 0, expected an integer of at least 1"),
+        (Update(params=a_base(), num_examples=-1), "num_examples is -1, expected an integer of at least 0"),
         (Update(params=a_base(), num_examples=2.5), "num_examples is 2.5"),  # type: ignore[arg-type]
         (Update(params=a_base(), num_examples=True), "num_examples is True"),
     ],
@@ -194,15 +194,11 @@ def test_metrics_that_are_not_finite_are_omitted_by_name():
     assert finite_metrics({"loss": np.float32(0.5), "auc": float("nan")}) == ({"loss": 0.5}, ["auc"])
 
 
-@pytest.mark.parametrize(
-    ("metrics", "expected_message"),
-    [
-        (None, "returned None as metrics"),
-        ({f"m{i}": 1.0 for i in range(65)}, "at most 64"),
-        ({"x" * 65: 1.0}, "1 to 64 characters"),
-        ({"loss": "low"}, "the metric loss = str, expected a number"),
-    ],
-)
-def test_non_numeric_metrics_are_rejected(metrics, expected_message):
-    with pytest.raises(TrainerError, match=expected_message):
-        finite_metrics(metrics)
+@pytest.mark.parametrize("other", [{"x" * 65: 1.0}, {"site": "north"}, {3: 1.0}, {"confusion": np.eye(2)}])
+def test_a_metric_that_cannot_be_carried_costs_only_itself(other):
+    assert finite_metrics(other | {"loss": 1}) == ({"loss": 1}, [])
+
+
+def test_metrics_that_are_no_mapping_are_rejected():
+    with pytest.raises(TrainerError, match="returned None as metrics"):
+        finite_metrics(None)

@@ -59,6 +59,9 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
     _check_settings(tensors, shared, also_shared)
     names = _adapter_names(model) if shared == "trainable" and is_adapter(model) else {}
     running, unread = {id(item) for item in _running(model)}, {id(item) for item in _unread(model)}
+    # PEFT refuses to load an adapter without the buffers that it would save.
+    running |= names.keys() & {id(item) for item in model.buffers()}
+    unread -= names.keys()
     entries = []
     for key, value in tensors.items():
         is_default = key in saved and (value.requires_grad if shared == "trainable" else _is_continuous(value))

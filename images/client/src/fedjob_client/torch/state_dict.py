@@ -18,12 +18,12 @@ WRAPPERS: Final = ("module.", "_orig_mod.", "_module.")
 
 
 def describe(model: Any, entries: Sequence[Entry], *, is_partial: bool, with_constants: bool) -> ModelDescription:
-    """Describe the job's model. A partial one has only trainable tensors, and no constants."""
+    """Describe the job's model. A partial one has no constants but those of an adapter."""
     tensors = tensors_of(model)
     shared = [entry for entry in entries if entry.fate is Fate.SHARED]
-    kept = [entry.key for entry in entries if entry.fate is Fate.CONSTANT and entry.is_saved]
-    sent = kept if with_constants and not is_partial else []
-    constants = packed({key: to_numpy(tensors[key]) for key in sent if is_dense(tensors[key])})
+    kept = [entry for entry in entries if entry.fate is Fate.CONSTANT and entry.is_saved and with_constants]
+    sent = {entry.name: tensors[entry.key] for entry in kept if not is_partial or entry.name != entry.key}
+    constants = packed({name: to_numpy(value) for name, value in sent.items() if is_dense(value)})
     loadable = {entry.key for entry in entries if entry.fate in (Fate.SHARED, Fate.UNREAD)}
     is_whole = loadable.union(*(item.names for item in constants)) == model.state_dict(keep_vars=True).keys()
     return ModelDescription(
