@@ -13,7 +13,7 @@ from fedjob_protocol.wire import Answer, Name, ShortText
 
 MAX_NAMES: Final = 2000
 MAX_NAME_BYTES: Final = 30_000
-"""Of all names, which go into a status and an environment variable. Longer ones are told as hashes."""
+"""Total size of the names, limited by the status and an environment variable. Beyond it, hashes are sent."""
 MAX_NOTES: Final = 10
 _HASH: Final = re.compile(r"#[0-9a-f]{12}")
 

@@ -19,7 +19,7 @@ from fedjob_protocol.wire import Answer
 
 
 class Rehearsal(Answer):
-    """What a job would find."""
+    """Result of a survey without a job."""
 
     survey: TableSurvey
     preparation: Preparation | None = None

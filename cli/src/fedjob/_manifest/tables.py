@@ -30,7 +30,7 @@ _OBSTACLES: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """What the user says about a study."""
+    """The user's options for a study."""
 
     tables: Sequence[Path]
     parameters: Mapping[str, Any]

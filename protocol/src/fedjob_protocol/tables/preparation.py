@@ -1,4 +1,4 @@
-"""How the rows of every site become examples. It is in the metadata of each checkpoint, so the digest covers it.
+"""The conversion of rows to examples. It is in the metadata of each checkpoint, so the digest covers it.
 
 It has only keys and pooled figures: the same rows give the same bytes, however their files were saved.
 """

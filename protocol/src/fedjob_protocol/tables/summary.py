@@ -41,7 +41,7 @@ UNUSABLE: Final = frozenset({Kind.DATE, Kind.IDENTIFIER, Kind.TEXT})
 
 
 class Outcome(StrEnum):
-    """What a model predicts."""
+    """Kind of the predicted value."""
 
     CLASSES = "Classes"
     VALUES = "Values"
@@ -49,7 +49,7 @@ class Outcome(StrEnum):
 
 
 class Leak(StrEnum):
-    """How far a column tells the label at a site."""
+    """Degree to which a column determines the label at a site."""
 
     NONE = "None"
     SEPARATES = "Separates"

@@ -70,7 +70,7 @@ def _is_filled(study: Study, preparation: Preparation) -> bool:
 
 
 def _outcome(study: Study) -> str:
-    """Name the values that count as yes, so that nobody reads a ratio backwards."""
+    """Name the values that count as yes, which fix the direction of the ratios."""
     if (preparation := study.preparation) is None:
         return _label(study)
     labels = {site.name: site.summary.label for site in study.survey.sites}

@@ -23,7 +23,7 @@ Image: TypeAlias = tuple[int, int, int]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Heading:
-    """What a ``csv`` file has besides its examples."""
+    """Label name and notes of a ``csv`` file."""
 
     label: str | None
     """Name of the label's column."""

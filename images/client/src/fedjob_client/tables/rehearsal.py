@@ -35,7 +35,7 @@ class Request(Message):
 
 
 class Result(Message):
-    """What the job would find."""
+    """Result of a survey without a job."""
 
     survey: TableSurvey
     preparation: Preparation | None

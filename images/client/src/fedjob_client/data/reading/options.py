@@ -29,7 +29,7 @@ class FileFormat(Message):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wanted:
-    """What the caller knows about columns, by key. Keys that the file lacks have no effect."""
+    """Hints about columns, by key. Keys that the file lacks have no effect."""
 
     expected: frozenset[str] = frozenset()
     """Names that help to find the header."""
