@@ -1,4 +1,4 @@
-# Manifest of the Flower app in this folder. `fedjob run examples/52-flower` creates the same one automatically.
+# Manifest of the Flower app in this folder. `fedjob run examples/52-flower` trains the same model, and saves it.
 # Requires PyTorch and Flower: pip install torch flwr
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
@@ -18,6 +18,7 @@ spec:
     partition: {scheme: IID}             # sets partition-id and num-partitions
   training:
     parameters: {lr: 0.1}                # the config record of train messages
+  strategy: {name: FedAvg, maxWeightRatio: 1000000}   # no limit on weights, as in Flower
   clientGroups:
   - name: clients
     replicas: 3

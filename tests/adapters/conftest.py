@@ -1,9 +1,12 @@
 """These run in the environment of ``make test-adapters``."""
 
+import os
 import warnings
 from pathlib import Path
 
 import pytest
+
+os.environ["FLWR_TELEMETRY_ENABLED"] = "0"
 
 with warnings.catch_warnings():
     warnings.simplefilter("ignore")  # its dependencies warn about each other on import

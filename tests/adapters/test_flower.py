@@ -162,12 +162,12 @@ def small(tmp_path):
     return tmp_path
 
 
-def test_a_numpy_client_creates_the_model_and_a_custom_strategy_is_reported(small):
+def test_a_numpy_client_creates_the_model_for_a_custom_strategy(small):
     status, printed = run(small, "--run-config", "lr=0.25")
     assert status["rounds"]["committed"] == 2
     assert metrics(status) == {"loss": 0.25, "accuracy": 1.0}
     assert "fedjob model pull runs/small-app" in printed
-    assert "the app's strategy Own only provides the settings of clients; updates are aggregated by FedAvg" in printed
+    assert "warning" not in printed
     model = load_file(small / "runs" / "small-app" / "aggregator" / status["model"]["path"])
     assert model["0000"].tolist() == [0.75, 0.75]
     assert model["0001"] == 9
@@ -199,4 +199,5 @@ def test_the_example_learns_and_gives_the_same_bits_again(tmp_path):
     shutil.copytree(ROOT / "examples" / "52-flower", tmp_path, dirs_exist_ok=True)
     first, again = (run(tmp_path)[0] for _ in range(2))
     assert metrics(first)["accuracy"] > 0.85
+    assert (tmp_path / "final_model.pt").is_file()
     assert first["model"]["digest"] == again["model"]["digest"]

@@ -1,54 +1,24 @@
 """Reading the strategy, model and evaluation of a Flower app."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 from flwr.app import Array, ArrayRecord, ConfigRecord, Message, MetricRecord, RecordDict
+from flwr.client import NumPyClient, mod
 from flwr.clientapp import ClientApp
 from flwr.clientapp.mod import LocalDpMod
 from flwr.server import ServerAppComponents
-from flwr.server import strategy as older
 from flwr.serverapp import ServerApp, strategy
 
+from fedjob_client import randomness
 from fedjob_client.errors import TrainerError
 from fedjob_client.flower import App
-from fedjob_client.flower.manifest import _changes, _order, _sent
+from fedjob_client.flower.arrays import order_of
 from fedjob_client.flower.start import start
-from fedjob_client.flower.strategies import _strategy
 from fedjob_client.trainer import EvalConfig, TrainConfig
-from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.config import Role
 from tests.unit.client.builders import a_context
-
-ADAPTIVE = {"serverLearningRate": 0.1, "beta1": 0.9, "beta2": 0.99, "tau": 0.001}
-
-
-@pytest.mark.parametrize(
-    ("theirs", "name", "parameters"),
-    [
-        (strategy.FedAvg(), "FedAvg", {}),
-        (strategy.FedProx(proximal_mu=0.5), "FedProx", {"mu": 0.5}),
-        (strategy.FedAvgM(server_momentum=0.9), "FedAvgM", {"serverLearningRate": 1, "momentum": 0.9}),
-        (strategy.FedAdam(), "FedAdam", ADAPTIVE),
-        (strategy.FedYogi(eta=0.1, tau=0.001), "FedYogi", ADAPTIVE),
-        (strategy.FedAdagrad(eta=0.1, tau=0.001), "FedAdagrad", {"serverLearningRate": 0.1, "tau": 0.001}),
-        (strategy.FedMedian(), "Median", {}),
-        (strategy.FedTrimmedAvg(beta=0.1), "TrimmedMean", {"trimFraction": 0.1}),
-        (strategy.Krum(num_malicious_nodes=2), "Krum", {"byzantine": 2}),
-        (strategy.MultiKrum(num_nodes_to_select=3), "MultiKrum", {"byzantine": 0, "select": 3}),
-        (older.Krum(num_malicious_clients=2), "Krum", {"byzantine": 2}),
-    ],
-)
-def test_flower_strategies_map_to_ours(theirs, name, parameters):
-    found, notes = _strategy(theirs)
-    assert (found["name"], found.get("parameters", {})) == (name, parameters)
-    assert len(notes) == (name == "FedAdam"), "Flower's FedAdam applies bias correction"
-    STRATEGIES[name].model_validate(parameters)
-
-
-def test_a_strategy_without_an_equivalent_is_rejected():
-    private = strategy.DifferentialPrivacyServerSideFixedClipping(strategy.FedAvg(), 1.0, 1.0, 2)
-    with pytest.raises(TrainerError, match="DifferentialPrivacyServerSideFixedClipping of the app's ServerApp has no"):
-        _strategy(private)
 
 
 class Plain(strategy.FedAvg):
@@ -121,11 +91,8 @@ def test_a_server_that_sends_messages_itself_is_refused():
 
 
 def test_settings_follow_the_rounds_of_the_strategy():
-    sent = _sent(start(f"{__name__}:names", {}), "train", 10, 4)
-    assert sent[0] == ({"lr": 0.5, "momentum": 0.9}, 10)
-    assert _changes(sent) == {"3": {"lr": 0.25}}
-    app = an_app("names", changes=_changes(sent))
-    updates = [app.train(app.init(1), TrainConfig(round=number, parameters=sent[0][0])) for number in (2, 3, 4)]
+    app = an_app("names", changes={"3": {"lr": 0.25}})
+    updates = [app.train(app.init(1), TrainConfig(round=number, parameters={"lr": 0.5})) for number in (2, 3, 4)]
     assert [update.metrics for update in updates] == [{"lr": 0.5}, {"lr": 0.25}, {"lr": 0.25}]
 
 
@@ -136,8 +103,8 @@ def test_an_evaluator_without_a_function_on_the_server_names_the_clients():
 
 
 def test_the_order_of_names_is_kept():
-    assert _order(["w", "a", "b"]) == [2, 0, 1]
-    assert _order(map(str, range(11))) == []
+    assert order_of(["w", "a", "b"]) == [2, 0, 1]
+    assert order_of(map(str, range(11))) == []
 
 
 def test_clients_evaluate_and_lists_are_numbered():
@@ -158,10 +125,40 @@ def test_a_client_may_read_and_return_named_arrays_as_a_list():
     assert {name: array.tolist() for name, array in update.params.items()} == {"w": [1, 1], "b": [1]}
 
 
-def test_noise_for_privacy_does_not_follow_from_the_seed():
-    app = an_app("names", client="private")
+class Adding(NumPyClient):
+    def fit(self, parameters, config):
+        return [array + 1 for array in parameters], 1, {}
+
+
+private_legacy = ClientApp(lambda context: Adding().to_client(), mods=[mod.LocalDpMod(1, 1, 1, 1e-5)])
+counting = ClientApp()
+
+
+@counting.train()
+def count(message, context):
+    context.state["own"] = MetricRecord({"times": context.state.get("own", {"times": 0})["times"] + 1})
+    metrics = MetricRecord({"rows": int(context.node_config["rows"]), **context.state["own"]})
+    return Message(RecordDict({"net": message.content["net"], "metrics": metrics}), reply_to=message)
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_a_repeated_training_finds_the_same_state(tmp_path, is_stored):
+    context = a_context(clientapp=f"{__name__}:counting", weightKey="rows", records=["net", "config"])
+    data = context.data.model_copy(update={"parameters": {"rows": "{node-id}{partition-id}"}})
+    app = App(replace(context, data=data, state_folder=tmp_path if is_stored else None))
+    updates = [app.train({"0000": np.zeros(1)}, TrainConfig(round=number)) for number in (1, 1, 4, 5, 5)]
+    assert [(each.metrics["times"], each.num_examples) for each in updates] == [(n, 10) for n in (1, 1, 2, 3, 3)]
+    assert len(list(tmp_path.iterdir())) == 2 * is_stored
+
+
+@pytest.mark.parametrize("name", ["private", "private_legacy"])
+def test_noise_for_privacy_does_not_follow_from_the_seed(name, monkeypatch):
+    monkeypatch.setattr(randomness, "_marked", set())
+    monkeypatch.setattr(randomness, "PRIVACY_LIBRARIES", ())
+    app = an_app("names", client=name)
     first, second = (app.train(app.init(1), TrainConfig(round=1, seed=1)).params["w"] for _ in range(2))
     assert first.tolist() != second.tolist()
+    assert randomness.privacy_source() == "LocalDpMod"
 
 
 def test_a_manifest_of_another_model_is_refused():

@@ -1,5 +1,6 @@
 """The server, with the initial model and FedAvg."""
 
+import torch
 from flwr.app import ArrayRecord, ConfigRecord, Context
 from flwr.serverapp import Grid, ServerApp
 from flwr.serverapp.strategy import FedAvg
@@ -11,11 +12,12 @@ app = ServerApp()
 
 @app.main()
 def main(grid: Grid, context: Context) -> None:
-    """Train for some rounds."""
+    """Train for some rounds, and save the model."""
     settings = context.run_config
-    FedAvg().start(
+    result = FedAvg().start(
         grid=grid,
         initial_arrays=ArrayRecord(make_net(settings["hidden"]).state_dict()),
         train_config=ConfigRecord({"lr": settings["lr"]}),
         num_rounds=settings["num-server-rounds"],
     )
+    torch.save(result.arrays.to_torch_state_dict(), "final_model.pt")

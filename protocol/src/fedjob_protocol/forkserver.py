@@ -183,7 +183,7 @@ class ForkServer:
         if self._control is None:
             self.prepare()
         assert self._control is not None
-        if self._loop is None:
+        if self._loop is None or self._loop.is_closed():  # each job of a process has a loop of its own
             self._loop = asyncio.get_running_loop()
             self._loop.add_reader(self._control, self._receive, self._control)
         return self._control

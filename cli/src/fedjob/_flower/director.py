@@ -17,6 +17,7 @@ from fedjob_operator.reconcile import OnChange
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.client_api import EvaluationState, EvaluationView
+from fedjob_protocol.concurrency import background
 
 Found = TypeVar("Found")
 CHANGED = "the ServerApp trains a round that the stored run has finished without it; restore the app and the folder"
@@ -126,9 +127,14 @@ class Director:
         self.wake()
 
     async def _until(self, find: Callable[[], Found | None]) -> Found:
-        while not (found := find()):
-            self._changed.clear()
-            await self._changed.wait()
+        async with background(self._app.readable(), "ServerApp") as ended:  # it sends nothing while it waits
+            ended.add_done_callback(lambda _: self._changed.set())
+            while not (found := find()):
+                if ended.done():
+                    self._app.receive()
+                    raise AppError("the ServerApp sent messages before it had the replies to its last ones")
+                self._changed.clear()
+                await self._changed.wait()
         return found
 
 

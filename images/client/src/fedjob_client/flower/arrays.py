@@ -36,6 +36,14 @@ def arrays_in(content: RecordDict) -> ArrayRecord:
     return next(iter(content.array_records.values()), ArrayRecord())
 
 
+def describe_arrays(content: RecordDict) -> None:
+    """Add the types and shapes, which the reply of a legacy client leaves empty."""
+    for item in arrays_in(content).values():
+        if item.data and not item.dtype:
+            array = item.numpy()
+            item.dtype, item.shape = str(array.dtype), array.shape
+
+
 def record_of(params: Params) -> ArrayRecord:
     """Return the job's model with the app's names."""
     return ArrayRecord({str(int(name)) if name.isdigit() else name: FlowerArray(params[name]) for name in params})

@@ -15,6 +15,7 @@ from fedjob_client.errors import TrainerError
 from fedjob_client.flower.archive import load, names_in, save
 from fedjob_client.flower.arrays import (
     arrays_in,
+    describe_arrays,
     in_order,
     infinities,
     masked,
@@ -179,6 +180,7 @@ class App:
             raise TrainerError(f"the ClientApp answered {kind} with an error: {reply.error.reason}")
         if number and (problem := failed_status(reply.content)) is not None:
             raise TrainerError(f"the ClientApp answered {kind} with an error: {problem}")
+        describe_arrays(reply.content)
         if self._files and number:
             is_whole = kind != "train" or self._parameters.get("readsUpdates")
             content = reply.content if is_whole else without_values(reply.content)

@@ -120,6 +120,11 @@ class Hooks:
             layout, metrics = _as_means(arrays_in(contents[0])), self._train_metrics(function, replies)
         else:
             arrays, metrics = method(*args, **named)
+            if not arrays and not self._is_own:
+                raise Refused(
+                    f"round {rounds.number}: the strategy discards the round, since only {len(contents)} clients "
+                    "replied, but the job has committed it; correct the clients, or lower min_completion_rate_fit"
+                )
             is_trusted = arrays and (rounds.is_replay or not self._is_own)
             if not is_trusted and (difference := self._difference(arrays)):
                 raise Refused(
@@ -150,6 +155,8 @@ class Hooks:
         except TrainerError:
             return "it returned other arrays"
         for name, place in found.items():
+            if self._is_legacy and np.dtype(record[name].dtype).kind in "biu":
+                continue  # its mean in place rounds the weights to integers, too
             base = rounds.base[place] if rounds.strategy in WITH_STATE else None
             if gap := _gap(record[name].numpy(), rounds.model[place], base):
                 return f"its array {name!r} differs by {gap:.3g}"

@@ -59,8 +59,10 @@ def _later(node: ast.AST, line: int, found: list[ast.AST]) -> list[ast.AST]:
     return found
 
 
-def array_limits(found: Start) -> Iterator[str]:
-    """Check the initial model."""
+def value_limits(found: Start, settings: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Check the values of model and settings, which cannot be left out."""
+    if any(isinstance(value, bytes) for each in settings for value in each.values()):
+        yield "settings that are bytes"
     arrays = found.arrays or {}
     if any("complex" in array.dtype for array in arrays.values()):
         yield "complex arrays"
@@ -95,8 +97,6 @@ def schedule_limits(settings: Sequence[Mapping[str, Any]], counts: Sequence[int]
         yield "settings that later rounds leave out"
     if rounds > len(settings) and changes_of(settings[len(settings) // 2 :]):
         yield f"settings that change after round {len(settings)}"
-    if any(isinstance(value, bytes) for each in settings for value in each.values()):
-        yield "settings that are bytes"
 
 
 def metric_limits(strategy: Any) -> Iterator[str]:

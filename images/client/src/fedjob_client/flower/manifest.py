@@ -10,7 +10,7 @@ from flwr.common import ndarrays_to_parameters
 from fedjob_client.errors import TrainerError
 from fedjob_client.flower.arrays import arrays_in
 from fedjob_client.flower.legacy import messages_of
-from fedjob_client.flower.limits import array_limits, later_stages, message_limits, metric_limits, schedule_limits
+from fedjob_client.flower.limits import later_stages, message_limits, metric_limits, schedule_limits, value_limits
 from fedjob_client.flower.nodes import Nodes, Refused, sampled_like_jobs, without_waiting
 from fedjob_client.flower.project import Project, read_project
 from fedjob_client.flower.settings import changes_of, settings_of
@@ -40,7 +40,7 @@ def job_of(
     limits: list[str] = []
     found = start(project.apps["serverapp"], project.config, clients, lambda: limits.extend(later_stages()))
     translation = translate(found, clients, substitute=substitute, initial=lambda: _from_client(project, clients))
-    limits += [*array_limits(found), *metric_limits(found.strategy)]
+    limits += metric_limits(found.strategy)
     settings: dict[str, list[dict[str, Any]]] = {"train": [], "evaluate": []}
     counts: dict[str, list[int]] = {"train": [], "evaluate": []}
     for number, kind, messages in _sent(found, Nodes(clients)):
@@ -50,6 +50,8 @@ def job_of(
     if not any(counts["train"][:1]):
         raise TrainerError("the strategy trains no client in round 1, so the app has no manifest; use fedjob run DIR")
     limits = list(dict.fromkeys([*limits, *schedule_limits(settings["train"], counts["train"], found.rounds)]))
+    if values := list(value_limits(found, [*settings["train"], *settings["evaluate"]])):
+        raise TrainerError(f"a manifest cannot have {'; '.join(values)}; run the folder of the app with fedjob run")
     if limits and not substitute:
         raise TrainerError(
             f"a manifest runs without the ServerApp, so it cannot have {'; '.join(limits)}. Run the folder of the app "
@@ -75,6 +77,8 @@ def job_of(
     evaluates = any(counts["evaluate"])
     spec["evaluation"] = {"modes": [*(["Evaluator"] if found.evaluate_fn else []), *(["Clients"] if evaluates else [])]}
     notes = [*translation.warnings, *(f"the job runs without {limit}" for limit in limits)]
+    if found.server and not found.evaluate_fn and not type(found.strategy).evaluate.__module__.startswith("flwr."):
+        notes.append(f"{type(found.strategy).__name__}.evaluate does not run, since the strategy has no evaluate_fn")
     if evaluates and min(counts["evaluate"]) < clients:
         notes.append(f"all {clients} clients evaluate each round, not only those that the strategy samples")
     return {"name": project.name, "spec": spec, "notes": notes}
