@@ -98,6 +98,12 @@ def test_fractions_and_minimums_apply_to_the_given_clients_and_a_manifest_has_th
     assert Folder(tmp_path / "manifest").digests() == Folder(tmp_path / "run").digests()
 
 
+def test_krum_combines_the_metrics_of_its_selection(tmp_path):
+    client = COUNTING.replace("(index + count", "(index**3 + count")
+    run_app(write_app(tmp_path, client + main_of("note(MultiKrum(num_nodes_to_select=2).start(grid, model(), 2))"), 3))
+    assert_as_in_flower(tmp_path, 3)
+
+
 FAILING = """
 @client.train()
 def train(message, context):

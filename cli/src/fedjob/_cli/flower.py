@@ -68,7 +68,7 @@ def run_app(options: RunOptions, forks: ForkServer) -> int:
 
 def _stored(job: FederatedJob, outline: FederatedJob, options: RunOptions) -> FederatedJob:
     """Return the job of a run without a `ServerApp`. It keeps its spec, which a newer fedjob may write differently."""
-    spec = job.spec.model_dump(mode="json", by_alias=True, exclude_none=True)
+    spec = job.spec.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     spec["model"]["parameters"] |= outline.spec.model.parameters
     return check_document(document_of(outline.metadata.name, spec), options.overrides)
 

@@ -87,6 +87,8 @@ class Director:
                     return
                 case "stage" | "end":
                     raise AppError("the ServerApp went on after an exception in its strategy; correct that")
+                case _:
+                    pass
             self._app.answer(**answer)
 
     async def _train(self, request: Request) -> dict[str, Any]:
