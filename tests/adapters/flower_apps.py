@@ -105,7 +105,7 @@ def assert_as_in_flower(folder: Path, clients: int = 2, *, last: int = 0) -> Non
     run_folder(folder, clients)
     theirs = _flat(noted(folder)[-last:])
     close = [pytest.approx(each, rel=1e-6, abs=1e-6) if isinstance(each, float) else each for each in theirs]
-    assert _flat(ours[-last:]) == close
+    assert _flat(ours[-last:]) == close, f"{ours}, but in Flower {noted(folder)}"
 
 
 def _flat(value: Any) -> list[Any]:

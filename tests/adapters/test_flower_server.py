@@ -98,9 +98,10 @@ def test_fractions_and_minimums_apply_to_the_given_clients_and_a_manifest_has_th
     assert Folder(tmp_path / "manifest").digests() == Folder(tmp_path / "run").digests()
 
 
-def test_krum_combines_the_metrics_of_its_selection(tmp_path):
+def test_robust_and_adaptive_strategies_have_the_models_and_metrics_of_flower(tmp_path):
     client = COUNTING.replace("(index + count", "(index**3 + count")
-    run_app(write_app(tmp_path, client + main_of("note(MultiKrum(num_nodes_to_select=2).start(grid, model(), 2))"), 3))
+    strategies = "MultiKrum(num_nodes_to_select=2), FedTrimmedAvg(beta=0.2), FedAdam()"
+    run_app(write_app(tmp_path, client + main_of(f"for each in {strategies}: note(each.start(grid, model(), 2))"), 3))
     assert_as_in_flower(tmp_path, 3)
 
 

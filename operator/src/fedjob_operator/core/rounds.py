@@ -535,6 +535,8 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
 
 
 def _weighting(spec: FederatedJobSpec) -> Weighting:
+    if spec.strategy.name == "MultiKrum" and spec.strategy.parameters.get("flowerArithmetic"):
+        return spec.strategy.weighting  # of the updates that it selects
     return spec.strategy.weighting if takes_mean(spec.strategy) and not is_newton(spec) else Weighting.UNIFORM
 
 
