@@ -18,10 +18,14 @@ from uuid import uuid4
 from pydantic.alias_generators import to_camel
 
 from fedjob import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, CommandError, answer, file_errors, say, wants_json
+from fedjob._flower.director import Director
+from fedjob._flower.overrides import clients_in
+from fedjob._flower.stages import stage_of
+from fedjob._results.loading import loading_lines
 from fedjob.child import run_module
 from fedjob.engine import check_registration, execute, interruptible, open_address, public_url
 from fedjob.folder import RunFolder, choose
-from fedjob.init import FLOWER_TRAINER, app_document
+from fedjob.init import FLOWER_TRAINER, LEFT_OUT_ANNOTATION, WITHOUT_SERVER, app_document
 from fedjob.manifest import ManifestError, check_document, load_manifest, with_layout
 from fedjob.page.serve import PageServer, open_browser
 from fedjob.progress import Display
@@ -72,6 +76,8 @@ class RunOptions:
     """Overrides of a Flower app's own settings."""
     opens_page: bool
     """Open the page in the user's browser."""
+    substitute: bool = False
+    """Aggregate with the nearest strategy of fedjob instead of a Flower app's own."""
 
 
 def run(options: RunOptions, forks: ForkServer) -> int:
@@ -81,23 +87,46 @@ def run(options: RunOptions, forks: ForkServer) -> int:
         CommandError: If the job cannot be started.
     """
     check_trackers(options.events, options.mlflow)
-    wanted = load_for_here(options.file, options.overrides, options.run_config)
-    listening = _listen(wanted, options)
+    wanted = load_for_here(options.file, options.overrides, options.run_config, substitute=options.substitute)
+    return run_job(wanted, options, forks)
+
+
+def run_job(wanted: FederatedJob, options: RunOptions, forks: ForkServer) -> int:
+    """Run a valid job; as `run`."""
+    listening = open_listening(wanted, options)
     _fetch_missing(wanted)
     folder = choose(wanted.metadata.name, options.folder, resume=options.resume)
-    with folder.prepare(lambda: _check_resumed(wanted, folder) if options.resume else None):
+    with folder.prepare(lambda: check_resumed(wanted, folder) if options.resume else None):
         with file_errors(folder.job_file):
-            job = _resumed(wanted, folder) if options.resume else created(wanted, folder, home_of(options.file))
-        for note in [*local_notes(wanted), *_flower_notes(wanted)]:
-            say(f"note: {note}")
-        say(f"{job.metadata.name}: {folder.path}")
+            if options.resume:
+                resumed(wanted, folder)
+            else:
+                created(wanted, folder, home_of(options.file))
+        announce(wanted, folder)
+        _warn_of_manifest(wanted)
         if any(group.external is not None for group in wanted.spec.client_groups) and listening is not None:
             token = "FEDJOB_REGISTRATION_TOKEN=… " if _needs_token(wanted) else ""
             say(f"clients join with: {token}SERVER_URL={public_url(listening)} fedjob-client{_own_data(wanted)}")
         settings = LocalSettings(
             folder=folder.path.resolve(), trainer_path=str(home_of(options.file)), forks=forks, listening=listening
         )
-        return _execute(options, folder, settings)
+        code = follow(options, folder, settings)
+        _warn_of_manifest(wanted)
+        return code
+
+
+def announce(job: FederatedJob, folder: RunFolder) -> None:
+    """Print the settings without an effect, and the folder."""
+    for note in [*local_notes(job), *_flower_notes(job)]:
+        say(f"note: {note}")
+    say(f"{job.metadata.name}: {folder.path}")
+
+
+def _warn_of_manifest(job: FederatedJob) -> None:
+    """Print what the manifest of a Flower app leaves out."""
+    if job.spec.client_groups[0].trainer == FLOWER_TRAINER:
+        for line in [WITHOUT_SERVER, *job.metadata.annotations.get(LEFT_OUT_ANNOTATION, "").splitlines()]:
+            say(f"warning: {line}")
 
 
 def _own_data(job: FederatedJob) -> str:
@@ -144,20 +173,25 @@ def _needs_token(job: FederatedJob) -> bool:
     return has_members or bool(os.environ.get(REGISTRATION_TOKEN_VARIABLE))
 
 
-def load_for_here(file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...] = ()) -> FederatedJob:
+def load_for_here(
+    file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...] = (), *, substitute: bool = False
+) -> FederatedJob:
     """Return a job that can run on this machine.
 
     Args:
         file: A manifest, or the folder of a Flower app.
         overrides: Overrides of fields of the manifest.
         run_config: Overrides of settings of the Flower app.
+        substitute: Leave out what the manifest of the Flower app cannot do.
 
     Raises:
         ManifestError: If the job cannot run here, with all problems.
         CommandError: If the Flower app cannot be read.
     """
     if file.is_dir():
-        job = check_document(app_document(file, run_config), overrides)
+        job = check_document(app_document(file, run_config, clients_in(overrides), substitute=substitute), overrides)
+    elif substitute:
+        raise CommandError(f"{file} is a manifest; --replace-aggregation is for Flower apps", exit_code=EXIT_USAGE)
     elif run_config:
         raise CommandError(f"{file} is a manifest; use --set, as --run-config is for Flower apps", exit_code=EXIT_USAGE)
     else:
@@ -202,7 +236,7 @@ def _flower_notes(job: FederatedJob) -> list[Problem]:
     """Return the settings that a Flower app ignores."""
     if job.spec.client_groups[0].trainer != FLOWER_TRAINER:
         return []
-    given = sorted(job.spec.training.model_fields_set - {"parameters"})
+    given = sorted(job.spec.training.model_dump(exclude_defaults=True, by_alias=False).keys() - {"parameters"})
     message = "has no effect on a Flower app; change the app's own settings with --run-config"
     return [Problem(f"spec.training.{to_camel(name)}", message) for name in given]
 
@@ -213,7 +247,7 @@ def home_of(file: Path) -> Path:
     return path if path.is_dir() else path.parent
 
 
-def _listen(job: FederatedJob, options: RunOptions) -> socket.socket | None:
+def open_listening(job: FederatedJob, options: RunOptions) -> socket.socket | None:
     """Open the address at which clients register themselves, if it is given.
 
     Raises:
@@ -249,7 +283,7 @@ def created(wanted: FederatedJob, folder: RunFolder, home: Path) -> FederatedJob
     return JobFile(folder.job_file).create(fresh)
 
 
-def _check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
+def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
     """Check that an existing run can continue with the manifest.
 
     Raises:
@@ -275,7 +309,7 @@ def _check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         check_resumable(folder.path, job)
 
 
-def _resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
+def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
     """Return the job of an existing run, with the changes of the manifest."""
     job = folder.load()
     if job.status.phase is Phase.FAILED:
@@ -288,24 +322,27 @@ def _resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
     return JobFile(folder.job_file).create(job.model_copy(update={"spec": wanted.spec, "metadata": metadata}))
 
 
-def _execute(options: RunOptions, folder: RunFolder, settings: LocalSettings) -> int:
+def follow(options: RunOptions, folder: RunFolder, settings: LocalSettings, director: Director | None = None) -> int:
+    """Run the job in a prepared folder, show its progress and its result, and return the exit code."""
     started = time.monotonic()
-    trackers = trackers_of(folder.load(), folder.path.name, options.events, options.mlflow)
+    stage = stage_of(folder.load()) if director else 0
+    name = folder.path.name + (f"-stage-{stage}" if stage > 1 else "")
+    trackers = trackers_of(folder.load(), name, options.events, options.mlflow)
     page = PageServer([folder], stop=lambda: os.kill(os.getpid(), signal.SIGINT))
     folder.page_file.write_text(page.url, encoding="ascii")
-    resume = _command(options, "--dir", str(folder.path), "--resume")
+    resume = resume_command(options, folder)
     folder.continuation_file.write_text(resume, encoding="utf-8")
     say(f"page: {page.url}")
     if options.opens_page:
         open_browser(page.url)
     try:
-        with closing(page), closing(Tracking(folder, trackers)), closing(Display()) as display:
-            job = interruptible(lambda: execute(settings, display.update))
+        with closing(page), closing(Tracking(folder, trackers)), closing(Display(has_bar=director is None)) as display:
+            job = interruptible(lambda: (director.execute if director else execute)(settings, display.update))
     except KeyboardInterrupt:
         say(f"interrupted; resume with: {resume}")
         answer(folder.load())
         return EXIT_INTERRUPTED
-    continuation = _continuation(job, folder, options)
+    continuation = _continuation(job, folder, options) if stage <= 1 else None
     folder.continuation_file.write_text(continuation or "", encoding="utf-8")
     for line in _summary(job, folder, seconds=time.monotonic() - started):
         say(line)
@@ -346,6 +383,11 @@ def _continuation(job: FederatedJob, folder: RunFolder, options: RunOptions) -> 
     return _command(replace(options, overrides=(*kept, *changes)))
 
 
+def resume_command(options: RunOptions, folder: RunFolder) -> str:
+    """Return the command that resumes a run."""
+    return _command(options, "--dir", str(folder.path), "--resume")
+
+
 def _command(options: RunOptions, *arguments: str) -> str:
     """Return the command line of a run, with further arguments."""
     words = [_program(), "run", str(options.file)]
@@ -358,6 +400,8 @@ def _command(options: RunOptions, *arguments: str) -> str:
         words += ["--tensorboard", str(options.events)]
     if options.mlflow is not None:
         words += ["--mlflow", options.mlflow]
+    if options.substitute:
+        words.append("--replace-aggregation")
     for setting in options.run_config:
         words += ["--run-config", setting]
     for override in options.overrides:
@@ -373,28 +417,27 @@ def _next_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
     load: list[str] = []
     trainer = job.spec.client_groups[0].trainer
     home = Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION])
-    has_torch = trainer is not None and "torch" in trainer_libraries(job, home)
+    description = next((record.description for record in folder.rounds(job, limit=1)), None) if trainer else None
+    is_module = description is not None and description.loading is not None
+    has_torch = is_module or (trainer is not None and "torch" in trainer_libraries(job, home))
     has_data = needs_evaluator(job) or job.spec.client_groups[0].external is None
     if trainer is None and has_data:
         commands.append(["predict"])
     elif trainer is None or trainer == FLOWER_TRAINER or not has_torch:
         commands.append(["model", "pull", *(["--format", "pt"] if has_torch else [])])
     else:
-        excluded, file = ", ".join(job.spec.model.exclude), f"{job.metadata.name}.pt"
+        file = f"{job.metadata.name}.pt"
+        file = f"{folder.path.resolve().name}-{job.metadata.uid[:8]}.pt" if Path(file).exists() else file
         commands.append(["model", "pull", "--format", "pt", "--file", file])
-        load = [
-            "then in PyTorch, with your module as net:",
-            f"  net.load_state_dict(torch.load({file!r}){', strict=False' if excluded else ''})",
-        ]
-        if excluded:
-            load.append(f"  # {excluded} were kept on the clients: train these tensors before you use net elsewhere")
+        load = ["then in PyTorch, with your module as net:"]
+        load += [f"  {line}" for line in loading_lines(job.spec, description, file)]
     return [*(f"  {shlex.join([_program(), *command, str(folder.path)])}" for command in commands), *load]
 
 
 def _warnings(path: Path) -> list[str]:
     """Return the warnings in the clients' logs, each once, with the first client that logged it."""
     found: dict[str, str] = {}
-    for file in sorted(path.glob("logs/client-*.log")):
+    for file in sorted([*path.glob("logs/client-*.log"), *path.glob("logs/evaluator*.log")]):
         for line in file.read_text(encoding="utf-8", errors="replace").splitlines():
             _, is_warning, warning = line.partition(" WARNING ")
             if is_warning:
@@ -422,7 +465,7 @@ def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     Raises:
         CommandError: If the manifest is wrong, or has no such client.
     """
-    job = with_layout(load_for_here(file, overrides))
+    job = with_layout(load_for_here(file, overrides, substitute=file.is_dir()))  # a trial aggregates nothing
     indices = client_indices(job.status.layout)
     if index not in indices:
         raise CommandError(f"--client {index}: the job has the clients 0 to {len(indices) - 1}", exit_code=EXIT_USAGE)
