@@ -189,6 +189,14 @@ def test_an_own_loop_that_does_the_usual_is_accepted():
     assert judged(Looping(), live=True).warnings == []
 
 
+def test_a_start_with_other_arguments_is_judged_from_where_it_calls_flowers():
+    class Short(modern.FedAvg):
+        def start(self, grid):
+            return super().start(grid, ArrayRecord(MODEL))
+
+    assert judged(Short()).warnings[0].endswith("Short.start")
+
+
 def test_krum_may_break_a_tie_either_way():
     assert judged(Wrapper(modern.Krum()), 3, rounds=20).strategy["name"] == "Krum"
 

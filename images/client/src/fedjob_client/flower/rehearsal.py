@@ -125,10 +125,7 @@ class Rehearsal:
             "evaluate_config": ConfigRecord(dict(found.evaluate_config)),
             "evaluate_fn": (lambda *_, **__: self.metrics(MetricRecord)) if found.evaluate_fn else None,
         }
-        accepted = signature(strategy.start).parameters
-        if not any(parameter.kind is parameter.VAR_KEYWORD for parameter in accepted.values()):
-            given = {name: value for name, value in given.items() if name in accepted}
-        result = strategy.start(**{**given, **found.extra})
+        result = _start(strategy, {**given, **found.extra})
         return _arrays(result.arrays) if getattr(result, "arrays", None) else None
 
     def _run_server(self) -> Model | None:
@@ -320,6 +317,17 @@ class _Proxy:
 
     def get_properties(self, *_: Any, **__: Any) -> None:
         self._rehearsal.stop("sends its own messages, of type get_properties")
+
+
+def _start(strategy: Any, given: Mapping[str, Any]) -> Any:
+    """Call the outermost ``start`` that takes the model and the rounds by Flower's names."""
+    for method in (vars(kind)["start"] for kind in type(strategy).__mro__ if "start" in vars(kind)):
+        accepted = signature(method).parameters
+        if any(parameter.kind is parameter.VAR_KEYWORD for parameter in accepted.values()):
+            return method(strategy, **given)
+        if {"initial_arrays", "num_rounds"} <= accepted.keys():
+            return method(strategy, **{name: value for name, value in given.items() if name in accepted})
+    raise TypeError("start does not take initial_arrays and num_rounds")
 
 
 def _settings(message: Message) -> dict[str, Any]:

@@ -163,7 +163,8 @@ class _Overlay:
                     args[position] = str(place)
                 else:
                     named[keyword] = str(place)
-            with patch.object(self, "_is_busy", self._is_busy or bool(is_writing)):  # rmtree must see only the copy
+            is_tree = getattr(function, "__name__", "") == "rmtree"  # it must see only the copy
+            with patch.object(self, "_is_busy", self._is_busy or is_tree):
                 return function(*args.values(), **named)
 
         return redirected
