@@ -98,14 +98,14 @@ def noted(folder: Path) -> list[Any]:
     return json.loads((folder / "seen.json").read_text())
 
 
-def assert_as_in_flower(folder: Path, clients: int = 2, *, last: int = 0) -> None:
-    """Check that the server notes the same in Flower: everything, or its ``last`` notes."""
+def assert_as_in_flower(folder: Path, clients: int = 2) -> None:
+    """Check that the server notes the same in Flower."""
     ours = noted(folder)
     (folder / "seen.json").unlink()
     run_folder(folder, clients)
-    theirs = _flat(noted(folder)[-last:])
+    theirs = _flat(noted(folder))
     close = [pytest.approx(each, rel=1e-6, abs=1e-6) if isinstance(each, float) else each for each in theirs]
-    assert _flat(ours[-last:]) == close, f"{ours}, but in Flower {noted(folder)}"
+    assert _flat(ours) == close, f"{ours}, but in Flower {noted(folder)}"
 
 
 def _flat(value: Any) -> list[Any]:

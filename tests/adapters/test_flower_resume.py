@@ -63,13 +63,26 @@ def test_stages_survive_signals_crashes_and_mistakes(tmp_path):
     assert Folder(app / "run" / "stage-1").committed() == 2
     assert_as_in_flower(app)
 
-    assert not list(app.glob("run/flower/*/journal"))
+    assert [path.parent.name for path in app.glob("run/flower/*/journal")] == ["stage-2"]
     run_app(app, "--resume")
-    assert len(noted(app)) == 1, "both results were stored"
-    assert_as_in_flower(app, last=1)
+    assert_as_in_flower(app)
     assert "nodes" in run_app(app, "--resume", "--set", "spec.clientGroups[0].replicas=3", code=2)
     assert fedjob("delete", "run", "--yes", cwd=app).returncode == 0
     assert not (app / "run").exists()
+
+
+def test_what_evaluate_fn_collected_in_a_finished_stage_is_there_after_a_resume(tmp_path):
+    main = main_of(
+        "seen = []",
+        'FedAvg().start(grid, model(), 2, evaluate_fn=lambda number, arrays: seen.append(arrays["w"]))',
+        'assert not once("mistake")',
+        "note(*seen)",
+    )
+    write_app(tmp_path, COUNTING + main)
+    (tmp_path / "mistake").touch()
+    run_app(tmp_path, code=1)
+    run_app(tmp_path, "--resume")
+    assert_as_in_flower(tmp_path)
 
 
 def test_a_server_that_is_killed_during_a_training_is_resumed(tmp_path):

@@ -13,7 +13,7 @@ from fedjob_client.errors import ArchitectureError, DataError, TrainerError
 from fedjob_client.personal import Personal
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
-from fedjob_client.training import finite_metrics, initial
+from fedjob_client.training import evaluated, finite_metrics, initial
 from fedjob_client.transfer import read_model_file
 from fedjob_protocol.state_dict import unpacked
 from fedjob_protocol.tensors import decode
@@ -87,7 +87,7 @@ def test_try_prints_the_fates(tmp_path):
 def test_a_constant_that_changes_is_an_error(value, persistent, shared):
     fit = changing(lambda net: net.extra.data.fill_(1))
     trainer = trainer_of(lambda: with_buffer(torch.tensor(value), persistent=persistent), shared=shared, fit=fit)
-    with pytest.raises(TrainerError, match=r"changed extra, which is neither shared nor local.*also_shared.*exclude"):
+    with pytest.raises(TrainerError, match=r"changed extra, which is neither shared nor local.*exclude.*also_shared"):
         trainer.train(trainer.init(1), FIRST)
 
 
@@ -155,6 +155,21 @@ def test_a_matrix_among_the_metrics_costs_only_itself():
     params = trainer.init(1)
     for metrics in (trainer.train(params, FIRST).metrics, trainer.evaluate(params, EvalConfig(round=1))):
         assert finite_metrics(metrics)[0].keys() == {"loss", "hits"}
+
+
+def test_an_own_evaluation_runs_without_dropout():
+    def evaluate(self, _params, _config):
+        return {"kept": self.model[1](torch.ones(1)).item()}
+
+    trainer = trainer_of(lambda: perceptron(nn.Dropout(1)), evaluate=evaluate)
+    assert evaluated(trainer, {}, EvalConfig(round=1)) == ({"kept": 1}, [])
+
+
+def test_try_checks_the_initial_model(tmp_path):
+    save_model(perceptron(), tmp_path / "other")
+    setting = f"spec.model.initFrom.file={tmp_path / 'other'}"
+    done = fedjob("try", ROOT / "examples/50-pytorch/job.yaml", "--set", setting, cwd=tmp_path)
+    assert done.stderr.startswith("fedjob: the checkpoint of model.initFrom does not fit"), done.stderr
 
 
 def started_from(file, trainer):

@@ -470,7 +470,8 @@ def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     if index not in indices:
         raise CommandError(f"--client {index}: the job has the clients 0 to {len(indices) - 1}", exit_code=EXIT_USAGE)
     folder = home_of(file)
-    config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=str(folder))
+    initial = job.spec.model.init_from.file if job.spec.model.init_from else None
+    config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=str(folder), model_file=initial)
     training = training_config(job, round_number=1, index=index).model_copy(update={"epochs": 1})
     few = training.batch_size * len(indices)
     data = config.data.model_copy(update={"max_train_samples": few, "max_test_samples": few})

@@ -11,9 +11,10 @@ def loading_lines(spec: FederatedJobSpec, description: ModelDescription | None, 
         lines = ["import peft", f"peft.set_peft_model_state_dict(net, {state})"]
     else:
         lines = [f"net.load_state_dict({state}{', strict=False' if kind == 'Part' or spec.model.exclude else ''})"]
+    lines.append("net.eval()")
     if spec.model.exclude:
         excluded = ", ".join(spec.model.exclude)
-        lines.append(f"# {excluded} were kept on the clients: train these tensors before you use net elsewhere")
+        lines.append(f"# kept on the clients, so not trained in net: {excluded}")
     if description and description.lacks_constants:
         lines.append(f"# constant tensors are not in the file: if some are random, call torch.manual_seed({spec.seed})")
         lines.append("# before you create net")

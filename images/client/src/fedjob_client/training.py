@@ -6,7 +6,7 @@ import platform
 import time
 from collections import deque
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from pathlib import Path
@@ -209,10 +209,7 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
     prepare(trainer, preparation)
     checked = checked_params(trainer.init(task.seed))
     if given is not None:
-        saved = getattr(trainer, "convert_state_dict", dict)(given.params)
-        arrays = checked_params(in_types_of(checked, saved), what="the checkpoint")
-        inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
-        checked = _fitting(inner.shared(arrays) if isinstance(inner, Personal) else arrays, checked)
+        checked = fitted(trainer, given.params, checked)
     params = {name: np.array(array) for name, array in checked.items()}  # the trainer may reuse its arrays
     seconds = time.perf_counter() - began
     report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
@@ -220,8 +217,11 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
     return encode_update(params, announced_examples(trainer) or 1, report, preparation, description)
 
 
-def _fitting(given: Params, own: Params) -> Params:
-    """Return the given model if it has the same tensors as the trainer's own."""
+def fitted(trainer: Trainer, saved: Params, own: Params) -> Params:
+    """Return a saved model in the form of the trainer's own; raise `ArchitectureError` if it has other tensors."""
+    given = checked_params(in_types_of(own, getattr(trainer, "convert_state_dict", dict)(saved)), what="the checkpoint")
+    inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+    given = inner.shared(given) if isinstance(inner, Personal) else given
     try:
         compare_schema(TensorSchema.of_arrays(own), TensorSchema.of_arrays(given))
     except Refusal as refusal:
@@ -242,7 +242,13 @@ def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[
     prepare(trainer, model.preparation)
     params = {name: np.array(array) for name, array in model.params.items()}
     config = EvalConfig(round=task.base.round, batch_size=task.batch_size, parameters=task.parameters)
-    return finite_metrics(trainer.evaluate(params, config), what="evaluate")
+    return evaluated(trainer, params, config)
+
+
+def evaluated(trainer: Trainer, params: Params, config: EvalConfig) -> tuple[Metrics, list[str]]:
+    """Call the trainer's ``evaluate``, and return its `finite_metrics`."""
+    with getattr(trainer, "module_in_evaluation", nullcontext)():
+        return finite_metrics(trainer.evaluate(params, config), what="evaluate")
 
 
 def trainer_backend(trainer: Trainer) -> Literal["cpu", "gpu"]:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import redirect_stdout
 from typing import Any, Final
 
-from fedjob_client.errors import DataError, SettingsError, TrainerError, explained
+from fedjob_client.errors import ArchitectureError, DataError, SettingsError, TrainerError, explained
 from fedjob_client.settings import Settings, prepare_environment, read_config
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import log_to_stderr
@@ -70,12 +70,15 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     from fedjob_client.training import (  # noqa: PLC0415
         checked_params,
         delta_of,
+        evaluated,
         finite_metrics,
+        fitted,
         metrics_text,
         trained,
     )
 
-    trainer = load_job(config.model_copy(update={"newton": False}), Settings()).trainer
+    job = load_job(config.model_copy(update={"newton": False}), Settings())
+    trainer = job.trainer
     if isinstance(trainer, TableTrainer):
         survey, preparation = survey_here({config.group: trainer})
         for line in (*survey.notes, *survey.warnings):
@@ -83,6 +86,8 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
         if preparation is None:
             raise DataError(f"{survey.errors[0]} (`try` sees one client; `fedjob survey` sees all)")
     base = checked_params(trainer.init(config.seed))
+    if job.model is not None and job.model.preparation is None:  # one table may have other inputs than all together
+        base = fitted(trainer, job.model.params, base)
     values = sum(array.size for array in base.values())
     print(f"init: {len(base)} arrays, {values} values")
     fates: dict[str, str] = getattr(trainer, "tensor_fates", dict)()
@@ -101,7 +106,7 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     found |= {"tensors": fates} if fates else {}
     if callable(getattr(trainer, "evaluate", None)):
         after = {name: (array + delta[name]).astype(array.dtype) for name, array in base.items()}
-        metrics, _ = finite_metrics(trainer.evaluate(after, EvalConfig(round=1)), what="evaluate")
+        metrics, _ = evaluated(trainer, after, EvalConfig(round=1))
         print(f"evaluate, on this client's own examples: {metrics_text(metrics)}")
         found["evaluation"] = metrics
     return found
@@ -120,5 +125,5 @@ def _fate_lines(fates: Mapping[str, str]) -> Iterator[str]:
 if __name__ == "__main__":
     try:
         main()
-    except (DataError, SettingsError) as error:  # a traceback would only show our code
+    except (ArchitectureError, DataError, SettingsError) as error:  # a traceback would only show our code
         sys.exit(f"fedjob: {error}")

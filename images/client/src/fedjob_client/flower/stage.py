@@ -24,6 +24,8 @@ from fedjob_client.flower.start import Loop, Start
 from fedjob_client.flower.strategies import Translation, translate
 
 NO_DEADLINE: Final = 365 * 24 * 3600
+MAX_KEPT_JOURNAL: Final = 256 << 20
+"""Bytes of a stage's journal that stay after the app has ended, for a further resume."""
 
 
 @dataclass(kw_only=True)
@@ -60,6 +62,15 @@ class Stages:
             if not files.initial.exists() and not files.result.exists():
                 save(files.initial, {"arrays": found.arrays})
 
+        # Later code may read what the app's own code has collected in the rounds, such as the best model.
+        needs_replay = translation.is_own or _has_callbacks(found)
+        if needs_replay and files.result.exists():
+            self.nodes.refuse(
+                f"the app has ended, and the rounds of stage {number} were too large to keep for its own functions; "
+                "get the model with fedjob model pull, or start a new run"
+            )
+        if found.arrays is not None and files.initial.exists():  # the app may create other ones each time
+            found = replace(found, arrays=load(files.initial, "arrays"))
         if files.path.exists():  # a new job waits for its first message, so that a refused app leaves no run
             begin()
         if files.result.exists():
@@ -75,15 +86,17 @@ class Stages:
         if files.path.exists():
             self.ask("finish", failures=failures)
             _store(files, result, failures)
-            if not translation.is_own:  # later code may read what a strategy of the app has collected
+            if not needs_replay:
                 _settle(files)
         seed_everything(self.seed + number)  # the same with a stored result
         return result
 
     def close(self) -> None:
-        """Replace the remaining journals by results, once the app has ended."""
+        """Replace large journals by results, once the app has ended."""
         for number in range(1, len(self._strategies) + 1):
-            _settle(StageFiles(self.folder, number))
+            files = StageFiles(self.folder, number)
+            if sum(file.stat().st_size for file in files.journal.glob("*")) > MAX_KEPT_JOURNAL:
+                _settle(files)
 
     def _translated(self, found: Start) -> Translation:
         check_minimums(found.strategy, self.nodes)
@@ -129,6 +142,11 @@ class Stages:
             raise self.nodes.refusal
         rounds.close()
         return result
+
+
+def _has_callbacks(found: Start) -> bool:
+    values = (found.evaluate_fn, *vars(found.strategy).values())
+    return any(callable(value) and not is_flowers(value) for value in values)
 
 
 def _store(files: StageFiles, result: Any, failures: list[str]) -> None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 import torch
 
 from fedjob_client.errors import TrainerError
-from fedjob_client.torch.tensors import Fingerprint, fingerprint, is_dense, is_finite, tensors_of
+from fedjob_client.torch.tensors import Fingerprint, fingerprint, in_mode, is_dense, is_finite, tensors_of
 from fedjob_protocol.errors import shortened
 
 PLAIN: Final = (dict, list, int, float, str)
@@ -124,8 +124,9 @@ def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Finger
     if changed:
         raise TrainerError(
             f"the training changed {shortened(changed, 3)}, which is neither shared nor local, so the model would lose "
-            f'it. To average it, set also_shared = ["{changed[0]}"] in the trainer; to keep it at each client, name it '
-            "in spec.model.exclude. Both need a tensor with finite values and a fixed shape from make_model on"
+            "it. To keep it at each client, as an index needs, name it in spec.model.exclude; to average it, set "
+            f'also_shared = ["{changed[0]}"] in the trainer. For both, make_model has to create it as a finite tensor '
+            "of its final shape"
         )
 
 
@@ -177,11 +178,8 @@ def _adapter_names(model: Any) -> dict[int, list[str]]:
 
 def _running(model: Any) -> Iterator[Any]:
     """Yield the buffers that PyTorch's own layers change in training mode."""
-    modes = {module: module.training for module in model.modules()}
-    model.train()  # a module may keep frozen layers in evaluation mode
-    training = [module for module in modes if module.training]
-    for module, mode in modes.items():
-        module.training = mode
+    with in_mode(model, training=True):  # a module may keep frozen layers in evaluation mode
+        training = [module for module in model.modules() if module.training]
     for module in training:
         is_measuring = getattr(module, "track_running_stats", False) or type(module).__name__ == "_SpectralNorm"
         for name, value in module.named_buffers(recurse=False):

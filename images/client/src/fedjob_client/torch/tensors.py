@@ -1,6 +1,8 @@
 """Find, copy and compare the tensors of a module."""
 
 import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -15,6 +17,19 @@ def tensors_of(model: Any) -> dict[str, Any]:
     found = {name: value for name, value in model.state_dict(keep_vars=True).items() if torch.is_tensor(value)}
     saved = {id(value) for value in found.values()}
     return {name: value for name, value in model.named_buffers() if id(value) not in saved} | found
+
+
+@contextmanager
+def in_mode(model: Any, *, training: bool) -> Iterator[None]:
+    """Set the mode of a module, and then restore that of each layer."""
+    modes = {module: module.training for module in model.modules()}
+    model.train(training)
+    try:
+        yield
+    finally:
+        model.train(modes[model])  # a layer may do more than set its flag
+        for module, mode in modes.items():
+            module.training = mode
 
 
 def is_dense(value: Any) -> bool:

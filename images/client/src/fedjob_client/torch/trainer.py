@@ -4,7 +4,7 @@ import logging
 import math
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence, Sized
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import contextmanager
 from functools import cached_property
 from typing import Any, ClassVar, Final, Literal
@@ -17,7 +17,7 @@ from fedjob_client.gpu import named
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import fates, state_dict
 from fedjob_client.torch.proximal import WatchedConfig, check_term, each_step
-from fedjob_client.torch.tensors import from_array, stored_view, tensors_of, to_array
+from fedjob_client.torch.tensors import from_array, in_mode, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 from fedjob_protocol.config import Device
 from fedjob_protocol.description import ModelDescription
@@ -269,6 +269,12 @@ class TorchTrainer:
             self.model.eval()
             found: Array = self.outputs(self._in_own_type(torch.as_tensor(inputs).to(self.device))).cpu().numpy()
         return found
+
+    @contextmanager
+    def module_in_evaluation(self) -> Iterator[None]:
+        """Put `model` in evaluation mode for a while. The client does so around `evaluate`, also around your own."""
+        with in_mode(self.model, training=False):
+            yield
 
     def tensor_fates(self) -> dict[str, str]:
         """Return for each parameter and buffer whether it is shared, local, constant or unread."""
