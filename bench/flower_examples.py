@@ -135,8 +135,9 @@ def in_float64(clients: int, settings: Mapping[str, Any]) -> None:
 
 
 def rounding(work: Path, clients: int, settings: Mapping[str, Any]) -> str:
-    """Return the control for weights that differ."""
-    if gap(work / "fedjob.npz", work / "flower.npz") <= WEIGHTS:
+    """Return the control for weights that differ. It needs the Message API, and shows nothing for equal weights."""
+    is_legacy = "losses_distributed" in (work / "flower.json").read_text()
+    if is_legacy or gap(work / "fedjob.npz", work / "flower.npz") <= WEIGHTS:
         return ""
     copy = shutil.copytree(work / "app", work / "control")
     code, line = run(copy, "-c", f"import flower_examples; flower_examples.in_float64({clients}, {settings})")

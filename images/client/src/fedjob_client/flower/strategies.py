@@ -46,7 +46,7 @@ _PRIVACY: Final = Different("uses central differential privacy (clipping, and no
 REFUSED: Final = {
     "DifferentialPrivacy": _PRIVACY,
     "DPFedAvg": _PRIVACY,
-    "FedXgb": Different("combines boosted trees, which have no mean", "run this app with Flower"),
+    "FedXgb": Different("combines boosted trees", "run this app with Flower"),
 }
 """Strategies without a substitute, by the beginning of their names: their models are protected, or not means."""
 FEATURES: Final = {
@@ -112,7 +112,7 @@ def translate(
         subject += f" with server {type(found.server).__name__}"
     if refused := _feature([strategy], REFUSED):
         raise TrainerError(f"{subject} {refused.feature}; fedjob does not. Instead, {refused.remedy}")
-    candidates = [*(spec for part in parts if (spec := _nearest(part))), *HANDWRITTEN]
+    candidates = [*filter(None, map(_nearest, parts)), *HANDWRITTEN]
     spec: Mapping[str, Any] = candidates[0]
     key = next((part.weighted_by_key for part in parts if "weighted_by_key" in vars(part)), None)
     key = key or ("num-examples" if isinstance(strategy, Strategy) else "num_examples")
