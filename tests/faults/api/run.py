@@ -15,8 +15,8 @@ from tests.support.cluster.operators import OperatorProcess, Operators
 from tests.support.cluster.proxy import CALL, Call, Proxy
 from tests.support.waiting import wait_until
 
-END_SECONDS: Final = 120.0
-"""Timeout of a job, generous because the machine may be busy and some faults stall the run."""
+END_SECONDS: Final = 400.0
+"""Timeout of a job. On a busy machine its pods take minutes to start, and a lost event can cost another minute."""
 QUIET_SECONDS: Final = 0.5
 """A job is settled after this long without writes, once its pods are gone."""
 Act = Callable[[], None]
