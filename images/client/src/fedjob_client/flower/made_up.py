@@ -10,6 +10,7 @@ from functools import cache
 from typing import Any, Final, Literal, TypeAlias
 
 import numpy as np
+from typing_extensions import override
 
 from fedjob_protocol.builtin import STRATEGIES, implementation
 from fedjob_protocol.strategies.krum import Krum
@@ -61,7 +62,7 @@ def moved(model: Model, change: Floats | Values) -> Model:
     return result
 
 
-def answering(base: type[Any], known: Mapping[str, Any], answer: Callable[[str], Any]) -> Any:
+def answering(base: type, known: Mapping[str, Any], answer: Callable[[str], Any]) -> Any:
     """Return a dictionary or record that has a value for every name that it is asked for."""
     record = _answering(base)()
     record.update(known)
@@ -87,6 +88,7 @@ def _answering(base: type[Any]) -> type[Any]:
         def get(self, name: str, _default: Any = None, **_: Any) -> Any:
             return self[name]
 
+        @override
         def __reduce__(self) -> tuple[Any, ...]:
             return base, (dict(self),)
 
@@ -127,7 +129,7 @@ class Expectation:
         strategy, order = self._strategy, list(range(len(updates)))
         weights = [1 if self._is_uniform else examples(position) for position in order]
         if isinstance(strategy, MeanStrategy):
-            mean = np.average(updates, axis=0, weights=np.array(weights, np.float64))
+            mean = np.average(updates.astype(np.float64), axis=0, weights=np.array(weights, np.float64))
             self._state = {name: strategy.advance(name, value, mean) for name, value in self._state.items()}
             return [strategy.round_factor(number) * strategy.change(mean, self._state)]
         if not isinstance(strategy, Krum):
