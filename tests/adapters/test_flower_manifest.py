@@ -8,6 +8,7 @@ import pytest
 from fedjob_client.errors import TrainerError
 from fedjob_client.flower import nodes
 from fedjob_client.flower.manifest import job_of
+from fedjob_client.flower.project import read_project
 from tests.adapters.flower_apps import main_of, write_app
 
 PARTS = """
@@ -93,3 +94,15 @@ def test_settings_follow_the_rounds(convert):
         "spec"
     ]
     assert (spec["training"]["parameters"], spec["model"]["parameters"]["changes"]) == ({"lr": 1}, {"3": {"lr": 0.5}})
+
+
+def test_several_options_for_one_table_of_settings_all_count(tmp_path):
+    text = """
+project = {name = "app", version = "1.0.0"}
+[tool.flwr.app]
+publisher = "tests"
+components = {serverapp = "app:server", clientapp = "app:client"}
+config = {train = {steps = 10, batch = 16}}
+"""
+    (tmp_path / "pyproject.toml").write_text(text, encoding="utf-8")
+    assert read_project(tmp_path, ["train.steps=2", "train.batch=4"]).config == {"train.steps": 2, "train.batch": 4}

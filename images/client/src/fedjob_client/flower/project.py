@@ -52,10 +52,12 @@ def read_project(folder: Path, run_config: Sequence[str]) -> Project:
     flower = project["tool"]["flwr"]
     federations = flower.get("federations", {})
     supernodes = federations.get(federations.get("default"), {}).get("options", {}).get("num-supernodes")
+    # One at a time: of a.b=1 and a.c=2 in two options, Flower's parser keeps only the last.
+    overrides = {name: value for text in run_config for name, value in parse_config_args([text]).items()}
     return Project(
         name=project["project"]["name"],
         apps=flower["app"]["components"],
-        config=get_fused_config_from_dir(folder, parse_config_args(list(run_config) or None)),
+        config=get_fused_config_from_dir(folder, overrides),
         supernodes=None if supernodes is None else int(supernodes),
     )
 
