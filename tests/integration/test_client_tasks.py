@@ -391,10 +391,10 @@ async def test_a_job_that_starts_from_a_checkpoint_uploads_it(tmp_path: Path, ag
 
 
 async def test_a_checkpoint_with_other_tensors_than_the_trainers_model_is_not_uploaded(tmp_path: Path, aggregator):
-    (tmp_path / "start.safetensors").write_bytes(encode({"w": np.zeros(4)}))
+    (tmp_path / "start.safetensors").write_bytes(encode({"w": np.zeros(5)}))
     with a_client(tmp_path, a_config(model_file=str(tmp_path / "start.safetensors"))) as client:
         async with an_api(client.url) as api:
             view = await initial(api, aggregator)
     assert view["reason"] == "ArchitectureMismatch"
-    assert "tensor 'w' is F64, expected F32" in view["message"]
+    assert "tensor 'w' has shape [5], expected [4]" in view["message"]
     assert aggregator.uploads == []
