@@ -79,8 +79,9 @@ def test_a_job_reports_waiting_for_gpus_and_starts_when_they_are_free(kubectl, g
 
 @pytest.mark.slow
 def test_an_unhealthy_gpu_is_not_reallocated_and_rounds_continue_without_it(kubectl, gpus):
-    quorum = {"minClients": 1, "joinWaitSeconds": 1, "roundPolicy": {"minReports": 1, "deadlineSeconds": 3}}
+    quorum = {"minClients": 1, "joinWaitSeconds": 1, "roundPolicy": {"minReports": 1, "deadlineSeconds": 20}}
     kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **quorum))
+    kubectl.wait_for_job("job", lambda status: status.get("clients", {}).get("ready") == 2, "both clients", JOB_SECONDS)
     kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     first, second = running(kubectl, client_selector("job"))
     lost = devices_of(kubectl, first)
