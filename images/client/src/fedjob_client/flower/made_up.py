@@ -63,7 +63,7 @@ def moved(model: Model, change: Floats | Values) -> Model:
 
 
 def answering(base: type, known: Mapping[str, Any], answer: Callable[[str], Any]) -> Any:
-    """Return a dictionary or record that has a value for every name that it is asked for."""
+    """Return a dictionary or record that makes up a value for any missing key."""
     record = _answering(base)()
     record.update(known)
     vars(record)["answer"] = answer

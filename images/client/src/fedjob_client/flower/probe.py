@@ -70,7 +70,7 @@ class Probe:
     def judge(
         self, clients: int, weight_key: str, *, is_live: bool, initial: Callable[[], ArrayRecord] | None = None
     ) -> Same | Different | Unknown:
-        """Return the verdict. ``initial`` is asked for the model if the app's server has none, and needs its shapes."""
+        """Return the verdict. ``initial`` supplies the model's shapes if the app's server has no model."""
         try:
             model = _model(self.found.arrays)
             base = Scenario(model=model, clients=clients, rounds=0, weight_key=weight_key, is_live=is_live)

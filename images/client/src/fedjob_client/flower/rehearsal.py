@@ -38,10 +38,10 @@ class Scenario:
     model: Model
     clients: int
     rounds: int
-    """Rounds to watch; the strategy is told the app's number."""
+    """Number of rounds to probe. The strategy still gets the app's own number."""
     weight_key: str
     is_live: bool
-    """Whether the strategy will send the real messages, so that it may put anything into them."""
+    """True if the strategy will send the real messages, which may then have any content."""
     has_outlier: bool = False
     kind: made_up.Kind = "numbers"
     names: tuple[str, ...] = ()

@@ -68,9 +68,9 @@ class Rounds:
         self.base: Params = {}
         """The model of the round before."""
         self.record: dict[str, Any] = {}
-        """What a replay needs: `Replies` by kind, and ``metrics`` of the training."""
+        """Data for a replay: `Replies` by kind, and ``metrics`` of the training."""
         self.metrics: dict[str, Metrics] = {}
-        """What the app made of this round: ``server``, ``clients`` and ``train``."""
+        """The app's metrics of this round: ``server``, ``clients`` and ``train``."""
         self.failures: list[str] = []
         self.is_replay = False
         self.is_resumed = files.record(1).exists()

@@ -81,9 +81,9 @@ class Translation:
     weight_key: str
     """Metric with the weight of a reply."""
     has_state: bool
-    """Whether Flower's strategy would carry a momentum into another call of ``start``."""
+    """True if Flower's strategy keeps its momentum across calls of ``start``."""
     is_own: bool
-    """Whether the strategy or the server is more than one of those in `NEAREST`."""
+    """True for a custom server, or a strategy that is not exactly one in `NEAREST`."""
 
 
 def translate(

@@ -18,7 +18,7 @@ PLAIN: Final = (dict, list, int, float, str)
 
 
 class Fate(StrEnum):
-    """Where the changes of a tensor go."""
+    """Role of a tensor in the job."""
 
     SHARED = "shared"
     LOCAL = "local"
