@@ -95,7 +95,7 @@ test-simulator: $(VENV)/.dev ## Run the GPU kernel tests in Numba's CUDA simulat
 	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) tests/gpu $(ARGS)
 
 test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or print why they are skipped
-	@if $(BIN)/python -m fedjob_client.gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
+	@if $(BIN)/python -m fedjob_client.cuda.driver; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
 	$(BIN)/python -m pytest tests/gpu $(ARGS)
 
 test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time

@@ -17,8 +17,8 @@ from rounds import fedjob_run, trivial_manifest
 
 from fedjob.folder import RunFolder
 from fedjob.page.data import ROUNDS_AT_ONCE
-from fedjob_aggregator.storage.checkpoints import RoundLogFile
 from fedjob_aggregator.storage.disk import Disk
+from fedjob_aggregator.storage.round_log import RoundLogFile
 from fedjob_operator.adapters.local import JobFile
 from fedjob_operator.adapters.metrics import OperatorMetrics
 from fedjob_operator.api.types import Phase

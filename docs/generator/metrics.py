@@ -8,7 +8,7 @@ from prometheus_client.metrics_core import Metric
 
 from fedjob.doctor import SMALL_JOB
 from fedjob_aggregator.metrics import MetricsRecorder as AggregatorRecorder
-from fedjob_client.metrics import MetricsRecorder as ClientRecorder
+from fedjob_client.tasks.metrics import MetricsRecorder as ClientRecorder
 from fedjob_operator.adapters.metrics import EVENTS, REQUESTS, WRITES, OperatorMetrics
 from fedjob_operator.api.status import Metric as Value
 from fedjob_operator.api.types import Phase

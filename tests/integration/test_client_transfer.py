@@ -9,7 +9,8 @@ import psutil
 import pytest
 from aiohttp import web
 
-from fedjob_client.transfer import MAX_ANSWER_BYTES, EncodedUpdate, Transfer, TransferError, encode_update, open_session
+from fedjob_client.local.encoding import EncodedUpdate, encode_update
+from fedjob_client.tasks.transfer import MAX_ANSWER_BYTES, Transfer, TransferError, open_session
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import Destination, ModelOrigin

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import requests
 
-from fedjob_aggregator.registrations import DEFAULT_MAX_PER_HOST
+from fedjob_aggregator.members.registry import DEFAULT_MAX_PER_HOST
 from tests.integration.steering import held_job, running_first
 from tests.support.outside import hand_started
 from tests.support.runs import live_run

@@ -39,7 +39,7 @@ def show_partition(file: Path, overrides: Sequence[str], *, plot: Path | None) -
         raise CommandError(f"{job.metadata.name}: all groups have their own trainer, which reads its own data")
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
-    done = run_module("fedjob_client.shares", folder=file.resolve().parent, task="reading the data", text=text)
+    done = run_module("fedjob_client.checks.shares", folder=file.resolve().parent, task="reading the data", text=text)
     if done.returncode != 0:
         raise CommandError(done.stderr)
     try:

@@ -21,7 +21,7 @@ from fedjob_operator.api.status import FederatedJobStatus, RecentRound
 from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import TERMINAL
-from fedjob_operator.core.context import NOT_LISTED, ORDINARY
+from fedjob_operator.core.inventory import NOT_LISTED, ORDINARY
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import ROUTINE
 from fedjob_protocol.wire import printable

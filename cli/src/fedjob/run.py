@@ -39,7 +39,7 @@ from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
-from fedjob_operator.core.context import client_indices, needs_evaluator
+from fedjob_operator.core.clients import client_indices, needs_evaluator
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.rounds import training_config
 from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, STRATEGIES
@@ -454,7 +454,7 @@ def _program() -> str:
     return str(called)
 
 
-TRIAL: Final = "fedjob_client.trial"
+TRIAL: Final = "fedjob_client.checks.trial"
 NOT_INSTALLED: Final = 3
 """Exit code of the trial if a module that the trainer needs is not installed."""
 

@@ -1,1 +1,5 @@
 """The operator, and the decision core that it shares with ``fedjob run``."""
+
+from fedjob_protocol import old_names
+
+old_names.install()

@@ -25,22 +25,9 @@ from typing_extensions import override
 
 from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.client import KubeClient, Login
-from fedjob_operator.adapters.kube.documents import (
-    JOBS,
-    MAX_DEPTH,
-    UPPER_LEVELS,
-    ApiError,
-    ApiRefusedError,
-    ApiUnavailableError,
-    JobKey,
-    cut,
-    job_of,
-    meta,
-    name_of,
-    text,
-    uid_of,
-    version_of,
-)
+from fedjob_operator.adapters.kube.documents import JOBS, JobKey, job_of, meta, name_of, text, uid_of, version_of
+from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError, ApiUnavailableError
+from fedjob_operator.adapters.kube.nesting import MAX_DEPTH, UPPER_LEVELS, cut
 from fedjob_operator.adapters.kube.pods import WATCHED, HoldUps, KubePods, PodCache
 from fedjob_operator.adapters.kube.store import KubeJobStore
 from fedjob_operator.api.status import FederatedJobStatus

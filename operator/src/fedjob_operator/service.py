@@ -23,7 +23,8 @@ from pydantic import ValidationError
 
 from fedjob_operator.adapters.http import HttpPrograms
 from fedjob_operator.adapters.kube.client import KubeClient, Login, log_in
-from fedjob_operator.adapters.kube.documents import SECRETS, ApiError, ApiRefusedError, text
+from fedjob_operator.adapters.kube.documents import SECRETS, text
+from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.adapters.kube.events import EventWriter
 from fedjob_operator.adapters.kube.lease import LeaseKeeper
 from fedjob_operator.adapters.kube.pods import KubePods, through_api_server

@@ -34,7 +34,7 @@ from fedjob_protocol.process import LISTENING_VARIABLE
 MAX_MESSAGE_BYTES: Final = 1024
 PR_SET_PDEATHSIG: Final = 1
 """Of ``prctl``: the signal that the kernel sends when the parent ends."""
-PROGRAM_MODULES: Final = ("fedjob_aggregator.command", "fedjob_client.app", "fedjob_client.command")
+PROGRAM_MODULES: Final = ("fedjob_aggregator.command", "fedjob_client.app", "fedjob_client.program.command")
 """Modules that the programs import, whatever their job."""
 _NO_ALLOCATOR_THREAD: Final = {"JE_ARROW_MALLOC_CONF": "background_thread:false"}
 """scikit-learn imports pandas if it is installed, and so pyarrow, whose jemalloc would start a thread."""

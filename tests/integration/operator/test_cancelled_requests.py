@@ -12,7 +12,8 @@ from fedjob_operator.adapters import http
 from fedjob_operator.adapters.http import HttpPrograms
 from fedjob_operator.adapters.kube import client as kube
 from fedjob_operator.adapters.kube.client import KubeClient, log_in
-from fedjob_operator.adapters.kube.documents import PODS, ApiError
+from fedjob_operator.adapters.kube.documents import PODS
+from fedjob_operator.adapters.kube.errors import ApiError
 from fedjob_operator.core.actions import ReadState
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import CallError

@@ -11,7 +11,8 @@ from aiohttp import web
 
 from fedjob_operator.adapters.kube import client as clients
 from fedjob_operator.adapters.kube.client import KubeClient, LoginError, log_in
-from fedjob_operator.adapters.kube.documents import JOBS, LEASES, PODS, SERVICES, ApiRefusedError, ApiUnavailableError
+from fedjob_operator.adapters.kube.documents import JOBS, LEASES, PODS, SERVICES
+from fedjob_operator.adapters.kube.errors import ApiRefusedError, ApiUnavailableError
 from fedjob_operator.adapters.metrics import REQUESTS
 from tests.integration.operator.http_api import HttpApi, kubeconfig, serving
 from tests.support import virtual_time

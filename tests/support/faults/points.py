@@ -90,15 +90,15 @@ POINTS: Final[Mapping[str, Point]] = {
     "fsync": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:Disk.sync"),
     "rename": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:Disk.rename"),
     "remove": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:Disk.remove"),
-    "log write": Point(AGGREGATOR, "fedjob_aggregator.storage.checkpoints:write_all"),
+    "log write": Point(AGGREGATOR, "fedjob_aggregator.storage.round_log:write_all"),
     "answer": Point(AGGREGATOR, "starlette.responses:Response.__call__", flushes=True),
     # A client
-    "fetch": Point(CLIENT, "fedjob_client.transfer:Transfer.fetch"),
-    "survey": Point(CLIENT, "fedjob_client.service:Service.survey"),
-    "train": Point(CLIENT, "fedjob_client.task_runner:train"),
-    "epoch": Point(CLIENT, "fedjob_client.training:TrainingProgress.on_epoch"),
-    "upload": Point(CLIENT, "fedjob_client.transfer:Transfer.upload", flushes=True),
-    "upload body": Point(CLIENT, "fedjob_client.transfer:UpdatePayload.write", flushes=True),
+    "fetch": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.fetch"),
+    "survey": Point(CLIENT, "fedjob_client.program.service:Service.survey"),
+    "train": Point(CLIENT, "fedjob_client.tasks.runner:train"),
+    "epoch": Point(CLIENT, "fedjob_client.local.training:TrainingProgress.on_epoch"),
+    "upload": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.upload", flushes=True),
+    "upload body": Point(CLIENT, "fedjob_client.tasks.transfer:UpdatePayload.write", flushes=True),
 }
 """Fault points by name. Every program also has ``start``, before its first line."""
 
@@ -377,7 +377,7 @@ _SENDING: Final[set[asyncio.Task[None]]] = set()
 
 
 async def _refused(notes: Notes, what: str, sending: Awaitable[Any]) -> None:
-    from fedjob_client.transfer import TransferError  # noqa: PLC0415 - of clients only
+    from fedjob_client.tasks.transfer import TransferError  # noqa: PLC0415 - of clients only
 
     try:
         await sending

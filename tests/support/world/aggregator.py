@@ -24,6 +24,7 @@ from fedjob_aggregator import app, follower, service, uploads, writer
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.replica import Replica
 from fedjob_aggregator.rounds.machine import Committed, Event, TaskReference
+from fedjob_aggregator.service import rounds
 from fedjob_aggregator.storage import checkpoints
 from fedjob_aggregator.storage.disk import Disk
 from fedjob_protocol.aggregator_api import (
@@ -181,7 +182,7 @@ def simulated_edges(network: Network) -> Iterator[None]:
     """Give all aggregators the time of the event loop, and a network."""
     clock = SimpleNamespace(monotonic=lambda: asyncio.get_running_loop().time())
     with ExitStack() as stack:
-        for module in (service, uploads, writer):
+        for module in (rounds, uploads, writer):
             stack.enter_context(patch.object(module, "time", clock))
         stack.enter_context(patch.object(writer, "SMALL_MODEL_BYTES", 0))  # folding takes time
         stack.enter_context(patch.object(checkpoints, "LOCK_SECONDS", 0))  # two writers on one volume are an error

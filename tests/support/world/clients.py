@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from fedjob_aggregator.rounds.machine import TaskReference
-from fedjob_client.task_machine import Done, Event, Next, Task, TrainerFailed, TransferFailed, accept, advance
+from fedjob_client.tasks.machine import Done, Event, Next, Task, TrainerFailed, TransferFailed, accept, advance
 from fedjob_protocol.aggregator_api import FailureReport, ModelReference
 from fedjob_protocol.client_api import (
     NON_FINITE_METRICS,

@@ -19,16 +19,8 @@ from kubernetes.aio.client.configuration import Configuration
 
 from fedjob_operator import service
 from fedjob_operator.adapters.kube.client import Login
-from fedjob_operator.adapters.kube.documents import (
-    JOBS,
-    PODS,
-    ApiRefusedError,
-    Kind,
-    label,
-    meta,
-    name_of,
-    uid_of,
-)
+from fedjob_operator.adapters.kube.documents import JOBS, PODS, Kind, label, meta, name_of, uid_of
+from fedjob_operator.adapters.kube.errors import ApiRefusedError
 from fedjob_operator.api.types import Document, entries
 from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator.core.observed import PodRole

@@ -8,15 +8,17 @@ from random import Random
 from typing import Any
 from unittest.mock import patch
 
-from fedjob_aggregator import service
 from fedjob_aggregator.rounds import machine as round_machine
+from fedjob_aggregator.service import rounds as service
 from fedjob_operator import reconcile
 from fedjob_operator.api.resolve import has_on_demand_pods
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.context import LOCAL, Platform, Step, leading_index, needs_evaluator
+from fedjob_operator.core.clients import needs_evaluator
+from fedjob_operator.core.context import LOCAL, Platform, Step
 from fedjob_operator.core.decide import decide
+from fedjob_operator.core.inventory import leading_index
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.aggregator_api import RoundRecord

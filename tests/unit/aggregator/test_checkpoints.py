@@ -9,8 +9,9 @@ import numpy as np
 import pytest
 
 from fedjob_aggregator.storage import checkpoints
-from fedjob_aggregator.storage.checkpoints import CheckpointStore, FolderError, RoundLogFile
+from fedjob_aggregator.storage.checkpoints import CheckpointStore, FolderError
 from fedjob_aggregator.storage.disk import Disk
+from fedjob_aggregator.storage.round_log import RoundLogFile
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tensors import TensorSchema, decode
@@ -397,7 +398,7 @@ def test_the_log_is_read_in_pages_that_are_bounded_but_never_empty(folder, monke
     assert pages == [([0, 1], True), ([2], False)]
     assert log.page(3, 10) == ([], False)
     assert log.record(5) is None
-    monkeypatch.setattr("fedjob_aggregator.storage.checkpoints.MAX_PAGE_BYTES", 10)
+    monkeypatch.setattr("fedjob_aggregator.storage.round_log.MAX_PAGE_BYTES", 10)
     lines, more = log.page(0, 10)
     assert (len(lines), more) == (1, True)
 

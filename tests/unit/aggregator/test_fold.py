@@ -15,7 +15,8 @@ from fedjob_aggregator.aggregation.accumulator import (
     KernelChoice,
     NumpyKernels,
 )
-from fedjob_aggregator.aggregation.folding import UnusableModelError, VerifiedUpload, flat_begins, narrowed, pieces
+from fedjob_aggregator.aggregation.elements import VerifiedUpload, flat_begins, pieces
+from fedjob_aggregator.aggregation.next_model import UnusableModelError, narrowed
 from fedjob_aggregator.storage.disk import Sink
 from fedjob_protocol.fixed_point import LARGEST, SUM_LIMIT, fitting, quantized
 from fedjob_protocol.tensors import TensorSchema, decode, read_header

@@ -6,7 +6,8 @@ import stat
 import pytest
 
 from fedjob_aggregator.command import _groups
-from fedjob_aggregator.registrations import REGISTERED_FILE, open_group
+from fedjob_aggregator.members.groups import open_group
+from fedjob_aggregator.members.registry import REGISTERED_FILE
 from fedjob_protocol.credentials import credential, member_holder
 from fedjob_protocol.registration import MAX_REQUEST_CHARACTERS
 from tests.support.waiting import async_wait_until
@@ -95,7 +96,7 @@ async def test_an_absent_member_cannot_be_called(api, monkeypatch):
     await register(api)
     status, answer, _ = await api.call("GET", "/v1/members/7/v1/info")
     assert (status, answer["code"], answer["detail"]) == (503, "unavailable", "no client 7 is registered")
-    monkeypatch.setattr("fedjob_aggregator.registrations.LOST_SECONDS", 0.0)
+    monkeypatch.setattr("fedjob_aggregator.members.registry.LOST_SECONDS", 0.0)
     status, answer, _ = await api.call("GET", "/v1/members/0/v1/info")
     assert (status, answer["code"]) == (503, "unavailable")
     assert "client 0 has been silent" in answer["detail"]

@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedjob_aggregator.registrations import Group, Registrations
+from fedjob_aggregator.members.groups import Group
+from fedjob_aggregator.members.registry import Registrations
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.registration import LOST_SECONDS, ExternalGroup, RegisterRequest
 from tests.unit.aggregator.test_machine import code_of

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.extra import numpy as hnp
 
-from fedjob_aggregator.aggregation.folding import Spooling
+from fedjob_aggregator.aggregation.spooling import Spooling
 from fedjob_aggregator.aggregation.strategy_loader import load
 from fedjob_protocol.aggregator_api import StrategySettings, Verdict
 from fedjob_protocol.errors import Refusal
@@ -166,7 +166,7 @@ async def test_a_full_spool_disk_ends_the_attempt_with_a_reason(api, monkeypatch
     await api.initialise(MODEL)
     await api.open(1, strategy=strategy("Median"), clients=2)
     with monkeypatch.context() as patched:
-        patched.setattr("fedjob_aggregator.aggregation.folding.write_all", full)
+        patched.setattr("fedjob_aggregator.aggregation.spooling.write_all", full)
         status, answer, _ = await api.upload(1, 0, encode(deltas()[0]))
     assert (status, answer["code"]) == (503, "unavailable")
     view = await api.wait(1)
@@ -179,7 +179,7 @@ async def test_a_full_spool_disk_ends_the_attempt_with_a_reason(api, monkeypatch
 async def test_little_memory_gives_the_same_model(name, tmp_path, monkeypatch):
     updates = deltas()
     baseline, change = await train(tmp_path / "baseline", strategy(name), updates)
-    monkeypatch.setattr("fedjob_aggregator.aggregation.folding.VALUES_IN_MEMORY", 3 * CLIENTS)
+    monkeypatch.setattr("fedjob_aggregator.aggregation.spooling.VALUES_IN_MEMORY", 3 * CLIENTS)
     again, blockwise = await train(tmp_path / "again", strategy(name), updates)
     assert blockwise == pytest.approx(change, abs=1e-12)
     assert [item["client"] for item in again["judgements"]] == [item["client"] for item in baseline["judgements"]]

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 import safetensors.numpy
 
-from fedjob_aggregator.aggregation.folding import BLOCK_ELEMENTS
+from fedjob_aggregator.aggregation.elements import BLOCK_ELEMENTS
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, FolderError
 from fedjob_protocol.aggregator_api import BASE_KEY, PARENT_KEY
 from fedjob_protocol.reasons import Reason

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from fedjob_aggregator.registrations import Registrations, open_group
+from fedjob_aggregator.members.groups import open_group
+from fedjob_aggregator.members.registry import Registrations
 from fedjob_aggregator.sessions import TrainingDesk
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.registration import RegisterRequest, SessionReport, SessionState, TrainingRequest

@@ -10,7 +10,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from fedjob_aggregator.http.status_page import MAX_ENTRIES, plain_mean
-from fedjob_aggregator.storage.checkpoints import RoundLogFile
+from fedjob_aggregator.storage.round_log import RoundLogFile
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.routes import MAX_JSON_BODY_BYTES
 from tests.support.waiting import async_wait_until

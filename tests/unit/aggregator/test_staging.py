@@ -13,7 +13,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_aggregator.aggregation.folding import VerifiedUpload, flat_begins, pieces, sum_of_squares
+from fedjob_aggregator.aggregation.clipping import sum_of_squares
+from fedjob_aggregator.aggregation.elements import VerifiedUpload, flat_begins, pieces
 from fedjob_aggregator.storage.disk import (
     DISK_BLOCK_BYTES,
     MEMORY_BLOCK_BYTES,

@@ -5,7 +5,7 @@ import pytest
 from fedjob.progress import notices
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
-from fedjob_operator.core.context import ORDINARY
+from fedjob_operator.core.inventory import ORDINARY
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import a_job
 

@@ -10,7 +10,7 @@ from fastapi import FastAPI
 
 from fedjob_client.app import create_app
 from fedjob_client.settings import Settings
-from fedjob_client.worker import Loaded
+from fedjob_client.tasks.trainer_thread import Loaded
 
 
 @dataclass

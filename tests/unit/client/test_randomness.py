@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from fedjob_client.local.training import trained
 from fedjob_client.randomness import seed_training
 from fedjob_client.trainer import TrainConfig
-from fedjob_client.training import trained
 
 
 @pytest.mark.parametrize(("library", "is_secret"), [("diffprivlib", True), ("other_library", False)])

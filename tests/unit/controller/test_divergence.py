@@ -5,7 +5,7 @@ import pytest
 from fedjob_operator.api.status import BestModel, CommittedModel, Divergence, Metric, Recovery
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import OpenRound, StartTask
-from fedjob_operator.core.evaluation import watched
+from fedjob_operator.core.divergence import watched
 from fedjob_operator.core.rounds import base_of_round, training_config
 from fedjob_protocol.aggregator_api import ModelReference
 from fedjob_protocol.client_api import NON_FINITE_METRICS

@@ -6,7 +6,7 @@ import pytest
 
 from fedjob_operator.api.types import ConditionType, Phase
 from fedjob_operator.core.actions import Evaluate, RecordEvaluation
-from fedjob_operator.core.context import is_due
+from fedjob_operator.core.clients import is_due
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluationState
 from fedjob_protocol.reasons import Reason

@@ -25,7 +25,7 @@ import pytest
 
 from fedjob_aggregator.rounds.machine import Claim, Event, LastRound, Open, State, Step
 from fedjob_aggregator.rounds.machine import step as real_step
-from fedjob_client import task_machine
+from fedjob_client.tasks import machine as task_machine
 from fedjob_operator.api.status import Images
 from fedjob_operator.api.types import ConditionType
 from fedjob_operator.api.v1alpha1 import FederatedJob

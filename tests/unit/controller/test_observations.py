@@ -14,7 +14,7 @@ from fedjob_operator.core.actions import (
     WatchRound,
 )
 from fedjob_operator.core.observed import PodRole, ReplicaSeen
-from fedjob_operator.reconcile import Observations
+from fedjob_operator.observations import Observations
 from fedjob_protocol.client_api import EvaluationState, TaskState, TaskView
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.round import RoundState

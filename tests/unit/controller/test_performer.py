@@ -5,16 +5,10 @@ import logging
 
 from fedjob_operator.core.actions import CreatePod, DeletePod, OpenRound, ReadState
 from fedjob_operator.core.observed import PodRole
+from fedjob_operator.observations import Observations
+from fedjob_operator.performer import CREATIONS_AT_ONCE, FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS, SEEN_SECONDS, Performer
 from fedjob_operator.ports import CallError
-from fedjob_operator.reconcile import (
-    CREATIONS_AT_ONCE,
-    FIRST_DELAY_SECONDS,
-    MAX_DELAY_SECONDS,
-    SEEN_SECONDS,
-    Observations,
-    Performer,
-    Reconciler,
-)
+from fedjob_operator.reconcile import Reconciler
 from tests.support.builders import a_job, callee, decided, of_type, pod, seen
 from tests.support.ports import FakePods, FakePrograms, FakeStore
 from tests.support.virtual_time import now, settle

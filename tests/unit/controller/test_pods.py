@@ -8,7 +8,8 @@ import pytest
 from fedjob_operator.api.status import Startup
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import CreatePod, DeletePod, FetchInfo, ReadState
-from fedjob_operator.core.context import LOCAL, SILENCE, Context, Platform
+from fedjob_operator.core.context import LOCAL, Context, Platform
+from fedjob_operator.core.inventory import SILENCE
 from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_operator.core.pods import plan_pods, replacement_delay
 from fedjob_protocol.reasons import Reason

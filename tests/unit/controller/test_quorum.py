@@ -4,7 +4,8 @@ import pytest
 
 from fedjob_operator.api.types import ConditionType, IntentState, Phase
 from fedjob_operator.core.actions import OpenRound
-from fedjob_operator.core.context import Platform, permanent_reason
+from fedjob_operator.core.context import Platform
+from fedjob_operator.core.inventory import permanent_reason
 from fedjob_operator.core.rounds import retry_delay
 from fedjob_operator.core.selection import select
 from fedjob_protocol.reasons import Reason

@@ -7,8 +7,9 @@ from functools import partial
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.conditions import finish
 from fedjob_operator.core.observed import PodRole
+from fedjob_operator.performer import RECHECK_SECONDS
 from fedjob_operator.ports import StoreUnavailableError, UnreadableJobError
-from fedjob_operator.reconcile import RECHECK_SECONDS, RESYNC_SECONDS
+from fedjob_operator.reconcile import RESYNC_SECONDS
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import CLUSTER, EPOCH, a_job, seen

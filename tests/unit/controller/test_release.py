@@ -5,7 +5,7 @@ import pytest
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import CreatePod, DeletePod, Dismiss, ListReplaced
 from fedjob_operator.core.observed import Cause, PodPhase, PodRole
-from fedjob_operator.reconcile import Observations
+from fedjob_operator.observations import Observations
 from fedjob_protocol.aggregator_api import ClientReplacements, ReplacedClients
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState

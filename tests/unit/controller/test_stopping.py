@@ -8,8 +8,8 @@ from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import BestModel, Metric
 from fedjob_operator.api.types import ConditionType, Phase
 from fedjob_operator.core.context import LOCAL
-from fedjob_operator.core.evaluation import completion, improves
 from fedjob_operator.core.observed import PodPhase, PodRole
+from fedjob_operator.core.stopping import completion, improves
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import a_job, at, chain_digest, pod, record, seen, settled

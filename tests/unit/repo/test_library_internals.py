@@ -19,8 +19,8 @@ USES = [
     (SERVERS, f"{HTTPTOOLS}:RequestResponseCycle", "body disconnected keep_alive message_event more_body"),
     (SERVERS, f"{HTTPTOOLS}:RequestResponseCycle", "response_complete waiting_for_100_continue"),
     (SERVERS, "uvicorn:Server", "capture_signals lifespan server_state servers shutdown startup"),
-    ("fedjob_client.transfer", "aiohttp:ClientRequest", "update_expect_continue _continue loop"),
-    ("fedjob_client.transfer", "aiohttp:Payload", "_autoclose _size _value"),
+    ("fedjob_client.tasks.transfer", "aiohttp:ClientRequest", "update_expect_continue _continue loop"),
+    ("fedjob_client.tasks.transfer", "aiohttp:Payload", "_autoclose _size _value"),
     ("fedjob_client.cuda.kernels", "numba.cuda.simulator.kernelapi:FakeCUDAShared", "array _allocations"),
     ("fedjob.tracking", "tensorboardX:record_writer", "register_writer_factory"),
 ]

@@ -10,7 +10,7 @@ from fedjob.child import run_module
 from fedjob.manifest import with_layout
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
-from fedjob_operator.core.context import client_indices
+from fedjob_operator.core.clients import client_indices
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.tables.fit import Fit
 from fedjob_protocol.tables.preparation import Preparation

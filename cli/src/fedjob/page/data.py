@@ -15,7 +15,7 @@ from fedjob.models import choose_round
 from fedjob.show import fields_of
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.context import client_indices, client_name
+from fedjob_operator.core.clients import client_indices, client_name
 from fedjob_protocol.aggregator_api import LoggedFailure, RoundRecord
 from fedjob_protocol.process import utc_now
 

@@ -15,8 +15,9 @@ from fedjob_aggregator.http.access import Access
 from fedjob_aggregator.http.clients import clients_routes, member_routes
 from fedjob_aggregator.http.status_page import health_routes, page_routes, roster_routes, training_routes
 from fedjob_aggregator.http.v1 import v1_routes
+from fedjob_aggregator.members.groups import DEFAULT_MAX_CLIENTS, Group, open_group
+from fedjob_aggregator.members.registry import DEFAULT_MAX_PER_HOST, Registrations
 from fedjob_aggregator.metrics import MetricsRecorder
-from fedjob_aggregator.registrations import DEFAULT_MAX_CLIENTS, DEFAULT_MAX_PER_HOST, Group, Registrations, open_group
 from fedjob_aggregator.replica import Replica
 from fedjob_aggregator.service import Service
 from fedjob_aggregator.sessions import TrainingDesk

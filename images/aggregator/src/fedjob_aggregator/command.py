@@ -12,8 +12,8 @@ from starlette.types import ASGIApp
 
 from fedjob_aggregator.app import Settings, create_app, create_service
 from fedjob_aggregator.http.server import AggregatorProtocol, Encrypted
+from fedjob_aggregator.members.groups import Group, open_group
 from fedjob_aggregator.metrics import MetricsRecorder
-from fedjob_aggregator.registrations import Group, open_group
 from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_application import describe
 from fedjob_protocol.http_server import HttpServer, open_ports, server_config

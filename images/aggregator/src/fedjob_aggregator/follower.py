@@ -22,7 +22,7 @@ from pydantic import BaseModel, ValidationError
 from tenacity import RetryCallState, retry, retry_if_exception_type, wait_exponential
 from typing_extensions import override
 
-from fedjob_aggregator.registrations import Registrations
+from fedjob_aggregator.members.registry import Registrations
 from fedjob_aggregator.storage.checkpoints import CheckpointStore
 from fedjob_aggregator.storage.disk import Disk
 from fedjob_aggregator.writer import Writer

@@ -5,7 +5,7 @@ import math
 import time
 from typing import Final
 
-from fedjob_aggregator.registrations import Registrations
+from fedjob_aggregator.members.registry import Registrations
 from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.registration import SessionInstruction, SessionReport, SessionState, TrainingRequest

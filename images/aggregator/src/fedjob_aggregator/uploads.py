@@ -19,7 +19,7 @@ import numpy.typing as npt
 from pydantic import BaseModel, ConfigDict, Field, Json
 
 from fedjob_aggregator.aggregation.accumulator import INFINITY_BITS, KernelChoice, Kernels
-from fedjob_aggregator.aggregation.folding import VerifiedUpload
+from fedjob_aggregator.aggregation.elements import VerifiedUpload
 from fedjob_aggregator.rounds.machine import Attempt, TaskReference, weight
 from fedjob_aggregator.storage.disk import Sink, StagingArea
 from fedjob_protocol import sums

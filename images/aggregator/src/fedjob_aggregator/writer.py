@@ -15,7 +15,10 @@ from typing import Final, TypeVar
 import numpy as np
 
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
-from fedjob_aggregator.aggregation.folding import Folding, Spooling, VerifiedUpload, initial_data
+from fedjob_aggregator.aggregation.elements import VerifiedUpload
+from fedjob_aggregator.aggregation.folding import Folding
+from fedjob_aggregator.aggregation.next_model import initial_data
+from fedjob_aggregator.aggregation.spooling import Spooling
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round
 from fedjob_aggregator.aggregation.summing import Summing
 from fedjob_aggregator.rounds.machine import Attempt, Fold

@@ -1,4 +1,8 @@
 """The client of a federated job: runs a `fedjob_client.trainer.Trainer`.
 
-Imports nothing, because `fedjob_client.command` has to set the number of threads before NumPy is imported.
+Must not import NumPy: `fedjob_client.program.command` first sets the number of threads.
 """
+
+from fedjob_protocol import old_names
+
+old_names.install()

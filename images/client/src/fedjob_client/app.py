@@ -10,14 +10,14 @@ from typing import Final
 
 from starlette.datastructures import Headers
 
-from fedjob_client.lab import Lab
-from fedjob_client.metrics import MetricsRecorder
-from fedjob_client.registration import Membership
-from fedjob_client.routes import job_router, simple_router
-from fedjob_client.service import Service
+from fedjob_client.program.lab import Lab
+from fedjob_client.program.registration import Membership
+from fedjob_client.program.routes import job_router, simple_router
+from fedjob_client.program.service import Service
 from fedjob_client.settings import Settings
-from fedjob_client.transfer import open_session
-from fedjob_client.worker import Loaded
+from fedjob_client.tasks.metrics import MetricsRecorder
+from fedjob_client.tasks.trainer_thread import Loaded
+from fedjob_client.tasks.transfer import open_session
 from fedjob_protocol import routes
 from fedjob_protocol.concurrency import background
 from fedjob_protocol.config import Role

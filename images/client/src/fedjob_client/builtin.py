@@ -11,6 +11,7 @@ import numpy as np
 
 from fedjob_client.cuda.choice import TrainOnGpu, gpu_training
 from fedjob_client.data.dataset import Dataset, Split, random_generator
+from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.models.cnn import Cnn
 from fedjob_client.models.cox import CoxRegression
@@ -20,7 +21,6 @@ from fedjob_client.models.model import Gradient, GradientDescent, Model, Shapes,
 from fedjob_client.models.ranking import class_metrics, class_sums, concordance_sums
 from fedjob_client.models.softmax import known_classes
 from fedjob_client.models.weighted import weighted_gradient
-from fedjob_client.parameters import read_parameters
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol.aggregator_api import MAX_LABELS
 from fedjob_protocol.builtin import MODELS, implementation

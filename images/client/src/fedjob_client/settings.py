@@ -15,10 +15,10 @@ from cyclopts import Parameter
 from cyclopts.types import Directory
 from pydantic import ValidationError
 
+from fedjob_client.data.parameters import describe, first_error
 from fedjob_client.errors import SettingsError
-from fedjob_client.parameters import describe, first_error
-from fedjob_client.proxies import Proxy
 from fedjob_client.site import NO_SITE, Site
+from fedjob_client.site.proxies import Proxy
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device
 from fedjob_protocol.options import NO_OPTION, CommaSeparated, ServerSettings, between
 from fedjob_protocol.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder

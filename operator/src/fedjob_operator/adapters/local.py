@@ -28,7 +28,8 @@ from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin
-from fedjob_operator.core.context import external_groups, leading_index
+from fedjob_operator.core.clients import external_groups
+from fedjob_operator.core.inventory import leading_index
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import Cause, OriginSeen, PodCheck, PodPhase, PodRole, PodView
 from fedjob_operator.core.startup import choose_checkpoint

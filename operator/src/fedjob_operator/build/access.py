@@ -15,7 +15,7 @@ from fedjob_operator.build.names import (
     selecting_labels,
     unique_name,
 )
-from fedjob_operator.core.context import client_indices
+from fedjob_operator.core.clients import client_indices
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.credentials import (
     AGGREGATOR_KEY_VARIABLE,

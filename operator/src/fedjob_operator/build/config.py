@@ -4,7 +4,7 @@ from fedjob_operator.api.resolve import is_newton, reads_table
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
-from fedjob_operator.core.context import client_group, client_indices, client_name, needs_evaluator
+from fedjob_operator.core.clients import client_group, client_indices, client_name, needs_evaluator
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.config import (
     ClientConfig,

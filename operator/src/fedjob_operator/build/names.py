@@ -7,7 +7,7 @@ from typing import Final
 
 from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import GROUP, INDEX_LABEL, JOB_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
-from fedjob_operator.core.context import client_group
+from fedjob_operator.core.clients import client_group
 from fedjob_operator.core.observed import PodRole
 
 MANAGED_BY_LABEL: Final = "app.kubernetes.io/managed-by"

@@ -41,15 +41,11 @@ from fedjob_operator.build.names import (
 )
 from fedjob_operator.build.pod_security import check_allowed
 from fedjob_operator.core.actions import CreatePod
-from fedjob_operator.core.context import (
-    client_group,
-    external_groups,
-    needs_evaluator,
-    pod_name,
-)
+from fedjob_operator.core.clients import client_group, external_groups, needs_evaluator, pod_name
+from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
-from fedjob_operator.core.pods import GPU_RESOURCE, QUEUE_LABEL, gpu_limits, is_admitted_together
+from fedjob_operator.core.pods import QUEUE_LABEL, is_admitted_together
 from fedjob_protocol.config import (
     CONFIG_VARIABLE,
     LOG_FIELDS_VARIABLE,

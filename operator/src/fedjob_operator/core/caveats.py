@@ -8,7 +8,7 @@ from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator.api.types import ObjectiveMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.context import client_title
+from fedjob_operator.core.clients import client_title
 from fedjob_protocol.aggregator_api import Notice, RoundRecord, Verdict
 from fedjob_protocol.client_api import non_finite_metrics
 from fedjob_protocol.errors import shortened

@@ -9,18 +9,11 @@ from fedjob_operator.api.status import AggregatorStatus, Condition, FederatedJob
 from fedjob_operator.api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import ReadState
-from fedjob_operator.core.context import (
-    ORDINARY,
-    UNREACHABLE_AFTER,
-    Context,
-    Step,
-    client_title,
-    has_external,
-    pod_name,
-    refusal_of,
-)
+from fedjob_operator.core.clients import client_title, has_external, pod_name
+from fedjob_operator.core.context import Context, Step
+from fedjob_operator.core.gpus import count_gpus
+from fedjob_operator.core.inventory import ORDINARY, UNREACHABLE_AFTER, refusal_of
 from fedjob_operator.core.observed import END_OF_TIME, MAX_MESSAGE, CallFailure, Cause, PodPhase, PodRole, PodView
-from fedjob_operator.core.pods import count_gpus
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import BEFORE_PODS, NO_QUORUM, UNREADY, Reason
 

@@ -5,8 +5,9 @@ from typing import Final, TypeVar
 
 from fedjob_operator.api.resolve import min_reports
 from fedjob_operator.api.status import ColumnsStatus
+from fedjob_operator.core.clients import client_group, site_name
 from fedjob_operator.core.conditions import failed
-from fedjob_operator.core.context import Context, Step, client_group, site_name
+from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.observed import PodRole, PodView
 from fedjob_protocol.csv_columns import CsvColumns, are_matched, hashed, only_in
 from fedjob_protocol.reasons import Reason

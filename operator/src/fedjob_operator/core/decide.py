@@ -2,75 +2,56 @@
 
 The reconcile loop of the operator and of ``fedjob run`` calls `decide` whenever something may have changed. It is level
 triggered: the result does not depend on earlier events. It accepts any spec and status, since users can edit both.
-
-Acceptance fixes the layout and the images for the life of the job. Problems of the spec block the job until they are
-fixed.
 """
 
 from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import has_on_demand_pods, is_newton, layout, min_clients, num_clients
-from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
-from fedjob_operator.api.status import AggregatorStatus, FederatedJobStatus
+from fedjob_operator.api.resolve import has_on_demand_pods, is_newton, min_clients
+from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import Call, CheckPods, ReadState
+from fedjob_operator.core.acceptance import (
+    accept,
+    accepted,
+    as_accepted,
+    check_pods,
+    contradiction,
+    judged,
+    spec_drift,
+    status_error,
+)
+from fedjob_operator.core.actions import Call
+from fedjob_operator.core.clients import client_group, has_external
 from fedjob_operator.core.conditions import (
-    aggregator_status,
     describe,
     failed,
     finish,
     is_finished,
     is_suspended,
     missing_clients,
-    num_available,
     refusing_members,
-    set_condition,
-    unanswered_call,
-    with_counts,
-    without_pods,
 )
-from fedjob_operator.core.context import (
-    LOCAL,
-    Context,
-    Platform,
-    Step,
-    client_group,
-    client_indices,
-    client_title,
-    creation_reason,
-    has_external,
-)
+from fedjob_operator.core.context import LOCAL, Context, Platform, Step
 from fedjob_operator.core.csv_columns import compare_columns
-from fedjob_operator.core.evaluation import completion, diverges
+from fedjob_operator.core.divergence import diverges
 from fedjob_operator.core.finished import look_after, notify_members, with_resume_hint
-from fedjob_operator.core.leadership import appointments, lead, leadership_condition, with_standbys
-from fedjob_operator.core.observed import Observed, PodPhase, PodRole, after
-from fedjob_operator.core.pods import (
-    clients_on_cpu,
-    listening,
-    missing_gpus,
-    plan_pods,
-    release_pods,
-    replace_uncallable,
-    with_replacements,
-)
+from fedjob_operator.core.leadership import appointments, lead
+from fedjob_operator.core.observed import Observed, PodPhase, after
+from fedjob_operator.core.pods import listening, plan_pods, release_pods, replace_uncallable
+from fedjob_operator.core.readiness import observe
+from fedjob_operator.core.replacements import with_replacements
 from fedjob_operator.core.rounds import drive, intend, recover
 from fedjob_operator.core.startup import (
     await_origin,
-    begin_startup,
     resume,
     suspend,
-    suspending,
     wait_to_retry,
     watch_startup,
 )
-from fedjob_protocol.aggregator_api import AggregatorState
+from fedjob_operator.core.stopping import completion
 from fedjob_protocol.client_api import EvaluationState
-from fedjob_protocol.errors import ErrorCode, shortened
 from fedjob_protocol.reasons import NO_MODEL, PERMANENT, RAISED, Reason
 from fedjob_protocol.registration import RETURN_SECONDS
 from fedjob_protocol.round import RoundState
@@ -342,226 +323,3 @@ def _too_few_left(context: Context) -> tuple[Reason, str] | None:
     if wanted - lost >= min_clients(context.spec):
         return None
     return Reason.QUORUM_LOST, f"{lost} clients are lost; {missing_clients(context)}"
-
-
-# Clients and aggregators in the status
-
-
-def observe(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
-    """Return the status with current counts and readiness."""
-    pods, now = context.pods, context.now
-    lost = tuple(sorted(pods.lost | (pods.disconnected & pods.clients.keys())))
-    clients = {"ready": len(pods.ready), "lost": len(lost), "lost_indices": lost}
-    status = with_counts(context, status, clients, _aggregators(context, status))
-    holds, reason, message = _clients_condition(context, status)
-    status = set_condition(status, ConditionType.CLIENTS_READY, reason, message, holds=holds, now=now)
-    holds, reason, message = _aggregator_condition(context)
-    return set_condition(status, ConditionType.AGGREGATOR_READY, reason, message, holds=holds, now=now)
-
-
-def _aggregators(context: Context, status: FederatedJobStatus) -> AggregatorStatus | None:
-    if not context.has_standbys:
-        return aggregator_status(context.job, context.pods.aggregator)
-    return None if status.aggregator is None else with_standbys(context, status.aggregator)
-
-
-def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bool, Reason, str]:
-    pods, clients = context.pods, status.clients
-    is_enough = num_available(context) >= min_clients(context.spec)
-    counted = f"{clients.ready} of {clients.desired} are ready"
-    if has_on_demand_pods(context.spec):
-        ready = pods.ready & pods.needed
-        is_enough = is_enough and (bool(ready) or not pods.needed)
-        counted = f"{len(ready)} of {len(pods.needed)} clients needed now are ready"
-        counted = counted if pods.needed else "no client is needed now"
-    if not is_enough or pods.queued:
-        missing = [found for (role, _), found in sorted(pods.not_ready.items()) if role is PodRole.CLIENT]
-        actionable = (found.reason for found in missing if found.is_actionable)
-        reason = next(actionable, None) or Reason.WAITING_FOR_CLIENTS
-        parts = [counted, missing_clients(context)]
-        if reason is Reason.GPU_UNAVAILABLE and (count := missing_gpus(context)):
-            parts.insert(1, count)
-        return is_enough, reason, "; ".join(parts)
-    contested = [index for index, member in sorted((context.seen.members or {}).items()) if member.is_contested]
-    if contested:
-        names = shortened([client_title(context.job, index) for index in contested], 3)
-        return True, Reason.TOKEN_SHARED, f"{counted}; two programs used the token of {names}; the newer one takes part"
-    if slow := clients_on_cpu(context):
-        return True, Reason.GPU_UNAVAILABLE, f"{counted}; {slow}"
-    return True, Reason.CLIENTS_READY, counted
-
-
-def _aggregator_condition(context: Context) -> tuple[bool, Reason, str]:
-    for each in context.pods.aggregators.values() if context.state is None else ():
-        failure = context.seen.failures.get(ReadState(pod=each).key)
-        if failure and failure.code == ErrorCode.UNSUPPORTED_PROTOCOL:
-            return False, Reason.PROTOCOL_MISMATCH, f"the aggregator: {failure.message}"
-    if context.has_standbys:
-        return leadership_condition(context)
-    pod = context.pods.aggregator
-    found = context.pods.not_ready.get((PodRole.AGGREGATOR, 0))
-    if found and found.reason:
-        return False, found.reason, f"the aggregator: {found.message}"
-    if pod and pod.phase is PodPhase.READY and (silence := unanswered_call(context, pod)):
-        return False, Reason.AGGREGATOR_UNREACHABLE, f"the aggregator does not answer: {silence.message}"
-    if context.state is None:
-        return False, Reason.AGGREGATOR_STARTING, "the aggregator is starting"
-    return True, Reason.AGGREGATOR_READY, ""
-
-
-# Acceptance
-
-MAX_COUNT: Final = 10**12
-"""Largest plausible number of attempts, selections or terms."""
-MAX_ORDINAL: Final = 900_000
-"""Largest plausible number of a client's pods; the label with it has few digits."""
-_MAX_PROBLEMS: Final = 5
-"""Maximum number of problems in a message."""
-
-
-def accept(context: Context) -> Step:
-    """Accept the job and fix its layout, or report why it cannot run.
-
-    The pods of a job that is created suspended are checked when it is resumed.
-    """
-    if problems := _spec_problems(context):
-        message = shortened(problems, _MAX_PROBLEMS, "; ")
-        if not context.platform.has_containers:  # a local run cannot be edited
-            return failed(context, context.status, Reason.INVALID_SPEC, message)
-        return Step(status=judged(context, Reason.INVALID_SPEC, message))
-    if not context.spec.suspend and (waiting := check_pods(context)):
-        return waiting
-    context = replace(context, job=as_accepted(context.job, context.platform))
-    status = without_pods(context, accepted(context), Reason.STARTING, "no pod has been created yet")
-    return Step(status=suspending(context, status)) if context.spec.suspend else begin_startup(context, status)
-
-
-def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
-    """Return the job with the layout and images that it has once it is accepted."""
-    status = job.status
-    if status.layout and (status.images or not platform.images):
-        return job
-    update = {"layout": status.layout or layout(job.spec), "images": status.images or platform.images}
-    return job.model_copy(update={"status": status.model_copy(update=update)})
-
-
-def check_pods(context: Context) -> Step | None:
-    """Ask the cluster to validate the pods of the current spec; ``None`` once it would accept them.
-
-    After a refusal the check is repeated: the fix may be outside the spec, for example in the namespace.
-    """
-    if not context.platform.has_containers:
-        return None
-    generation, check = context.job.metadata.generation, context.seen.pod_check
-    action, status = CheckPods(generation=generation), context.status
-    if check is None or check.generation != generation:
-        if failure := context.seen.failures.get(action.key):
-            status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
-    elif check.problem is None:
-        return None
-    else:
-        status = judged(context, Reason.INVALID_POD_TEMPLATE, check.problem)
-    return Step(status=status, actions=(action,))
-
-
-def accepted(context: Context) -> FederatedJobStatus:
-    """Return the status with its Accepted condition true."""
-    message = f"{num_clients(context.spec)} clients, {context.spec.rounds} rounds"
-    return judged(context, Reason.ACCEPTED, message)
-
-
-def judged(context: Context, reason: Reason, message: str) -> FederatedJobStatus:
-    """Return the status with its Accepted condition: true for the reason Accepted, and false for all others."""
-    kind, generation = ConditionType.ACCEPTED, context.job.metadata.generation
-    holds = reason is Reason.ACCEPTED
-    return set_condition(context.status, kind, reason, message, holds=holds, now=context.now, generation=generation)
-
-
-def spec_drift(context: Context) -> str | None:
-    """Return why an accepted job cannot continue with its current spec; ``None`` if it can.
-
-    The API server refuses such edits, unless its validation was off. Running pods stay until the spec is fixed.
-    """
-    job, condition = context.job, context.status.condition(ConditionType.ACCEPTED)
-    generation = condition.observed_generation if condition and job.status.holds(ConditionType.ACCEPTED) else None
-    problems = _layout_problems(job)
-    if generation != job.metadata.generation:
-        problems = _spec_problems(context) or problems
-    return shortened(problems, _MAX_PROBLEMS, "; ") or None
-
-
-def status_error(status: FederatedJobStatus) -> str | None:
-    """Return why no operator can have written this status; ``None`` if one can."""
-    first = 0
-    for entry in status.layout:
-        if entry.first != first:
-            return f"status.layout: group {entry.group} begins with client {entry.first}, not with {first}"
-        first += entry.count
-    if any(entry.first_ordinal > MAX_ORDINAL for entry in status.clients.replaced):
-        return f"status.clients.replaced has more than {MAX_ORDINAL} pods of one client"
-    current = status.current_round
-    counts = [status.term, status.failed_attempts]
-    counts += [current.attempt, current.resample, current.repeats] if current else []
-    if max(counts) > MAX_COUNT:
-        return f"status has an impossible number of terms or attempts: {max(counts)}"
-    if current is None or not status.layout:
-        return None
-    known = client_indices(status.layout)
-    unknown = next((index for index in current.selected if index not in known), None)
-    if unknown is not None:
-        return f"status.currentRound.selected: client {unknown} does not exist; there are {len(known)}"
-    if len(set(current.selected)) != len(current.selected):
-        return "status.currentRound.selected has duplicate clients"
-    return None
-
-
-def _spec_problems(context: Context) -> list[Problem]:
-    if problems := spec_problems(context.spec):
-        return problems
-    find = unsupported_on_cluster if context.platform.has_containers else training_problems
-    return list(find(context.spec))
-
-
-def _layout_problems(job: FederatedJob) -> list[Problem]:
-    """Return the changes of groups that the layout rules out, since the data are partitioned by it."""
-    counts = {entry.group: entry.count for entry in job.status.layout}
-    names = {group.name for group in job.spec.client_groups}
-    problems = [
-        Problem("spec.clientGroups", f'group "{name}" of the accepted job is missing; restore it')
-        for name in counts
-        if name not in names
-    ]
-    for position, group in enumerate(job.spec.client_groups):
-        path, count = f"spec.clientGroups[{position}]", counts.get(group.name)
-        if count is None:
-            problems.append(Problem(path, f'group "{group.name}" was added after the job was accepted; remove it'))
-        elif group.external is None and (group.replicas or 0) > count:
-            problems.append(Problem(f"{path}.replicas", f"{group.replicas} is more than maxReplicas ({count})"))
-        elif is_newton(job.spec) and group.external is None and (group.replicas or 0) < count:
-            problems.append(Problem(f"{path}.replicas", f"Newton needs all {count} clients in each step; restore it"))
-    return problems
-
-
-def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str] | None:
-    """Return reason and message if the aggregator's folder does not match the status; ``None`` if it does."""
-    status, uid = context.status, context.job.metadata.uid
-    if state.job_uid not in (None, uid):
-        message = f"the aggregator's folder belongs to job {state.job_uid}, not to {uid}; use an empty folder"
-        return Reason.FOREIGN_VOLUME, message
-    known, current = status.rounds.committed, status.current_round
-    number, digest = context.committed()
-    expected = status.model.digest if status.model else None
-    if number == known and digest != expected:
-        message = f"round {number} has {digest} in the aggregator's folder, but {expected} in the status"
-        return Reason.CHECKPOINT_LOST, message
-    if not known <= number <= (current.number if current else known):
-        return Reason.CHECKPOINT_LOST, (
-            f"the last round is {number} in the aggregator's folder, but {known} in the status; "
-            "restore the folder of this job, or start a new job"
-        )
-    if current and current.number != known + 1:
-        return Reason.INVALID_SPEC, (
-            f"the status is inconsistent: round {current.number} is in progress, but the last committed round is "
-            f"{known}"
-        )
-    return None

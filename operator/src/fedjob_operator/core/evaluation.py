@@ -1,9 +1,4 @@
-"""Evaluate a committed round, by an evaluator or by the clients, adopt it, and judge its metrics.
-
-A loss that is not finite, or is over ten times the lowest one in three evaluated rounds in a row, is a divergence. The
-next round then has the best model as its base, and the learning rate is halved from there on. After a second divergence
-the job fails.
-"""
+"""Evaluate a committed round, by an evaluator or by the clients."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -12,38 +7,28 @@ from math import fsum, sqrt
 from statistics import median
 from typing import Final
 
-from fedjob_operator.api.resolve import evaluation_modes, is_newton, min_reports, takes_mean, weight_limit
+from fedjob_operator.api.resolve import evaluation_modes, min_reports, takes_mean, weight_limit
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
-    MAX_CONTRIBUTORS,
-    MAX_JUDGEMENTS,
-    MAX_RECENT_ROUNDS,
-    BestModel,
-    CommittedModel,
-    Divergence,
     FederatedJobStatus,
-    JudgedClient,
-    Metric,
-    RecentRound,
-    Recovery,
 )
-from fedjob_operator.api.types import EvaluationMode, IntentState, ObjectiveMode
+from fedjob_operator.api.types import EvaluationMode, IntentState
 from fedjob_operator.core.actions import Evaluate, RecordEvaluation
-from fedjob_operator.core.caveats import non_finite_loss, with_warnings
+from fedjob_operator.core.clients import needs_evaluator
 from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
-from fedjob_operator.core.context import EVALUATOR, Context, Step, is_due, needs_evaluator
+from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.csv_columns import with_columns
+from fedjob_operator.core.inventory import EVALUATOR
 from fedjob_operator.core.observed import MAX_MESSAGE, Direction, after
+from fedjob_operator.core.stopping import improves, usable_metrics
 from fedjob_protocol.aggregator_api import (
     MAX_CLIENT_EVALUATIONS,
     MAX_EXAMPLES,
     ClientEvaluation,
     EvaluationReport,
-    Judgement,
     ModelReference,
     RoundRecord,
     Spread,
-    checkpoint_name,
 )
 from fedjob_protocol.client_api import (
     NON_FINITE_METRICS,
@@ -58,7 +43,6 @@ from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import model_path
 from fedjob_protocol.scores import NAMES, pooled_metrics
 from fedjob_protocol.sums import added
-from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_SAFE_INTEGER
 
 CLIENTS_PREFIX: Final = "clients/"
 """Prefix of the clients' metrics in a job that also has an evaluator."""
@@ -301,195 +285,3 @@ def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) 
     )
     action = RecordEvaluation(pod=context.leader, round=record.round, evaluation=evaluation)
     return Step(status=context.status, actions=(action,))
-
-
-# The adopted round
-
-MAX_NAMES: Final = 10
-"""Maximum number of metrics in a message."""
-MAX_NUMBERS: Final = 4
-"""Maximum number of values of a judgement in the status."""
-
-
-def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
-    """Return the status with a committed and evaluated round, and without a current one."""
-    status, spec = context.status, context.spec
-    metrics = usable_metrics(spec, record.metrics or {})
-    problem = record.evaluation_problem or missing_objective(spec, record)
-    row = _row(record, metrics).model_copy(
-        update={"evaluation_problem": problem, "not_finite": non_finite_loss(spec, record)}
-    )
-    update: dict[str, object] = {
-        "rounds": status.rounds.model_copy(update={"committed": record.round}),
-        "model": CommittedModel(round=record.round, digest=record.digest, path=checkpoint_name(record.round)),
-        "recent_rounds": (*status.recent_rounds, row)[-MAX_RECENT_ROUNDS:],
-        "current_round": None,
-        "failed_attempts": 0,
-        "warnings": with_warnings(context.job, status.warnings or (), record) or None,
-    }
-    if is_due(spec, record.round):
-        update["divergence"] = watched(spec, status.divergence, metrics, record.evaluation_problem)
-    if metrics:
-        update["metrics"] = row.metrics
-        if spec.objective and spec.objective.metric in metrics:
-            model = BestModel(round=record.round, value=metrics[spec.objective.metric], digest=record.digest)
-            if improves(spec, metrics, status.best):
-                update["best"] = model
-            if spec.stop and improves(spec, metrics, status.last_improvement, min_delta=spec.stop.min_delta):
-                update["last_improvement"] = model
-    return status.model_copy(update=update)
-
-
-def _row(record: RoundRecord, metrics: Mapping[str, float]) -> RecentRound:
-    return RecentRound(
-        number=record.round,
-        digest=record.digest,
-        attempt=record.attempt,
-        resample=record.resample,
-        reported=len(record.contributors),
-        contributors=tuple(sorted(item.client for item in record.contributors))[:MAX_CONTRIBUTORS],
-        refused=len(record.refused),
-        failed=len(record.failed),
-        judged=len({judgement.client for judgement in record.judgements}),
-        judgements=tuple(map(_judged, record.judgements[:MAX_JUDGEMENTS])),
-        examples=min(record.examples, MAX_SAFE_INTEGER),
-        committed_at=record.committed_at,
-        duration_seconds=record.duration_seconds,
-        metrics=tuple(Metric(name=name, value=value) for name, value in sorted(metrics.items())),
-    )
-
-
-def _judged(judgement: Judgement) -> JudgedClient:
-    numbers = [f"{name[:40]} {value:.4g}" for name, value in judgement.evidence.items()]
-    evidence = ", ".join(numbers[:MAX_NUMBERS])
-    return JudgedClient(client=judgement.client, verdict=judgement.verdict[:40], evidence=evidence)
-
-
-def missing_objective(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
-    """Return a message if a complete evaluation lacks the objective's metric."""
-    wanted = spec.objective.metric if spec.objective else None
-    if record.evaluation_problem or not record.metrics or wanted is None or wanted in record.metrics:
-        return None
-    names = sorted(record.metrics)
-    return f"spec.objective.metric is {wanted!r}, but the metrics are {shortened(names, MAX_NAMES)}"
-
-
-# The objective
-
-DIVERGENCE_FACTOR: Final = 10.0
-"""A loss over this many times the lowest one is too high."""
-DIVERGENCE_ROUNDS: Final = 3
-"""Number of models in a row with too high a loss that make a divergence."""
-LEAST_LOSS: Final = 1e-6
-"""Floor for the comparison: ten times a negligible loss is not a divergence."""
-DEFAULT_LOSS: Final = "loss"
-
-
-def improves(
-    spec: FederatedJobSpec, metrics: Mapping[str, float], best: BestModel | None, *, min_delta: float = 0.0
-) -> bool:
-    """Return whether metrics are better than those of the best model by more than a value; false if none decides."""
-    if spec.objective is None or spec.objective.metric not in metrics:
-        return False
-    value = metrics[spec.objective.metric]
-    if best is None or is_newton(spec):  # only its last model is the estimate
-        return True
-    gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
-    return gain > min_delta
-
-
-def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict[str, float]:
-    """Return the metrics that fit into a status, by number and length of their names; the objective's comes first."""
-    wanted = spec.objective.metric if spec.objective else None
-    names = sorted(metrics, key=lambda name: (name != wanted, name))
-    usable = [name for name in names if 1 <= len(name) <= MAX_METRIC_NAME]
-    return {name: metrics[name] for name in foremost(usable, wanted)}
-
-
-def completion(
-    spec: FederatedJobSpec, status: FederatedJobStatus, direction: Direction | None = None
-) -> tuple[Reason, str] | None:
-    """Return why the job is complete, judging by committed and evaluated rounds; ``None`` if it is not."""
-    if early := _stops_early(spec, status):
-        return early
-    if status.rounds.committed >= spec.rounds:
-        return Reason.ROUNDS_COMPLETED, f"all {spec.rounds} rounds are committed"
-    if direction and direction.has_ended:
-        return Reason.ROUNDS_COMPLETED, f"the strategy ended after {status.rounds.committed} of {spec.rounds} rounds"
-    return None
-
-
-def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reason, str] | None:
-    stop, objective = spec.stop, spec.objective
-    if stop is None or objective is None:
-        return None
-    reached = {metric.name: metric.value for metric in status.metrics}.get(objective.metric)
-    if stop.target is not None and reached is not None:
-        ahead = reached - stop.target if objective.mode is ObjectiveMode.MAX else stop.target - reached
-        if ahead >= 0:
-            return Reason.TARGET_REACHED, f"{objective.metric} {reached:.6g} reached the target {stop.target:g}"
-    last = status.last_improvement
-    waited = status.rounds.committed - last.round if last else 0
-    if last and stop.patience_rounds is not None and waited >= stop.patience_rounds:
-        return Reason.NO_IMPROVEMENT, (
-            f"{objective.metric} has not improved on {last.value:.6g} of round {last.round} for {waited} rounds"
-        )
-    return None
-
-
-def _loss_name(spec: FederatedJobSpec) -> str | None:
-    """Return the metric that is watched for divergence: the objective's if less is better, else ``loss``."""
-    if spec.objective is None or is_newton(spec):
-        return None
-    return spec.objective.metric if spec.objective.mode is ObjectiveMode.MIN else DEFAULT_LOSS
-
-
-def watched(
-    spec: FederatedJobSpec, before: Divergence | None, metrics: Mapping[str, float], problem: str | None
-) -> Divergence | None:
-    """Return the state of divergence after a further evaluated model, given its finite metrics and its problem."""
-    name, known = _loss_name(spec), before or Divergence()
-    if name is None:
-        return before
-    if name in metrics:
-        lowest = known.lowest_loss
-        too_high = lowest is not None and metrics[name] > DIVERGENCE_FACTOR * max(lowest, LEAST_LOSS)
-        update = {
-            "rounds": known.rounds + 1 if too_high else 0,
-            "lowest_loss": metrics[name] if lowest is None else min(lowest, metrics[name]),
-        }
-        return known.model_copy(update=update)
-    return known.model_copy(update={"rounds": DIVERGENCE_ROUNDS}) if name in non_finite_metrics(problem) else before
-
-
-def diverges(status: FederatedJobStatus) -> bool:
-    """Return whether the training diverged and has not recovered yet."""
-    return status.divergence is not None and status.divergence.rounds >= DIVERGENCE_ROUNDS
-
-
-def recovered(status: FederatedJobStatus, *, number: int, newest: bool = False) -> FederatedJobStatus | None:
-    """Return the status in which a round begins from the best model; ``None`` if the job has recovered once already.
-
-    Args:
-        status: The status.
-        number: The round.
-        newest: Fall back to the newest model if none is the best, as the updates diverged and not a model.
-    """
-    known, best = status.divergence or Divergence(), status.best
-    base = best or (status.model if newest else None)
-    if known.recovery is not None or base is None:
-        return None
-    recovery = Recovery(round=number, base=CommittedModel(round=base.round, digest=base.digest))
-    return status.model_copy(update={"divergence": known.model_copy(update={"rounds": 0, "recovery": recovery})})
-
-
-def describe_divergence(spec: FederatedJobSpec, status: FederatedJobStatus) -> str:
-    """Return a message about the divergence."""
-    name = _loss_name(spec) or DEFAULT_LOSS
-    lowest = status.divergence.lowest_loss if status.divergence else None
-    last = {metric.name: metric.value for metric in status.metrics}.get(name)
-    best = f"; the best model is that of round {status.best.round}" if status.best else ""
-    if last is None or lowest is None:
-        return f"{name} is not finite{best}"
-    limit = f"{DIVERGENCE_FACTOR:g} times the lowest ({lowest:.6g})"
-    return f"{name} was over {limit} for {DIVERGENCE_ROUNDS} rounds, {last:.6g} now{best}"

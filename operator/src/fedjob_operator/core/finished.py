@@ -9,17 +9,11 @@ from fedjob_operator.api.types import Checkpoint, ConditionType
 from fedjob_operator.api.v1alpha1 import GROUP, FederatedJob
 from fedjob_operator.core.actions import Action, DeleteJob, Dismiss, ServeModel
 from fedjob_operator.core.conditions import aggregator_status, describe, set_condition
-from fedjob_operator.core.context import (
-    Context,
-    SlotState,
-    Step,
-    leading_index,
-    newest_aggregator,
-    take_inventory,
-    uninformed,
-)
+from fedjob_operator.core.context import Context, Step
+from fedjob_operator.core.gpus import count_gpus
+from fedjob_operator.core.inventory import SlotState, leading_index, newest_aggregator, take_inventory, uninformed
 from fedjob_operator.core.observed import END_OF_TIME, MAX_MESSAGE, PodPhase, PodRole, after, earliest
-from fedjob_operator.core.pods import count_gpus, release_pods, serve_model
+from fedjob_operator.core.pods import release_pods, serve_model
 from fedjob_protocol.client_api import Dismissal, ModelOrigin
 from fedjob_protocol.reasons import NO_MODEL, RAISED, Reason
 from fedjob_protocol.routes import model_path

@@ -13,8 +13,10 @@ from typing import Final
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import AggregatorStatus, FederatedJobStatus, StandbyStatus
 from fedjob_operator.core.actions import Action, Appoint, WatchRound
+from fedjob_operator.core.clients import pod_name
 from fedjob_operator.core.conditions import failed, progressing, unanswered_call
-from fedjob_operator.core.context import UNREACHABLE_AFTER, Context, Step, pod_name
+from fedjob_operator.core.context import Context, Step
+from fedjob_operator.core.inventory import UNREACHABLE_AFTER
 from fedjob_operator.core.observed import CallFailure, PodPhase, PodRole, PodView
 from fedjob_protocol.aggregator_api import (
     Acknowledgement,

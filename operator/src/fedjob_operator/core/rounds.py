@@ -24,24 +24,18 @@ from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import OpenRound, ReportFailure, StartTask, WatchRound, task_key
+from fedjob_operator.core.adoption import adopted, missing_objective
+from fedjob_operator.core.clients import client_indices, client_name, client_title, is_due, member_name
 from fedjob_operator.core.conditions import departed_members, failed, missing_clients, num_available, progressing
-from fedjob_operator.core.context import (
-    UNREACHABLE_AFTER,
-    Context,
-    Step,
-    client_indices,
-    client_name,
-    client_title,
-    is_due,
-    member_name,
-    permanent_reason,
-)
+from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.convergence import with_fit
 from fedjob_operator.core.csv_columns import intended_columns, with_columns
-from fedjob_operator.core.evaluation import adopted, describe_divergence, evaluate, missing_objective, recovered
+from fedjob_operator.core.divergence import describe_divergence, recovered
+from fedjob_operator.core.evaluation import evaluate
+from fedjob_operator.core.inventory import UNREACHABLE_AFTER, permanent_reason
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
-from fedjob_operator.core.pods import with_overdue
+from fedjob_operator.core.replacements import with_overdue
 from fedjob_operator.core.selection import draw, init_seed, training_seed
 from fedjob_operator.core.startup import await_model_url, initial_model, model_origin
 from fedjob_operator.core.survey import conduct, intended_survey, pooled

@@ -12,8 +12,9 @@ from fedjob_operator.api.resolve import has_on_demand_pods, is_newton, min_clien
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
 from fedjob_operator.core.actions import AskSummary
+from fedjob_operator.core.clients import has_external, site_name
 from fedjob_operator.core.conditions import departed_members, failed, missing_clients, progressing
-from fedjob_operator.core.context import Context, Step, has_external, site_name
+from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.observed import after
 from fedjob_protocol.client_api import SurveyTask, SurveyView
 from fedjob_protocol.errors import shortened

@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_operator.build.pods import build_pod
-from fedjob_operator.core.pods import gpus_of, is_gpu, names_gpu
+from fedjob_operator.core.gpus import gpus_of, is_gpu, names_gpu
 from tests.unit.controller.documents.test_pods import AGGREGATOR, CLIENT, EVALUATOR, SETTINGS, a_job, container_of
 from tests.unit.controller.documents.test_pods import environment as variables
 

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from fedjob_operator.adapters.kube.documents import view
+from fedjob_operator.adapters.kube.pod_view import view
 from fedjob_operator.build.pods import build_pod
 from tests.unit.controller.documents.test_pods import AGGREGATOR, CLIENT, EVALUATOR, SETTINGS, a_job
 

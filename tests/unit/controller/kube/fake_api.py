@@ -3,15 +3,8 @@
 import copy
 from collections import Counter
 
-from fedjob_operator.adapters.kube.documents import (
-    ApiRefusedError,
-    ApiUnavailableError,
-    Kind,
-    label,
-    meta,
-    name_of,
-    uid_of,
-)
+from fedjob_operator.adapters.kube.documents import Kind, label, meta, name_of, uid_of
+from fedjob_operator.adapters.kube.errors import ApiRefusedError, ApiUnavailableError
 from fedjob_operator.adapters.metrics import COUNTERS
 
 

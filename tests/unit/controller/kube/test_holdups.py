@@ -6,7 +6,8 @@ from contextlib import asynccontextmanager
 import pytest
 
 from fedjob_operator.adapters.kube import pods
-from fedjob_operator.adapters.kube.documents import CLAIMS, EVENTS, held_up
+from fedjob_operator.adapters.kube.documents import CLAIMS, EVENTS
+from fedjob_operator.adapters.kube.pod_view import held_up
 from fedjob_operator.adapters.kube.pods import HoldUps, PodCache, waiting_from_events
 from fedjob_operator.core.observed import Cause, PodRole
 from fedjob_protocol.reasons import Reason

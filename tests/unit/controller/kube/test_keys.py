@@ -7,7 +7,8 @@ import hmac
 
 import pytest
 
-from fedjob_operator.adapters.kube.documents import SECRETS, ApiUnavailableError
+from fedjob_operator.adapters.kube.documents import SECRETS
+from fedjob_operator.adapters.kube.errors import ApiUnavailableError
 from fedjob_operator.service import KEY_BYTES, KeyUnusableError, job_key, operator_key
 from tests.unit.controller.kube.fake_api import FakeApi, unavailable
 

@@ -5,7 +5,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from fedjob_operator.adapters.kube.documents import LEASES, ApiRefusedError
+from fedjob_operator.adapters.kube.documents import LEASES
+from fedjob_operator.adapters.kube.errors import ApiRefusedError
 from fedjob_operator.adapters.kube.lease import (
     DURATION_SECONDS,
     GIVE_UP_SECONDS,

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fedjob_operator.adapters.kube.documents import MAX_DEPTH, cut, is_nested
+from fedjob_operator.adapters.kube.nesting import MAX_DEPTH, cut, is_nested
 
 
 def nested(levels, inner="1"):

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedjob_operator.adapters.kube.documents import pod_uid, view
+from fedjob_operator.adapters.kube.pod_view import pod_uid, view
 from fedjob_operator.core.observed import Cause, PodPhase, PodRole
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT

@@ -13,8 +13,8 @@ from fedjob._results.report.study import Study
 from fedjob.kubectl import Source
 from fedjob.models import read_model
 from fedjob_operator.api.types import Phase
+from fedjob_operator.core.clients import client_name
 from fedjob_operator.core.conditions import TERMINAL
-from fedjob_operator.core.context import client_name
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.preparation import preparation_of

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.context import needs_evaluator
+from fedjob_operator.core.clients import needs_evaluator
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.tables.fit import REGRESSIONS
 from fedjob_protocol.tables.preparation import Preparation

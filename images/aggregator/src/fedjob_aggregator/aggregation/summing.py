@@ -5,7 +5,8 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_aggregator.aggregation.folding import UnusableModelError, VerifiedUpload, named, narrowed
+from fedjob_aggregator.aggregation.elements import VerifiedUpload
+from fedjob_aggregator.aggregation.next_model import UnusableModelError, named, narrowed
 from fedjob_aggregator.storage.checkpoints import CheckpointStore
 from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement, checkpoint_name
 from fedjob_protocol.errors import ErrorCode, Refusal

@@ -307,7 +307,7 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
     @router.post(routes.PREDICT_PATH, **described(_Simple, takes=_Simple))
     async def predict(request: Request) -> Response:
         """Predict with the model of the last training session, as `/predict` of a client does."""
-        from fedjob_aggregator.http.forwarding import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
+        from fedjob_aggregator.http.proxy import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
 
         await desk.first_report()
         check_same_origin(request.headers)

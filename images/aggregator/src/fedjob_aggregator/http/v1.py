@@ -230,7 +230,7 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
 async def _initial_model(model: InitialModel, request: Request) -> Response:
     """Return the model that a member starts the job with, from a file or another job's aggregator."""
     if model.location.startswith(("http://", "https://")):
-        from fedjob_aggregator.http.forwarding import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
+        from fedjob_aggregator.http.proxy import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
 
         return Forwarded("GET", model.location, {} if model.token is None else {routes.TOKEN_HEADER: model.token})
     try:

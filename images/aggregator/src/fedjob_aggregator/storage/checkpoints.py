@@ -11,20 +11,20 @@ renamed, and its folder fsynced. Only then are old checkpoints removed. A checkp
 """
 
 import logging
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
-from typing import IO, Any, ClassVar, Final, NamedTuple
+from typing import IO, Any, ClassVar, NamedTuple
 
 from filelock import FileLock, Timeout
 
-from fedjob_aggregator.storage.disk import TEMPORARY_SUFFIX, Disk, write_all
+from fedjob_aggregator.storage.disk import TEMPORARY_SUFFIX, Disk
+from fedjob_aggregator.storage.failure_log import FailureLog
+from fedjob_aggregator.storage.round_log import RoundLogFile
 from fedjob_protocol.aggregator_api import (
     BASE_KEY,
     CHECKPOINT_FOLDER,
-    FAILURE_LOG_NAME,
     PARENT_KEY,
     ROUND_KEY,
     ROUND_LOG_NAME,
@@ -32,7 +32,6 @@ from fedjob_protocol.aggregator_api import (
     STATE_KEY,
     CheckpointInfo,
     ClientReplacements,
-    LoggedFailure,
     ModelReference,
     RoundRecord,
     checkpoint_name,
@@ -50,145 +49,12 @@ from fedjob_protocol.stored import (
     checkpoint_problem,
     file_header,
     inspect_folder,
-    line_ends,
     with_checksum,
 )
 from fedjob_protocol.tables.preparation import PREPARATION_KEY
 from fedjob_protocol.tensors import Digest, TensorSchema, header_bytes
 
-MAX_PAGE_BYTES: Final = 4 << 20
-"""Largest page, unless a single line is longer."""
-MAX_FAILURES: Final = 100
-
 _log = logging.getLogger(__name__)
-
-
-# Logs
-
-
-class RoundLogFile:
-    """All committed rounds, one line each, beginning with round 0.
-
-    One thread writes; any thread may read, since lines never change, though a standby may remove the last ones. An
-    incomplete last line is the trace of a crash and is removed.
-
-    Raises:
-        FolderError: ``CheckpointLost``: a line is damaged or a round is missing.
-        OSError: The file cannot be read or written.
-    """
-
-    def __init__(self, path: Path, disk: Disk) -> None:
-        self._disk = disk
-        self._path = path
-        self._ends = self._load()
-
-    @property
-    def last_round(self) -> int:
-        """The last round in the log, or -1."""
-        return len(self._ends) - 1
-
-    def append(self, record: RoundRecord) -> None:
-        """Append the next round durably, unless it is there already.
-
-        Raises:
-            OSError: It could not be written; the log is unchanged.
-        """
-        if record.round <= self.last_round:
-            return
-        assert record.round == self.last_round + 1
-        line = record.model_dump_json(by_alias=True).encode() + b"\n"
-        with self._path.open("r+b", buffering=0) as file:
-            file.seek(self._end)
-            try:
-                write_all(file.write, line)
-                self._disk.sync(file.fileno())
-            except OSError:
-                file.truncate(self._end)
-                raise
-        self._ends.append(self._end + len(line))
-
-    def truncate(self, last_round: int) -> None:
-        """Remove all lines after ``last_round`` durably; -1 removes all.
-
-        Raises:
-            OSError: The file could not be changed.
-        """
-        if last_round >= self.last_round:
-            return
-        ends = self._ends[: last_round + 1]
-        with self._path.open("r+b", buffering=0) as file:
-            file.truncate(ends[-1] if ends else 0)
-            self._ends = ends
-            self._disk.sync(file.fileno())
-
-    def record(self, round_number: int) -> RoundRecord | None:
-        """Return the record of a round, if it is in the log."""
-        if not 0 <= round_number <= self.last_round:
-            return None
-        return RoundRecord.model_validate_json(self._line(round_number))
-
-    def page(self, since: int, limit: int) -> tuple[list[bytes], bool]:
-        """Return at most ``limit`` lines from round ``since`` on, and whether there are more."""
-        lines: list[bytes] = []
-        size, last = 0, self.last_round  # another thread may append in the meantime
-        for number in range(since, min(since + limit, last + 1)):
-            line = self._line(number)
-            size += len(line)
-            if lines and size > MAX_PAGE_BYTES:
-                break
-            lines.append(line)
-        return lines, since + len(lines) <= last
-
-    @property
-    def _end(self) -> int:
-        return self._ends[-1] if self._ends else 0
-
-    def _line(self, number: int) -> bytes:
-        begin = self._ends[number - 1] if number else 0
-        with self._path.open("rb", buffering=0) as file:
-            file.seek(begin)
-            return file.read(self._ends[number] - begin - 1)
-
-    def _load(self) -> list[int]:
-        ends = line_ends(self._path)
-        end = ends[-1] if ends else 0
-        with self._path.open("ab") as file:
-            if file.tell() > end:
-                file.truncate(end)
-                self._disk.sync(file.fileno())
-        return ends
-
-
-class FailureLog:
-    """The last `MAX_FAILURES` failures of clients, oldest first, including those in rounds that are never committed.
-
-    The file is not synced, and a full disk only leaves the entries in memory.
-    """
-
-    def __init__(self, folder: Path) -> None:
-        self._file = folder / FAILURE_LOG_NAME
-        try:
-            lines = self._file.read_bytes().splitlines()
-        except OSError:
-            lines = []
-        self._lines = deque(lines, maxlen=MAX_FAILURES)
-
-    def append(self, failures: list[LoggedFailure]) -> None:
-        """Add failures and drop the oldest."""
-        self._lines.extend(failure.model_dump_json(by_alias=True).encode() for failure in failures[-MAX_FAILURES:])
-        new = self._file.with_name(self._file.name + TEMPORARY_SUFFIX)
-        try:
-            new.write_bytes(b"".join(line + b"\n" for line in self._lines))
-            new.replace(self._file)
-        except OSError as error:
-            _log.warning("cannot write %s: %s", self._file, error)
-
-    def lines(self) -> list[bytes]:
-        """Return the failures as JSON, oldest first."""
-        return list(self._lines)
-
-
-# The folder
 
 
 class NewState(NamedTuple):

@@ -6,9 +6,9 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_generator
+from fedjob_client.data.parameters import read_parameters
 from fedjob_client.data.partition import held_out_part, partition
 from fedjob_client.errors import DataError
-from fedjob_client.parameters import read_parameters
 from fedjob_protocol.builtin import DATA_SETS, implementation
 from fedjob_protocol.config import DataConfig, Role
 

@@ -18,8 +18,8 @@ from typing import Any, ClassVar, Protocol, TypeAlias
 import numpy as np
 
 from fedjob_client.data.dataset import random_generator
+from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import TrainerError
-from fedjob_client.parameters import read_parameters
 from fedjob_client.trainer import Array, Metrics, Params, TrainConfig
 from fedjob_protocol.training import OPTIMIZERS, AdamParameters, SgdParameters
 

@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import RefusedError, SettingsError
-from fedjob_client.parameters import read_parameters
 from fedjob_client.site.offers import CSV, check_csv_parameters, format_for, merged_parameters, table_parameters
 from fedjob_client.site.policy import BUILT_IN, Site
 from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from pydantic import Field, ValidationError, model_validator
 
+from fedjob_client.data.parameters import first_error
 from fedjob_client.errors import ClientError, SettingsError
-from fedjob_client.parameters import first_error
 from fedjob_client.site.admission import permitted
 from fedjob_client.site.policy import Site
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES

@@ -8,8 +8,8 @@ import yaml
 from pydantic import ValidationError
 from typing_extensions import override
 
+from fedjob_client.data.parameters import describe, read_parameters
 from fedjob_client.errors import SettingsError
-from fedjob_client.parameters import describe, read_parameters
 from fedjob_client.site.offers import declared_format
 from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile
 from fedjob_protocol.builtin import DATA_SETS, MODELS

@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.errors import ClientError, DataError
-from fedjob_client.service import load_job
+from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer

@@ -8,6 +8,7 @@ import numpy as np
 
 from fedjob_client.data.csv_table import SPLIT_SEED
 from fedjob_client.data.dataset import Array, path_of, random_generator
+from fedjob_client.data.parameters import read_parameters
 from fedjob_client.data.partition import held_out_part, partition
 from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.data.reading.options import Cell, Wanted
@@ -16,7 +17,6 @@ from fedjob_client.data.reading.table import Column, Table
 from fedjob_client.data.registry import limited
 from fedjob_client.data.table import TableParameters
 from fedjob_client.errors import ColumnError, DataError, SettingsError
-from fedjob_client.parameters import read_parameters
 from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.tables.columns import in_order

@@ -8,11 +8,11 @@ from typing import Any
 
 import numpy as np
 
+from fedjob_client.cuda.driver import cuda_available
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.errors import ArchitectureError, ColumnError, DataError
-from fedjob_client.gpu import cuda_available
 from fedjob_client.tables.cells import gaps
 from fedjob_client.tables.derivatives import check_disclosure, derivatives
 from fedjob_client.tables.preprocessing import examples, needed, substitutions, wanted_by

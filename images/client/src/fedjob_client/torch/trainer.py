@@ -11,9 +11,9 @@ from typing import Any, ClassVar, Final, Literal
 
 import torch
 
+from fedjob_client.cuda.driver import named
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, GpuUnavailableError, SettingsError, TrainerError
-from fedjob_client.gpu import named
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import fates, state_dict
 from fedjob_client.torch.proximal import WatchedConfig, check_term, each_step

@@ -20,15 +20,9 @@ from kubernetes.aio.config.kube_config import KubeConfigLoader
 from tenacity import AsyncRetrying, retry_always, wait_exponential
 
 from fedjob_operator.adapters import metrics
-from fedjob_operator.adapters.kube.documents import (
-    ApiRefusedError,
-    ApiUnavailableError,
-    Kind,
-    cut,
-    meta,
-    name_of,
-    text,
-)
+from fedjob_operator.adapters.kube.documents import Kind, meta, name_of, text
+from fedjob_operator.adapters.kube.errors import ApiRefusedError, ApiUnavailableError
+from fedjob_operator.adapters.kube.nesting import cut
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.core.observed import MAX_MESSAGE
 from fedjob_protocol.errors import FedJobError

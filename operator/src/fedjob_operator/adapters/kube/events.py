@@ -11,7 +11,8 @@ from typing import Final
 
 from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.client import KubeClient
-from fedjob_operator.adapters.kube.documents import EVENTS, ApiError
+from fedjob_operator.adapters.kube.documents import EVENTS
+from fedjob_operator.adapters.kube.errors import ApiError
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Document, Phase
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob

@@ -15,14 +15,8 @@ from datetime import datetime
 from typing import Final
 
 from fedjob_operator.adapters.kube.client import KubeClient
-from fedjob_operator.adapters.kube.documents import (
-    LEASES,
-    ApiError,
-    ApiRefusedError,
-    integer,
-    text,
-    version_of,
-)
+from fedjob_operator.adapters.kube.documents import LEASES, integer, text, version_of
+from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.api.types import Document, as_object
 
 log = logging.getLogger(__name__)

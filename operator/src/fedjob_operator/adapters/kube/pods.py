@@ -25,29 +25,23 @@ from fedjob_operator.adapters.kube.client import KubeClient
 from fedjob_operator.adapters.kube.documents import (
     CLAIMS,
     DEPLOYMENTS,
-    EPOCH,
     EVENTS,
     PODS,
     POLICIES,
     SECRETS,
     SERVICES,
-    ApiError,
-    ApiRefusedError,
-    HeldUp,
     JobKey,
     Kind,
-    held_up,
     job_of,
     label,
     meta,
     name_of,
-    one_line,
-    pod_uid,
     text,
     time,
     uid_of,
-    view,
 )
+from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
+from fedjob_operator.adapters.kube.pod_view import EPOCH, HeldUp, held_up, one_line, pod_uid, view
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.types import Document, as_object, entries
@@ -74,8 +68,8 @@ from fedjob_operator.build.pods import (
     server_service,
 )
 from fedjob_operator.core.actions import CreatePod, DeletePod
+from fedjob_operator.core.clients import has_external, needs_evaluator, pod_name
 from fedjob_operator.core.conditions import is_finished
-from fedjob_operator.core.context import has_external, needs_evaluator, pod_name
 from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodCheck, PodRole, PodView
 from fedjob_operator.ports import CallError
 from fedjob_protocol.reasons import Reason

@@ -12,24 +12,15 @@ from pydantic import ValidationError
 
 from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.client import KubeClient
-from fedjob_operator.adapters.kube.documents import (
-    JOBS,
-    ApiError,
-    ApiRefusedError,
-    JobKey,
-    integer,
-    is_nested,
-    meta,
-    time,
-    uid_of,
-    version_of,
-)
+from fedjob_operator.adapters.kube.documents import JOBS, JobKey, integer, meta, time, uid_of, version_of
+from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
+from fedjob_operator.adapters.kube.nesting import is_nested
 from fedjob_operator.api.problems import problems_of
 from fedjob_operator.api.status import Condition, FederatedJobStatus
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase, as_object, dump, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob, ObjectMeta
 from fedjob_operator.core.actions import FindOrigin
-from fedjob_operator.core.context import newest_aggregator
+from fedjob_operator.core.inventory import newest_aggregator
 from fedjob_operator.core.observed import MAX_MESSAGE, OriginSeen, PodPhase, PodView
 from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError, UnreadableJobError

@@ -1,0 +1,62 @@
+"""Read an upload by elements, which are indexed over the model's tensors in order of names."""
+
+import math
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import groupby
+from typing import Final, TypeAlias
+
+import numpy as np
+
+from fedjob_aggregator.aggregation.accumulator import Values
+from fedjob_aggregator.storage.disk import Sink
+from fedjob_protocol.strategies.strategy import Floats
+from fedjob_protocol.tensors import Header, TensorSchema
+
+BLOCK_ELEMENTS: Final = 1 << 17
+"""Elements of the next model that are computed at a time: 1 MiB of float64."""
+PIECE_ELEMENTS: Final = 1 << 16
+"""Elements whose squares are summed at a time."""
+
+Elements: TypeAlias = Callable[[int, int], Floats]
+"""Return values of some consecutive elements, given the index of the first and their number."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerifiedUpload:
+    """An upload that may be folded."""
+
+    header: Header
+    staged: Sink
+    limit: float = math.inf
+    """Largest absolute value that fits into the sums; infinity if all values do."""
+
+
+def flat_begins(schema: TensorSchema) -> dict[str, int]:
+    """Return the index of the first element of each tensor."""
+    begins, begin = {}, 0
+    for spec in schema.tensors:
+        begins[spec.name] = begin
+        begin += spec.elements
+    return begins
+
+
+def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[int, Values]]:
+    """Yield the values of an update piece by piece, each with the index of its first element.
+
+    Args:
+        upload: An update with exactly the tensors of the model, in float32 and in any order.
+        begins: `flat_begins` of the model.
+
+    Raises:
+        OSError: The upload cannot be read again.
+    """
+    data_begin = upload.header.data_begin
+    # Tensors that follow one another in the file as well as in the model are read as one.
+    for _, run in groupby(upload.header.placements, lambda item: begins[item.spec.name] - item.begin // 4):
+        placements = list(run)
+        begin = begins[placements[0].spec.name]
+        for block in upload.staged.blocks(data_begin + placements[0].begin, data_begin + placements[-1].end):
+            values = np.frombuffer(block, dtype="<f4")
+            yield begin, values
+            begin += values.size

@@ -1,0 +1,154 @@
+"""Keep the updates of a round on disk, for strategies that look at all of them."""
+
+import math
+import tempfile
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from typing import IO, Final
+
+import numpy as np
+
+from fedjob_aggregator.aggregation.accumulator import Values
+from fedjob_aggregator.aggregation.elements import BLOCK_ELEMENTS, VerifiedUpload, flat_begins, pieces
+from fedjob_aggregator.aggregation.next_model import UnusableModelError, checked, named, next_data
+from fedjob_aggregator.storage.checkpoints import CheckpointStore
+from fedjob_aggregator.storage.disk import read_blocks, write_all
+from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement
+from fedjob_protocol.strategies.strategy import Finding, Floats, RobustStrategy
+from fedjob_protocol.tensors import TensorSchema
+
+VALUES_IN_MEMORY: Final = 1 << 21
+"""Values of all spooled updates together that are processed at a time: 16 MiB of float64."""
+VALUE_BYTES: Final = 4
+
+
+class Spooling:
+    """Writes the updates of one attempt to an unnamed file, which no crash leaves behind.
+
+    For strategies that look at all updates: once the round is closed, they see this object as `strategy.Updates`.
+
+    Raises:
+        OSError: The file cannot be created.
+    """
+
+    def __init__(self, store: CheckpointStore, schema: TensorSchema, strategy: RobustStrategy) -> None:
+        self._store = store
+        self._begins = flat_begins(schema)
+        self._elements = schema.elements
+        self._strategy = strategy
+        self._file: IO[bytes] = tempfile.TemporaryFile(  # noqa: SIM115 - closed by `stop`
+            dir=store.staging_folder, buffering=0
+        )
+        self._rows: dict[int, int] = {}
+        self._weights: dict[int, int] = {}
+        self._kept: list[int] = []
+        """Positions of the updates that the strategy selected."""
+        self._findings: dict[int, Finding] = {}
+        self._squares = np.zeros(0)
+        """Squared distance of each selected update from the change of the model, as far as that was computed."""
+
+    def add(self, upload: VerifiedUpload, *, client: int, weight: int) -> None:
+        """Add an update.
+
+        Raises:
+            OSError: It cannot be read again or stored; the attempt is lost.
+        """
+        if not weight:
+            return
+        spool_row = len(self._rows)
+        for begin, values in pieces(upload, self._begins):
+            self._file.seek(VALUE_BYTES * (spool_row * self._elements + begin))
+            write_all(self._file.write, values.data.cast("B"))
+        self._rows[client], self._weights[client] = spool_row, weight
+
+    def next_model(self, _round_number: int, base: CheckpointInfo) -> tuple[Iterator[memoryview], None]:
+        """Return the next model; as `Folding.next_model`."""
+        if len(self.clients) < (least := self._strategy.least_updates):
+            raise UnusableModelError(f"{len(self.clients)} clients have examples, but the strategy needs {least}")
+        with named(self._strategy):
+            selection = self._strategy.select(self)
+            self._kept, self._findings = sorted(set(selection.kept)), dict(selection.findings)
+        if not self._kept or not {*self._kept, *self._findings} <= set(range(len(self.clients))):
+            name = type(self._strategy).__name__
+            raise UnusableModelError(f"{name} selected {self._kept} of {len(self.clients)} updates")
+        self._squares = np.zeros(len(self._kept))
+        return next_data(self._store, base, self._change, self.block_elements), None
+
+    def _change(self, begin: int, count: int) -> Floats:
+        """Return the change of some consecutive elements."""
+        values = self.read(self._kept, begin, count)
+        examples = [self._weights[self.clients[position]] for position in self._kept]
+        with named(self._strategy):
+            combined = self._strategy.combine_weighted(values, examples)
+        change = checked(combined, count, self._strategy)
+        self._squares += np.square(values - change).sum(axis=1)
+        return change
+
+    @property
+    def judgements(self) -> list[Judgement]:
+        """Updates that were rejected or that are outliers; complete once the data of the next model were read."""
+        with named(self._strategy):
+            remarks = self._strategy.review(np.sqrt(self._squares))
+            found = {self._kept[position]: finding for position, finding in remarks.items()} | self._findings
+            return [
+                # JSON has no infinite numbers
+                Judgement(
+                    client=self.clients[position],
+                    verdict=finding.verdict,
+                    evidence={name: value for name, value in finding.evidence.items() if math.isfinite(value)},
+                )
+                for position, finding in found.items()
+            ]
+
+    def stop(self) -> None:
+        """Free the disk space."""
+        self._file.close()
+
+    # The updates of the closed round
+
+    @cached_property
+    def clients(self) -> Sequence[int]:
+        """Index of each client."""
+        return sorted(self._rows)
+
+    @property
+    def examples(self) -> Sequence[int]:
+        """Weight of each update."""
+        return [self._weights[client] for client in self.clients]
+
+    @property
+    def block_elements(self) -> int:
+        """Number of elements of each update to process at a time."""
+        return max(1, min(BLOCK_ELEMENTS, VALUES_IN_MEMORY // len(self.clients)))
+
+    def read(self, positions: Sequence[int], begin: int, count: int) -> Values:
+        """Return some consecutive elements of updates, as an array of shape (positions, count).
+
+        Raises:
+            OSError: The file cannot be read.
+        """
+        rows = np.empty((len(positions), count), dtype=np.float32)
+        for row, position in zip(rows, positions, strict=True):
+            spool_row, size = self._rows[self.clients[position]], VALUE_BYTES * count
+            first = VALUE_BYTES * (spool_row * self._elements + begin)
+            for block in read_blocks(self._file, first, first + size, size):
+                row[:] = np.frombuffer(block, dtype="<f4")
+        return rows
+
+    @cached_property
+    def squared_distances(self) -> Floats:
+        """Squared L2 distance of each pair of updates.
+
+        |x - y|^2 = |x|^2 + |y|^2 - 2 x.y, after the mean of each element is subtracted: that does not change the
+        distances, and keeps the digits of updates that are similar.
+        """
+        products = np.zeros((len(self.clients), len(self.clients)))
+        for begin in range(0, self._elements, self.block_elements):
+            count = min(self.block_elements, self._elements - begin)
+            block = self.read(range(len(self.clients)), begin, count).astype(np.float64)
+            centred = block - block.mean(axis=0)
+            products += centred @ centred.T
+        lengths = np.diagonal(products)
+        distances: Floats = np.maximum(lengths[:, None] + lengths[None, :] - (products + products.T), 0.0)
+        np.fill_diagonal(distances, 0.0)
+        return distances

@@ -1,0 +1,55 @@
+"""Pass one request to another program, and stream its answer back."""
+
+from collections.abc import AsyncIterator, Iterable, Iterator
+from typing import Any, Final
+
+import aiohttp
+from aiohttp.typedefs import LooseHeaders
+from starlette.requests import ClientDisconnect
+from starlette.responses import Response, StreamingResponse
+from starlette.types import Receive, Scope, Send
+from typing_extensions import override
+
+from fedjob_protocol.errors import ErrorCode, Refusal
+
+CONNECT_SECONDS: Final = 3.0
+BLOCK_BYTES: Final = 1 << 20
+_DROPPED: Final = frozenset({b"connection", b"expect", b"host", b"keep-alive", b"transfer-encoding", b"fedjob-peer"})
+"""Headers that are not forwarded."""
+_VERBATIM: Final[Any] = {"allow_redirects": False, "auto_decompress": False, "skip_auto_headers": ["Content-Type"]}
+"""Options with which aiohttp changes neither request nor response."""
+
+
+class Forwarded(Response):
+    """The answer of another program to a request."""
+
+    def __init__(self, method: str, url: str, headers: LooseHeaders, body: bytes | AsyncIterator[bytes] = b"") -> None:
+        super().__init__()
+        self._url = url
+        self._request: dict[str, Any] = {"method": method, "headers": headers, "data": body or None}
+
+    @override
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async with aiohttp.ClientSession() as session:
+            await self.exchange(session, send)
+
+    async def exchange(self, session: aiohttp.ClientSession, send: Send) -> None:
+        """Send the request, and its answer to the caller.
+
+        Raises:
+            Refusal: ``unavailable``: there is no answer.
+        """
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
+        try:
+            response = await session.request(url=self._url, timeout=timeout, **_VERBATIM, **self._request)
+        except (aiohttp.ClientError, TimeoutError, ClientDisconnect) as error:
+            raise Refusal(ErrorCode.UNAVAILABLE, f"{self._url} does not answer, try again: {error!r}") from error
+        async with response:
+            stream = StreamingResponse(response.content.iter_chunked(BLOCK_BYTES), response.status)
+            stream.raw_headers = list(kept_headers(response.raw_headers))
+            await stream.stream_response(send)
+
+
+def kept_headers(headers: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the headers that are forwarded."""
+    return ((name.lower(), value) for name, value in headers if name.lower() not in _DROPPED)

@@ -1,0 +1,1 @@
+"""Members: clients that were started elsewhere and registered."""

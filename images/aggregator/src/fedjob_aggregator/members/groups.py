@@ -1,0 +1,55 @@
+"""Groups of members, and the tokens that admit to them."""
+
+import hmac
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from fedjob_protocol.registration import (
+    ExternalGroup,
+)
+
+DEFAULT_MAX_CLIENTS: Final = 1000
+OPEN_GROUP: Final = "clients"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Group:
+    """Indices that clients may take, and the token for it."""
+
+    external: ExternalGroup
+    token: str | None = None
+    """Required to register; ``None``: nothing is."""
+    tokens: Path | None = None
+    """Folder with the token of each member, in a file of its name."""
+
+    def accepts(self, shown: str | None) -> bool:
+        """Return whether a client with this token may register."""
+        if self.external.members:
+            return self.member(shown) is not None
+        return self.token is None or same_secret(self.token, shown)
+
+    def member(self, shown: str | None) -> int | None:
+        """Return the index of the member with this token."""
+        for position, name in enumerate(self.external.members):
+            if shown and self.tokens and same_secret(_read_token(self.tokens / name), shown):
+                return self.external.first + position
+        return None
+
+
+def open_group(max_clients: int = DEFAULT_MAX_CLIENTS, *, token: str | None = None) -> Group:
+    """Return the group of an aggregator without a job: each client gets the next index."""
+    return Group(external=ExternalGroup(group=OPEN_GROUP, first=0, count=max_clients), token=token)
+
+
+def same_secret(wanted: str, shown: str | None) -> bool:
+    """Compare two secrets in constant time."""
+    return shown is not None and hmac.compare_digest(wanted.encode(), shown.encode())
+
+
+def _read_token(file: Path) -> str:
+    """Return the token in a file; an empty one if there is none."""
+    try:
+        return file.read_text(encoding="utf-8").strip()
+    except (OSError, UnicodeDecodeError):
+        return ""

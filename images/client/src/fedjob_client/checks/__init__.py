@@ -1,0 +1,1 @@
+"""Checks that run once, without an aggregator, and then exit."""

@@ -1,0 +1,129 @@
+"""``fedjob try``: call a trainer once in the terminal, with full tracebacks and working breakpoints."""
+
+import json
+import os
+import re
+import sys
+import textwrap
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import redirect_stdout
+from typing import Any, Final
+
+from fedjob_client.errors import ArchitectureError, DataError, SettingsError, TrainerError, explained
+from fedjob_client.settings import Settings, prepare_environment, read_config
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.process import log_to_stderr
+from fedjob_protocol.training import TrainingConfig
+
+FATES: Final = {
+    "shared": "in the job's model",
+    "local": "each client keeps its own",
+    "constant": "each client creates them",
+    "unread": "counters without effect",
+}
+MAX_LISTED: Final = 20
+MISSING_MODULE: Final = 3
+"""Exit code if a module that the trainer imports is not installed."""
+
+
+def main() -> None:
+    """Call a trainer, or only import it: ``json|text HYPERPARAMETERS`` or ``import TRAINER FOLDER``."""
+    log_to_stderr("warning")
+    prepare_environment(os.environ)
+    config = read_config(os.environ)
+    match sys.argv[1:]:
+        case ["import", trainer, folder]:
+            sys.exit(_import(trainer, folder))
+        case ["text", training] if config:
+            call_once(config, TrainingConfig.model_validate_json(training))
+        case ["json", training] if config:
+            with redirect_stdout(sys.stderr):
+                found = call_once(config, TrainingConfig.model_validate_json(training))
+            print(json.dumps(found))
+        case _:
+            sys.exit("start this program with: fedjob try FILE")
+
+
+def _import(trainer: str, folder: str) -> int:
+    from fedjob_client.trainer import load_trainer  # noqa: PLC0415
+
+    try:
+        load_trainer(trainer, folder)
+    except TrainerError as error:
+        print(explained(error), file=sys.stderr)
+        return MISSING_MODULE if isinstance(error.__cause__, ModuleNotFoundError) else 1
+    return 0
+
+
+def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
+    """Create a trainer, its initial model and one update, and evaluate the result if the trainer can.
+
+    Returns:
+        The results that were printed.
+    """
+    # Imported here, because they import NumPy, which then reads its number of threads.
+    from fedjob_client.local.training import (  # noqa: PLC0415
+        checked_params,
+        delta_of,
+        evaluated,
+        finite_metrics,
+        fitted,
+        metrics_text,
+        trained,
+    )
+    from fedjob_client.program.service import load_job  # noqa: PLC0415
+    from fedjob_client.tables.rehearsal import survey_here  # noqa: PLC0415
+    from fedjob_client.tables.trainer import TableTrainer  # noqa: PLC0415
+    from fedjob_client.trainer import EvalConfig, TrainConfig  # noqa: PLC0415
+
+    job = load_job(config.model_copy(update={"newton": False}), Settings())
+    trainer = job.trainer
+    if isinstance(trainer, TableTrainer):
+        survey, preparation = survey_here({config.group: trainer})
+        for line in (*survey.notes, *survey.warnings):
+            print(f"note: {line}")
+        if preparation is None:
+            raise DataError(f"{survey.errors[0]} (`try` sees one client; `fedjob survey` sees all)")
+    base = checked_params(trainer.init(config.seed))
+    if job.model is not None and job.model.preparation is None:  # one table may have other inputs than all together
+        base = fitted(trainer, job.model.params, base)
+    values = sum(array.size for array in base.values())
+    print(f"init: {len(base)} arrays, {values} values")
+    fates: dict[str, str] = getattr(trainer, "tensor_fates", dict)()
+    for line in _fate_lines(fates):
+        print(line)
+    began = time.perf_counter()
+    update = trained(
+        trainer, {name: array.copy() for name, array in base.items()}, TrainConfig(**dict(training), round=1)
+    )
+    seconds = time.perf_counter() - began
+    delta = delta_of(update, base)
+    metrics, _ = finite_metrics(update.metrics)
+    print(f"train: {update.num_examples} examples in {seconds:.2f} s {metrics_text(metrics)}")
+    found: dict[str, Any] = {"arrays": len(base), "values": values, "seconds": seconds}
+    found["examples"], found["training"] = int(update.num_examples), metrics
+    found |= {"tensors": fates} if fates else {}
+    if callable(getattr(trainer, "evaluate", None)):
+        after = {name: (array + delta[name]).astype(array.dtype) for name, array in base.items()}
+        metrics, _ = evaluated(trainer, after, EvalConfig(round=1))
+        print(f"evaluate, on this client's own examples: {metrics_text(metrics)}")
+        found["evaluation"] = metrics
+    return found
+
+
+def _fate_lines(fates: Mapping[str, str]) -> Iterator[str]:
+    """Yield the tensors by their fate. Of many, those that differ only in a number are shown as one."""
+    for fate, meaning in FATES.items():
+        names = [name for name, found in fates.items() if found == fate]
+        shown = names if len(names) <= MAX_LISTED else dict.fromkeys(re.sub(r"\d+", "*", name) for name in names)
+        if names:
+            line = f"  {len(names)} {fate} ({meaning}): {', '.join(shown)}"
+            yield textwrap.fill(line, 120, subsequent_indent="    ", break_long_words=False)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (ArchitectureError, DataError, SettingsError) as error:  # a traceback would only show our code
+        sys.exit(f"fedjob: {error}")

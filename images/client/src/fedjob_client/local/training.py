@@ -1,0 +1,406 @@
+"""Call the trainer: train, evaluate, create the initial model."""
+
+import logging
+import math
+import platform
+import time
+from collections import deque
+from collections.abc import Mapping
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field
+from functools import cache, lru_cache
+from pathlib import Path
+from typing import Any, Final, Literal
+
+import numpy as np
+from threadpoolctl import threadpool_info
+
+from fedjob_client.errors import (
+    ArchitectureError,
+    Cancelled,
+    ClientError,
+    NonFiniteError,
+    TrainerError,
+    one_line,
+)
+from fedjob_client.local.encoding import EncodedUpdate, encode_update, evenly_spaced
+from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.local.personal import Personal
+from fedjob_client.local.rounding import rounded_away
+from fedjob_client.local.saved_models import in_types_of
+from fedjob_client.randomness import privacy_source, secret_noise
+from fedjob_client.tables.preprocessing import continued
+from fedjob_client.tables.trainer import TableTrainer, prepare
+from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update, check_shapes
+from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, Notice, TrainingReport
+from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
+from fedjob_protocol.errors import Refusal, shortened
+from fedjob_protocol.metric_names import foremost, is_loss
+from fedjob_protocol.tensors import TensorSchema, compare_schema
+from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
+
+CPU_INFO: Final = Path("/proc/cpuinfo")
+MAX_KEPT_EPOCHS: Final = 1000
+"""Epochs whose metrics are kept for the round log."""
+MAX_LOGGED_EPOCHS: Final = 100
+"""Epochs that are logged per training, evenly spaced."""
+MAX_NAMED: Final = 5
+FLOAT_TYPES: Final = (np.dtype(np.float32), np.dtype(np.float64))
+
+
+_log = logging.getLogger(__name__)
+
+
+@cache
+def hardware(backend: str) -> str:
+    """Describe the hardware that computes updates, such as ``AMD EPYC 9B14, openblas Haswell, threads 1``.
+
+    BLAS chooses its kernels by CPU; another order of additions gives other bits.
+
+    Args:
+        backend: ``cpu`` or ``gpu``.
+
+    Returns:
+        Printable ASCII, at most `MAX_MACHINE_LENGTH` characters.
+    """
+    parts = [_cpu(), _blas(), *(["gpu"] if backend == "gpu" else [])]
+    return "".join(c if c.isascii() and c.isprintable() else "?" for c in ", ".join(parts))[:MAX_MACHINE_LENGTH]
+
+
+def _blas() -> str:
+    """Return the BLAS of NumPy. Other packages may bring their own."""
+    libraries = [library for library in threadpool_info() if library["user_api"] == "blas"]
+    own = [library for library in libraries if "numpy" in library["filepath"]]
+    for library in own or libraries:
+        kernels = library.get("architecture") or library.get("version") or ""
+        return f"{library['internal_api']} {kernels}, threads {library['num_threads']}"
+    return "no blas known"
+
+
+def _cpu() -> str:
+    try:
+        with CPU_INFO.open(encoding="utf-8", errors="replace") as lines:
+            for line in lines:
+                if line.startswith("model name"):
+                    return line.partition(":")[2].strip()
+    except OSError:
+        pass  # not Linux
+    return platform.processor() or platform.machine()
+
+
+@dataclass(slots=True, kw_only=True)
+class TrainingProgress:
+    """Progress of a training. The worker thread writes it, the event loop reads it."""
+
+    round: int = 0
+    epochs: int = 1
+    """Planned number of epochs."""
+    epoch: int = 0
+    """The last finished epoch."""
+    metrics: dict[str, float] = field(default_factory=dict)
+    is_cancelled: bool = False
+    history: deque[Mapping[str, float]] = field(default_factory=lambda: deque(maxlen=MAX_KEPT_EPOCHS))
+    """Metrics of the last epochs, each with its number as ``epoch``."""
+
+    def on_epoch(self, epoch: int, metrics: Mapping[str, float]) -> None:
+        """Implement `TrainConfig.on_epoch`."""
+        self.check_cancelled()
+        self.metrics = finite_metrics(metrics)[0]
+        self.epoch = int(epoch)
+        self.history.append({"epoch": self.epoch} | self.metrics | {"epoch": self.epoch})
+        interval = math.ceil(self.epochs / MAX_LOGGED_EPOCHS)
+        if self.epoch % interval == 0 or self.epoch == self.epochs:
+            _log.info("round %d: epoch %d of %d: %s", self.round, self.epoch, self.epochs, metrics_text(self.metrics))
+
+    def check_cancelled(self) -> None:
+        """Implement `TrainConfig.check_cancelled`."""
+        if self.is_cancelled:
+            raise Cancelled("the training was cancelled")
+
+
+def metrics_text(metrics: Mapping[str, float]) -> str:
+    """Return metrics for people, such as ``accuracy 0.95, loss 0.1``."""
+    return ", ".join(f"{name} {value:.4g}" for name, value in sorted(metrics.items())) or "no metrics"
+
+
+def train(
+    trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
+) -> EncodedUpdate:
+    """Train once.
+
+    Raises:
+        Cancelled: The training was cancelled.
+        ClientError: The trainer returned no valid update.
+        Exception: The trainer raised it.
+    """
+    began = time.perf_counter()
+    prepare(trainer, base.preparation)
+    if isinstance(trainer, TableTrainer) and trainer.is_newton:
+        sums = trainer.derivatives(base.params)
+        _log.info("round %d: summed score and information over %d rows", round_number, sums["rows"])
+        report = TrainingReport(train_seconds=round(time.perf_counter() - began, 6), machine=hardware("cpu"))
+        return encode_update(sums, int(sums["rows"]), report)
+    # Copies, because the delta is taken to the original arrays, and the trainer may change its arguments.
+    params = {name: np.array(array) for name, array in base.params.items()}
+    config = task.config
+    progress.round, progress.epochs = round_number, config.epochs
+    settings = f"{config.epochs} epochs, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
+    _log.info("round %d: training begins: %s", round_number, settings)
+    given = TrainConfig(
+        **dict(config), round=round_number, on_epoch=progress.on_epoch, check_cancelled=progress.check_cancelled
+    )
+    update = trained(trainer, params, given)
+    seconds = time.perf_counter() - began
+    progress.check_cancelled()
+    delta = delta_of(update, base.params)
+    metrics, left_out = finite_metrics(update.metrics if update.num_examples else {})
+    if left_out:
+        _log.warning("round %d: ignoring metrics that are not finite: %s", round_number, left_out)
+    words = metrics_text(metrics)
+    _log.info("round %d: trained on %d examples in %.2f s: %s", round_number, update.num_examples, seconds, words)
+    if rounded := rounded_away(delta, base.params, round_number):
+        _log.info("round %d: rounding loses a part of the change of %s", round_number, shortened(rounded, MAX_NAMED))
+    notices = {
+        Notice.SECRET_NOISE: privacy_source(),
+        Notice.ROUNDED: rounded,
+        Notice.TENSORS_MISSING: getattr(trainer, "lacks_tensors", False),
+        Notice.NON_FINITE_LOSS: any(map(is_loss, left_out)) and not any(map(is_loss, metrics)),
+    }
+    report = TrainingReport(
+        notices=tuple(notice for notice, applies in notices.items() if applies) or None,
+        train_seconds=round(seconds, 6),
+        metrics=metrics,
+        epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
+        machine=hardware(trainer_backend(trainer)),
+    )
+    return encode_update(delta, int(update.num_examples), report)
+
+
+def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
+    """Call the trainer. If it uses a privacy library, the seed in ``config`` is replaced by a secret one."""
+    try:
+        with secret_noise(lambda seed: vars(config).update(seed=seed)):
+            return trainer.train(params, config)
+    except Cancelled:
+        raise
+    except Exception:
+        # Most libraries raise on empty data. Counting may read the data, so it is not done before every training.
+        with suppress(ClientError):
+            if announced_examples(trainer) == 0:
+                return Update(params=params, num_examples=0)
+        raise
+
+
+def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
+    """Create the initial model.
+
+    Args:
+        trainer: The trainer.
+        given: Checkpoint to start from instead of the trainer's ``init``. It may have tensors that ``model.exclude``
+            names; they are dropped.
+        task: The task.
+
+    Raises:
+        ArchitectureError: The checkpoint has other tensors than the trainer's model.
+        ClientError: The trainer returned no valid model.
+        Exception: The trainer raised it.
+    """
+    began = time.perf_counter()
+    preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
+    prepare(trainer, preparation)
+    checked = checked_params(trainer.init(task.seed))
+    if given is not None:
+        checked = fitted(trainer, given.params, checked)
+    params = {name: np.array(array) for name, array in checked.items()}  # the trainer may reuse its arrays
+    seconds = time.perf_counter() - began
+    report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
+    description = getattr(trainer, "describe_tensors", lambda: None)()
+    return encode_update(params, announced_examples(trainer) or 1, report, preparation, description)
+
+
+def fitted(trainer: Trainer, saved: Params, own: Params) -> Params:
+    """Return a saved model in the form of the trainer's own; raise `ArchitectureError` if it has other tensors."""
+    given = checked_params(in_types_of(own, getattr(trainer, "convert_state_dict", dict)(saved)), what="the checkpoint")
+    inner = trainer.prepared if isinstance(trainer, TableTrainer) else trainer
+    given = inner.shared(given) if isinstance(inner, Personal) else given
+    try:
+        compare_schema(TensorSchema.of_arrays(own), TensorSchema.of_arrays(given))
+    except Refusal as refusal:
+        message = f"the checkpoint of model.initFrom does not fit the model: {refusal.detail}"
+        raise ArchitectureError(message) from refusal
+    return given
+
+
+def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[Metrics, list[str]]:
+    """Return a model's finite metrics, and the names of the others.
+
+    Raises:
+        TrainerError: The trainer cannot evaluate, or returned no valid metrics.
+        Exception: The trainer raised it.
+    """
+    if not callable(getattr(trainer, "evaluate", None)):
+        raise TrainerError(f"trainer {type(trainer).__name__} has no method evaluate")
+    prepare(trainer, model.preparation)
+    params = {name: np.array(array) for name, array in model.params.items()}
+    config = EvalConfig(round=task.base.round, batch_size=task.batch_size, parameters=task.parameters)
+    return evaluated(trainer, params, config)
+
+
+def evaluated(trainer: Trainer, params: Params, config: EvalConfig) -> tuple[Metrics, list[str]]:
+    """Call the trainer's ``evaluate``, and return its `finite_metrics`."""
+    with getattr(trainer, "module_in_evaluation", nullcontext)():
+        return finite_metrics(trainer.evaluate(params, config), what="evaluate")
+
+
+def trainer_backend(trainer: Trainer) -> Literal["cpu", "gpu"]:
+    """Return the device that a trainer computes on; ``cpu`` by default."""
+    return "gpu" if getattr(trainer, "backend", "cpu") == "gpu" else "cpu"
+
+
+def announced_examples(trainer: Trainer) -> int | None:
+    """Return the trainer's ``num_examples``, if it has one.
+
+    Raises:
+        TrainerError: It is not a count, or reading it failed.
+    """
+    try:
+        count = getattr(trainer, "num_examples", None)
+    except ClientError:
+        raise
+    except Exception as error:
+        raise TrainerError(f"counting the training examples failed: {one_line(error)}") from error
+    if count is None:
+        return None
+    check_examples(count)
+    return int(count)
+
+
+# Checks of what a trainer returns. The messages are for its author, who reads them in the job's status.
+
+
+def checked_params(value: Any, *, what: str = "init") -> Params:
+    """Validate a model.
+
+    Args:
+        value: The return value of a trainer's method.
+        what: Name of the method for error messages.
+
+    Returns:
+        The same arrays in C order, not copied.
+
+    Raises:
+        TrainerError: It is not a dict of finite float32 and float64 arrays.
+    """
+    params = _arrays(value, what)
+    for name, array in params.items():
+        _check_finite(array, name, what)
+    return params
+
+
+def all_finite(array: Array) -> bool:
+    """Return whether all values are finite. Minimum and maximum are NaN if any value is; no mask is allocated."""
+    return array.size == 0 or bool(np.isfinite(array.min()) and np.isfinite(array.max()))
+
+
+def delta_of(update: Any, base: Params) -> Params:
+    """Return the difference between an update and its base model in float32.
+
+    If either is float64, the difference is computed in float64 and then rounded.
+
+    Args:
+        update: The return value of `Trainer.train`.
+        base: The model that the training started from.
+
+    Raises:
+        TrainerError: It is not an `Update`, has other arrays than ``base``, or no valid number of examples.
+        NonFiniteError: A value is NaN or infinite, or its difference exceeds float32.
+    """
+    if not isinstance(update, Update):
+        raise TrainerError(f"train returned {_kind(update)}; it has to return an Update")
+    check_examples(update.num_examples)
+    if update.num_examples == 0:  # its arrays are often NaN
+        return {name: np.zeros(array.shape, np.float32) for name, array in base.items()}
+    arrays = _arrays(update.params if update.params is not None else update.delta, "train")
+    check_shapes(arrays, base, "train returned other arrays than the model has")
+    return {name: _delta(array, base[name] if update.delta is None else None, name) for name, array in arrays.items()}
+
+
+def check_examples(count: Any) -> None:
+    """Raise `TrainerError` unless a number of examples is an integer of at least 0."""
+    if isinstance(count, bool) or not isinstance(count, int | np.integer) or count < 0:
+        raise TrainerError(f"num_examples is {count!r}, expected an integer of at least 0")
+
+
+def finite_metrics(metrics: Any, *, what: str = "train") -> tuple[Metrics, list[str]]:
+    """Return the finite metrics, and the names of those that are not finite. Any others are dropped with a warning.
+
+    Raises:
+        TrainerError: They are not a mapping.
+    """
+    if not isinstance(metrics, Mapping):
+        raise TrainerError(f"{what} returned {_kind(metrics)} as metrics, expected a dict of numbers")
+    numbers: Metrics = {}
+    for name, value in metrics.items():
+        if isinstance(name, str) and 1 <= len(name) <= MAX_METRIC_NAME:
+            with suppress(TypeError, ValueError, OverflowError, RuntimeError):  # the last is PyTorch's
+                numbers[name] = float(value)
+    kept = foremost(numbers)
+    if len(kept) < len(metrics):
+        _warn_of_dropped(shortened([str(name)[:MAX_METRIC_NAME] for name in metrics if name not in kept], MAX_NAMED))
+    finite = {name: numbers[name] for name in kept if math.isfinite(numbers[name])}
+    return finite, [name for name in kept if name not in finite]
+
+
+@lru_cache(maxsize=16)  # once, not in every epoch
+def _warn_of_dropped(names: str) -> None:
+    _log.warning(
+        "ignoring the metrics %s: a round holds %d single numbers, with names of up to %d characters",
+        names,
+        MAX_METRICS,
+        MAX_METRIC_NAME,
+    )
+
+
+def _arrays(value: Any, what: str) -> Params:
+    """Validate names and types of arrays, not their values."""
+    if not isinstance(value, Mapping) or not value:
+        raise TrainerError(f"{what} returned {_kind(value)}, expected a dict with at least one numpy array")
+    params: Params = {}
+    for name, array in value.items():
+        if not isinstance(name, str) or not name:
+            raise TrainerError(f"{what} returned a dict with the key {name!r}; expected strings")
+        if not isinstance(array, np.ndarray | np.generic):
+            hint = "; convert it with .detach().cpu().numpy()" if hasattr(array, "detach") else ""
+            raise TrainerError(f"{what} returned {name!r} as {_kind(array)}, expected a numpy array{hint}")
+        if array.dtype not in FLOAT_TYPES:
+            raise TrainerError(
+                f"{what} returned {name!r} of type {array.dtype}, expected float32 or float64: keep counters in the "
+                "trainer, or convert them"
+            )
+        params[name] = np.asarray(array, order="C")
+    return params
+
+
+def _check_finite(array: Array, name: str, what: str) -> None:
+    if all_finite(array):
+        return
+    bad = int(array.size - np.isfinite(array).sum())
+    remedy = (
+        "a lower learningRate often helps" if what == "train" else "keep a constant, such as a mask, in the trainer"
+    )
+    raise NonFiniteError(f"{what} returned {name!r} with {bad} of {array.size} values that are not finite; {remedy}")
+
+
+def _delta(array: Array, base: Array | None, name: str) -> Array:
+    """Return the difference as a new array, since the trainer may reuse its own."""
+    with np.errstate(over="ignore", invalid="ignore"):  # checked below
+        delta = array.astype(np.float32) if base is None else np.asarray(array - base, dtype=np.float32)
+    if all_finite(delta):
+        return delta
+    _check_finite(array, name, "train")
+    raise NonFiniteError(f"train moved {name!r} by more than a float32 can hold; a lower learningRate often helps")
+
+
+def _kind(value: Any) -> str:
+    kind = type(value)
+    return "None" if value is None else f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")

@@ -1,0 +1,1 @@
+"""The process ``fedjob-client``: its command line, routes and running parts."""

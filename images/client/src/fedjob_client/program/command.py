@@ -1,0 +1,165 @@
+"""Command line of ``fedjob-client``."""
+
+import logging
+import os
+import sys
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Annotated, NoReturn
+
+from cyclopts import Parameter
+from cyclopts.types import ExistingFile
+
+from fedjob_client.errors import ClientError, SettingsError, explained, raised_by_user
+from fedjob_client.settings import (
+    Settings,
+    prepare_environment,
+    read_config,
+    set_identity,
+    state_folder,
+)
+from fedjob_client.site import NO_SITE, Site, SiteData, decisions, read_site
+from fedjob_client.site.proxies import proxies_for
+from fedjob_client.tasks.metrics import MetricsRecorder
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
+from fedjob_protocol.http_server import open_ports
+from fedjob_protocol.options import Port, program
+from fedjob_protocol.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
+from fedjob_protocol.registration import REGISTRATION_TOKEN_VARIABLE
+from fedjob_protocol.routes import CLIENT_PORT, MEMBER_PORT, SERVER_URL
+
+_log = logging.getLogger(__name__)
+
+EPILOGUE = """Without a job (environment variable FEDJOB_CONFIG) the client serves POST /train and POST /predict on
+synthetic data; GET /docs shows the API. FEDJOB_TOKEN is the token that callers of /v1 have to send,
+FEDJOB_AGGREGATOR_TOKEN the one that is sent to the job's aggregator, FEDJOB_REGISTRATION_TOKEN the one that is sent to
+register. HTTPS_PROXY and NO_PROXY apply to --server-url."""
+
+main = program("fedjob-client", epilogue=EPILOGUE)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True)
+class SiteOptions:
+    """Options for the policy of a site."""
+
+    file: Annotated[Path | None, Parameter(name="--site")] = None
+    """File with the policy of this site. [default: jobs may use built-in models and data]"""
+    data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False, allow_config=False)] = ()
+    """Data set that jobs may use; repeatable."""
+    trainer: Annotated[tuple[str, ...], Parameter(metavar="MODULE:CLASS", show_default=False, allow_config=False)] = ()
+    """Trainer that jobs may use; repeatable."""
+
+    def read(self) -> Site:
+        """Return the policy from its file and the other options."""
+        site = NO_SITE if self.file is None else read_site(self.file)
+        named = {name: SiteData(path=path) for name, path in map(_named_path, self.data)}
+        for name in named.keys() & site.data.keys():
+            _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
+        return site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
+
+
+@main.default
+def start(*, port: Port | None = None, options: Settings = Settings(), policy: SiteOptions = SiteOptions()) -> None:
+    """Run a client of a federated job.
+
+    Args:
+        port: TCP port to listen on; 0 picks a free one. [default: 8000; with --server-url 5000]
+        options: The other settings.
+        policy: The policy of the site.
+    """
+    log_to_stderr(options.log_level)
+    servers = options.server_urls or ((SERVER_URL,) if options.client_url else ())
+    if port is None:
+        port = MEMBER_PORT if servers else CLIENT_PORT
+    try:
+        settings = replace(
+            options,
+            port=port,
+            server_urls=servers,
+            state_dir=options.state_dir or (state_folder(os.environ, port) if servers else None),
+            registration_token=os.environ.get(REGISTRATION_TOKEN_VARIABLE, "").strip() or None,
+            token=os.environ.get(TOKEN_VARIABLE) or None,
+            aggregator_token=os.environ.get(SHOWN_VARIABLE) or None,
+            config=read_config(os.environ),
+            site=policy.read(),
+        )
+        settings.check()
+        settings = replace(settings, proxies=proxies_for(servers, os.environ))
+    except SettingsError as error:
+        _die(error, EXIT_USAGE)
+    prepare_environment(os.environ)
+    _run(settings)
+
+
+@main.command(help_epilogue="")
+def check(manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions()) -> int:
+    """Check whether this site would accept the job in a manifest, and show what it would send.
+
+    Exit code 1 means that it would not, or that a file is invalid. To find misspelt fields, use fedjob validate.
+    """
+    prepare_environment(os.environ)
+    from fedjob_client.checks.member import disclosures  # noqa: PLC0415 - imports NumPy
+
+    has_problem = False
+    try:
+        site = policy.read()
+        for group, decision in decisions(site, manifest):
+            problem = decision if isinstance(decision, ClientError) else None
+            if isinstance(decision, ClientConfig):
+                try:
+                    print(f"{group}: accepted", *disclosures(site, decision), sep="\n  ")
+                except ClientError as error:
+                    problem = error
+            if problem is not None:
+                has_problem = True
+                print(f"{group}: refused: {explained(problem)}")
+    except ClientError as error:
+        sys.exit(f"fedjob-client: {error}")
+    return int(has_problem)
+
+
+def _named_path(text: str) -> tuple[str, str]:
+    """Parse a value of ``--data``."""
+    name, _, path = text.partition("=")
+    if not name or not path:
+        raise SettingsError(f"--data {text}: expected NAME=PATH")
+    if not Path(path).exists():
+        raise SettingsError(f"--data {text}: there is no file or folder {path}")
+    return name, str(Path(path).absolute())
+
+
+def _run(settings: Settings) -> NoReturn:
+    """Listen, load the job, serve. Earlier requests wait until the job is loaded."""
+    recorder = MetricsRecorder()
+    is_open = settings.token is None and settings.registration_token is None
+    risk = f"anyone may use it without {REGISTRATION_TOKEN_VARIABLE}" if is_open else None
+    listening = open_ports("fedjob-client", settings, recorder.registry, risk)
+    # Imported here, because they import NumPy, which then reads its number of threads.
+    from fedjob_client.app import serve  # noqa: PLC0415
+    from fedjob_client.cuda.choice import simple_backend  # noqa: PLC0415
+    from fedjob_client.program.service import load_job  # noqa: PLC0415
+
+    try:
+        loaded = None
+        if settings.config is None:
+            simple_backend(settings.device)
+        else:
+            set_identity(os.environ, settings.config)
+            loaded = load_job(settings.config, settings)
+    except ClientError as error:
+        if raised := raised_by_user(error):
+            _log.info("traceback of the error:", exc_info=raised)
+        _die(error, EXIT_FATAL)
+    has_served = False
+    try:
+        has_served = serve(settings, loaded, listening, recorder)
+    except Exception:  # noqa: BLE001 - logged
+        _log.exception("the server failed")
+    exit_now(settings.stopped_exit_code if has_served else EXIT_FATAL)  # without waiting for a running training
+
+
+def _die(error: ClientError, code: int) -> NoReturn:
+    leave_termination(os.environ, error.reason, explained(error))
+    exit_now(code)

@@ -1,0 +1,464 @@
+"""The client's HTTP API."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from typing import Any, Final, Literal
+
+import numpy as np
+from fastapi import APIRouter
+from fastapi.openapi.docs import get_swagger_ui_html
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from starlette.background import BackgroundTask
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.cuda.choice import simple_backend
+from fedjob_client.cuda.driver import cuda_available
+from fedjob_client.data.parameters import first_error
+from fedjob_client.data.pictures import WRITING, parse_size, read_pictures, uploaded_files
+from fedjob_client.errors import ClientError, one_line
+from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.local.training import announced_examples, trainer_backend
+from fedjob_client.program.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
+from fedjob_client.program.service import Service
+from fedjob_client.tables.prediction import predict_held_out, predict_rows, read_rows
+from fedjob_client.tables.trainer import TableTrainer, prepare
+from fedjob_client.tasks.runner import TaskRunner
+from fedjob_client.tasks.trainer_thread import Loaded, Result
+from fedjob_client.trainer import Array
+from fedjob_protocol import routes
+from fedjob_protocol.client_api import (
+    ClientInfo,
+    Dismissal,
+    EvaluateTask,
+    EvaluationView,
+    InitTask,
+    SurveyTask,
+    SurveyView,
+    TaskView,
+    TrainTask,
+)
+from fedjob_protocol.config import ClientConfig, Role
+from fedjob_protocol.errors import ErrorCode, Refusal, quote
+from fedjob_protocol.http_application import (
+    OPENAPI_PATH,
+    ROUND,
+    Status,
+    answer,
+    described,
+    parameter,
+    read_body,
+    read_message,
+    round_of,
+    wait_seconds,
+)
+from fedjob_protocol.http_server import check_same_origin
+from fedjob_protocol.process import EXIT_FATAL, exit_now
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.wire import Message
+
+job_router = APIRouter(tags=["job"])
+
+_log = logging.getLogger(__name__)
+
+
+@job_router.post(routes.TRAIN_PATH, **described(TaskView, takes=TrainTask, parameters=[ROUND]))
+async def train(request: Request) -> Response:
+    """Train and upload the update. Posting the task again returns its state, or uploads to a new destination."""
+    round_number, task = round_of(request), await read_message(request, TrainTask)
+    tasks = _tasks(request, task.job_uid)
+    if round_number <= task.base.round:
+        raise Refusal(
+            ErrorCode.WRONG_BASE, f"round {round_number} cannot start from the model of round {task.base.round}"
+        )
+    return answer(tasks.post(round_number, task))
+
+
+@job_router.post(routes.INIT_PATH, **described(TaskView, takes=InitTask))
+async def init(request: Request) -> Response:
+    """Create the initial model, or fetch that of another job, and upload it as round 0."""
+    task = await read_message(request, InitTask)
+    return answer(_tasks(request, task.job_uid).post(0, task))
+
+
+@job_router.get(routes.ROUND_PATH, **described(TaskView, parameters=[ROUND]))
+async def read_task(request: Request) -> Response:
+    """Return the state of a round's task."""
+    return answer(_tasks(request).view(round_of(request)))
+
+
+wait = parameter("wait", "query", "Seconds to wait for the result, at most 60.")
+
+
+@job_router.post(routes.EVALUATE_PATH, **described(EvaluationView, takes=EvaluateTask, parameters=[wait]))
+async def evaluate(request: Request) -> Response:
+    """Evaluate a committed model. Posting the task again returns the result."""
+    service, task = service_of(request), await read_message(request, EvaluateTask)
+    _check_job(service, task.job_uid)
+    assert service.evaluations is not None
+    return answer(await service.evaluations.post(task, wait_seconds=wait_seconds(request)))
+
+
+@job_router.post(routes.SURVEY_PATH, **described(SurveyView, takes=SurveyTask))
+async def survey(request: Request) -> Response:
+    """Summarise the client's table, within the limits of its site."""
+    service, task = service_of(request), await read_message(request, SurveyTask)
+    return answer(await service.survey(_check_job(service, task.job_uid), task))
+
+
+@job_router.get(routes.INFO_PATH, **described(ClientInfo))
+async def info(request: Request) -> Response:
+    """Describe this client: its job, identity and data."""
+    service = service_of(request)
+    loaded, index = service.loaded, service.settings.index or 0
+    if service.last_info is not None and loaded is not None and loaded.current_trainer is None:
+        return answer(service.last_info)
+    config = None if loaded is None else loaded.config
+    service.last_info = ClientInfo(
+        job_uid=config.job_uid if config else None,
+        role=config.role if config else Role.TRAINER,
+        index=config.index if config else index,
+        name=config.name if config else f"client-{index}",
+        backend=backend_of(service),
+        **({} if loaded is None else _examples(loaded)),
+    )
+    return answer(service.last_info)
+
+
+@job_router.put(routes.JOB_PATH, **described(ClientInfo, takes=ClientConfig))
+async def take_job(request: Request) -> Response:
+    """Give an external client its job and its index. Repeated requests are idempotent."""
+    await service_of(request).take_job(await read_message(request, ClientConfig))
+    return await info(request)
+
+
+@job_router.post(routes.DISMISSAL_PATH, **described(ClientInfo, takes=Dismissal))
+async def dismiss(request: Request) -> Response:
+    """Notify a client that its job ended or continues without it. A pod or local process exits with code 1."""
+    service, notice = service_of(request), await read_message(request, Dismissal)
+    if notice.model is not None:
+        await service.keep_model(notice.model)
+    if notice.reason == Reason.LATE_JOINER:
+        _log.warning("dismissed: %s: %s", notice.reason, quote(notice.message))
+    else:
+        _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
+        if service.is_outside:
+            _log.info("this client waits for the server's next job; stop it if you do not want it to take part")
+    response = await info(request)
+    if service.settings.config is not None:
+        response.background = BackgroundTask(exit_now, EXIT_FATAL)
+    return response
+
+
+def service_of(request: Request) -> Service:
+    """Return the service that handles a request."""
+    service: Service = request.app.state.service
+    return service
+
+
+def backend_of(service: Service) -> Literal["cpu", "gpu"]:
+    """Return the device that the trainer computes on, or that of simple trainings if there is no job."""
+    if service.loaded is None:
+        return simple_backend(service.settings.device)
+    return trainer_backend(service.loaded.trainer)
+
+
+def _examples(loaded: Loaded) -> dict[str, Any]:
+    trainer, config = loaded.trainer, loaded.config
+    order = loaded.context.column_order
+    columns = {"columns": order.told(hides_names=loaded.context.disclosure is None)} if order else {}
+    if config.role is not Role.TRAINER:
+        return columns
+    found: dict[str, Any] = {"examples": announced_examples(trainer), "has_table": isinstance(trainer, TableTrainer)}
+    if config.data.partition is not None and isinstance(trainer, BuiltinTrainer):
+        found["labels"] = trainer.label_counts  # never of a client's own data
+    return found | columns
+
+
+def _check_job(service: Service, job_uid: str | None = None) -> Loaded:
+    loaded = service.loaded
+    if loaded is None:
+        raise Refusal(ErrorCode.WRONG_JOB, "this client has no job: it was started without FEDJOB_CONFIG")
+    if job_uid not in {None, loaded.config.job_uid}:
+        raise Refusal(ErrorCode.WRONG_JOB, f"this client belongs to job {loaded.config.job_uid}, not to {job_uid}")
+    return loaded
+
+
+def _tasks(request: Request, job_uid: str | None = None) -> TaskRunner:
+    service = service_of(request)
+    config = _check_job(service, job_uid).config
+    if config.role is not Role.TRAINER:
+        raise Refusal(ErrorCode.FORBIDDEN, f"{config.name} does not train: its role is {config.role}")
+    assert service.tasks is not None
+    return service.tasks
+
+
+MAX_PREDICTED_SAMPLES: Final = 10_000
+MAX_SERVED_TABLE_BYTES: Final = 32 << 20
+FORM_MARGIN: Final = 4096
+"""Bytes of a form besides its file."""
+PREDICT_SECONDS: Final = 60.0
+"""Longest time that a prediction waits for a running training."""
+
+simple_router = APIRouter(tags=["simple"])
+
+
+class PredictRequest(Message):
+    """Body of ``POST /predict``: either ``inputs`` or ``samples``."""
+
+    model_config = ConfigDict(json_schema_extra={"example": {"inputs": [1.0, 2.0]}})
+
+    inputs: Any = None
+    """One entry per prediction: a number, or a list of features; for tables, an object with a row's cells."""
+    samples: int | None = Field(default=None, ge=1, le=MAX_PREDICTED_SAMPLES)
+    """Predict this many held-out examples, and return their ``labels``. Requires the client's token, if it has one."""
+
+
+class PredictAnswer(BaseModel):
+    """Answer of ``POST /predict``."""
+
+    outputs: list[Any]
+    """Values, or classes."""
+    round: int | None
+    """The round that committed the model; ``null`` if unknown, and without a job."""
+    probabilities: list[list[float]] | None = None
+    """Probabilities of each class; classification only."""
+    labels: list[Any] | None = None
+    """True outputs of ``samples``."""
+    classes: list[Any] | None = None
+    """For tables: the labels, in the order of the probabilities."""
+    notes: list[str] | None = None
+    """For tables: guesses about the file, and cells that were replaced."""
+
+
+@simple_router.get(routes.HEALTH_PATH, **described(Status))
+def health(request: Request) -> Response:
+    """Return status, version and job."""
+    # Not a coroutine, so that it runs in a thread: the first call of the GPU's driver takes a moment.
+    service = service_of(request)
+    config = service.loaded.config if service.loaded is not None else None
+    return JSONResponse(
+        {
+            "status": "ok",
+            "cuda_available": cuda_available(),
+            "backend": backend_of(service),
+            "index": config.index if config else service.settings.index or 0,
+            "job": config.job_name if config else None,
+            "version": routes.__version__,
+        }
+    )
+
+
+@simple_router.get(routes.READY_PATH, **described(Status))
+async def ready(_request: Request) -> Response:
+    """Return success: the client serves only after trainer and data are loaded."""
+    return JSONResponse({"status": "ready"})
+
+
+@simple_router.get("/docs", include_in_schema=False)
+async def docs(_request: Request) -> Response:
+    """Return a page with the whole API."""
+    return get_swagger_ui_html(openapi_url=OPENAPI_PATH, title="FederatedJob client")
+
+
+@simple_router.post("/train", **described(SimpleTrainAnswer, takes=SimpleTrainRequest))
+async def simple_train(request: Request) -> Response:
+    """Train on synthetic data. Only for clients without a job."""
+    service = service_of(request)
+    if service.loaded is not None:
+        name = service.loaded.config.job_name
+        raise Refusal(ErrorCode.NOT_FOUND, f"this client belongs to job {name} and does not accept POST /train")
+    check_same_origin(request.headers)
+    lab: Lab = request.app.state.lab
+    trained = await lab.train(service, _parse(SimpleTrainRequest, await read_body(request)))
+    return JSONResponse(trained.model_dump(mode="json", exclude_none=True))
+
+
+@simple_router.post(routes.PREDICT_PATH, **described(PredictAnswer, takes=PredictRequest))
+async def predict(request: Request) -> Response:
+    """Predict with the last model of the job, or of the last simple training.
+
+    Pictures can be sent as a form: ``curl -F file=@seven.png``. For custom trainers, add their size: ``?size=28x28``.
+    ``?invert=1`` swaps black and white; for digits, this is automatic if most of a picture is light.
+
+    A model of tables takes a file as it is, in the same way.
+
+    Other inputs are divided by ``data.parameters.scale`` of the job, as the features of its files are.
+    """
+    service = service_of(request)
+    content_type = request.headers.get("Content-Type", "")
+    is_form = content_type.startswith("multipart/form-data")
+    body = await read_body(request, _form_limit(service.loaded) if is_form else routes.MAX_JSON_BODY_BYTES)
+    if is_form and service.loaded and service.loaded.context.column_order and "size" not in request.query_params:
+        return await _predict_for_csv(service, service.loaded, uploaded_files(content_type, body))
+    if is_form and service.loaded and isinstance(service.loaded.trainer, TableTrainer):
+        return await _predict_for_table(service, service.loaded, PredictRequest(), uploaded_files(content_type, body))
+    if is_form:
+        wanted = PredictRequest(inputs=_pictures(service, request, uploaded_files(content_type, body)))
+    else:
+        wanted = _parse(PredictRequest, body)
+    if (wanted.inputs is None) == (wanted.samples is None):
+        raise Refusal(ErrorCode.BAD_REQUEST, 'expected {"inputs": [...]} or {"samples": 10}, exactly one of them')
+    if service.loaded is None:
+        if wanted.inputs is None:
+            raise Refusal(ErrorCode.BAD_REQUEST, 'samples require the data of a job; use {"inputs": [...]}')
+        lab: Lab = request.app.state.lab
+        return _outputs(predict_simple(lab.trained(), _numbers(wanted.inputs)), round_number=None, labels=None)
+    if wanted.samples is not None:
+        if service.is_outside:
+            raise Refusal(ErrorCode.FORBIDDEN, "this client does not share its held-out examples; send inputs")
+        if not service.settings.accepts(request.headers.get(routes.TOKEN_HEADER)):
+            raise Refusal(
+                ErrorCode.BAD_TOKEN, f"held-out examples require the client's token in the header {routes.TOKEN_HEADER}"
+            )
+    if isinstance(service.loaded.trainer, TableTrainer):
+        return await _predict_for_table(service, service.loaded, wanted, {})
+    return await _predict_for_job(service, service.loaded, wanted, scale=1.0 if is_form else _scale(service.loaded))
+
+
+def _pictures(service: Service, request: Request, files: Mapping[str, bytes]) -> list[Any]:
+    """Convert pictures to the inputs of the job's model."""
+    data = None if service.loaded is None else service.loaded.config.data.name
+    writing = WRITING.get(data or "")
+    is_inverted = None if writing else False
+    if (given := request.query_params.get("invert")) is not None:
+        is_inverted = given in {"1", "true"}
+    try:
+        size = parse_size(request.query_params.get("size"), data)
+        return read_pictures(files, size, is_inverted=is_inverted, writing=writing)
+    except ValueError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
+
+
+def _scale(loaded: Loaded) -> float:
+    """Return the number by which the job divides the features of its files."""
+    scale = loaded.config.data.parameters.get("scale")
+    return scale if isinstance(scale, int | float) and scale > 0 else 1.0
+
+
+async def _predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequest, *, scale: float) -> Response:
+    model = _last_model(service)
+    if not callable(getattr(loaded.trainer, "predict", None)):
+        raise Refusal(ErrorCode.NOT_FOUND, f"trainer {type(loaded.trainer).__name__} has no method predict")
+    inputs = None if wanted.inputs is None else _numbers(wanted.inputs) / scale
+
+    def work() -> tuple[Array, Any]:
+        if inputs is not None:
+            return np.asarray(loaded.trainer.predict(model.params, inputs)), None
+        try:
+            test = loaded.held_out()
+        except ClientError as error:
+            message = (
+                f"there are no held-out examples here ({error}); send inputs, with `fedjob predict` as --inputs FILE"
+            )
+            raise Refusal(ErrorCode.BAD_REQUEST, message) from error
+        rows = slice(0, wanted.samples)
+        return np.asarray(loaded.trainer.predict(model.params, test.x[rows])), test.y[rows].tolist()
+
+    outputs, labels = await _in_worker(service, work)
+    return _outputs(outputs, round_number=model.round, labels=labels)
+
+
+async def _predict_for_table(
+    service: Service, loaded: Loaded, wanted: PredictRequest, files: Mapping[str, bytes]
+) -> Response:
+    model, trainer = _last_model(service), loaded.trainer
+
+    def work() -> dict[str, Any]:
+        prepare(trainer, model.preparation)
+        assert isinstance(trainer, TableTrainer)
+        assert model.preparation is not None
+        if wanted.samples is not None:
+            return predict_held_out(trainer, model.params, wanted.samples)
+        rows = read_rows(wanted.inputs, files, loaded.config.data.parameters, model.preparation)
+        return predict_rows(trainer, model.params, rows)
+
+    return JSONResponse({**await _in_worker(service, work), "round": model.round})
+
+
+async def _predict_for_csv(service: Service, loaded: Loaded, files: Mapping[str, bytes]) -> Response:
+    from fedjob_client.data.csv_inputs import read_form  # noqa: PLC0415 - pyarrow, only after a fork
+
+    model, config, order = _last_model(service), loaded.config, loaded.context.column_order
+    assert order is not None
+
+    def work() -> tuple[Array, list[str]]:
+        x, notes = read_form(files, config.columns or order.model, is_built_in=config.trainer is None)
+        return np.asarray(loaded.trainer.predict(model.params, x / _scale(loaded))), notes
+
+    outputs, notes = await _in_worker(service, work)
+    return _outputs(outputs, round_number=model.round, labels=None, notes=notes)
+
+
+def _form_limit(loaded: Loaded | None) -> int:
+    """Return the largest form. A model server takes large tables, most of all the one of ``fedjob predict``."""
+    if loaded is None or loaded.config.role is not Role.SERVER:
+        return routes.MAX_JSON_BODY_BYTES
+    if loaded.context.column_order is None and not isinstance(loaded.trainer, TableTrainer):
+        return routes.MAX_JSON_BODY_BYTES
+    return FORM_MARGIN + (routes.MAX_TABLE_BYTES if loaded.config.model_file else MAX_SERVED_TABLE_BYTES)
+
+
+def _last_model(service: Service) -> LoadedModel:
+    model = service.transfer.model
+    if model is None:
+        raise Refusal(ErrorCode.UNAVAILABLE, "this client has no model yet; try again after the first round")
+    return model
+
+
+async def _in_worker(service: Service, work: Callable[[], Result]) -> Result:
+    try:
+        async with asyncio.timeout(PREDICT_SECONDS):
+            return await service.worker.run(work)
+    except TimeoutError:
+        raise Refusal(ErrorCode.UNAVAILABLE, "this client is training; try again later") from None
+    except Refusal:
+        raise
+    except ClientError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
+    except Exception as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"the model cannot predict these inputs: {one_line(error)}") from error
+
+
+def _outputs(
+    outputs: Array, *, round_number: int | None, labels: list[Any] | None, notes: list[str] | None = None
+) -> Response:
+    """Return outputs. A matrix whose rows are distributions becomes classes with probabilities."""
+    if outputs.dtype.kind not in "biuf" or not np.isfinite(outputs).all():
+        raise Refusal(ErrorCode.BAD_REQUEST, "the model's outputs for these inputs are not finite numbers")
+    found: dict[str, Any] = {"outputs": outputs.tolist(), "round": round_number}
+    is_matrix = outputs.ndim == 2 and outputs.shape[1] > 1 and outputs.dtype.kind == "f"
+    if is_matrix and (outputs >= 0).all() and np.allclose(outputs.sum(axis=1), 1, atol=1e-3):
+        found |= {"outputs": outputs.argmax(axis=1).tolist(), "probabilities": outputs.tolist()}
+    if labels is not None:
+        found["labels"] = labels
+    if notes is not None:
+        found["notes"] = notes
+    return JSONResponse(found)
+
+
+def _parse(model: type[Any], raw: bytes) -> Any:
+    """Parse a JSON body. The content type is ignored, since curl sends that of a form by default."""
+    try:
+        return model.model_validate_json(raw.strip() or b"{}")
+    except ValidationError as problem:
+        raise Refusal(
+            ErrorCode.BAD_REQUEST, first_error(problem.errors(), model.model_fields).removeprefix("value: ")
+        ) from None
+
+
+def _numbers(inputs: Any) -> Array:
+    """Convert a list of numbers, or of lists of numbers, to an array."""
+    if not isinstance(inputs, list) or not inputs:
+        raise Refusal(ErrorCode.BAD_REQUEST, "inputs: expected a list with at least one entry")
+    try:
+        array = np.asarray(inputs, dtype=np.float64)
+    except (TypeError, ValueError, OverflowError):
+        raise Refusal(
+            ErrorCode.BAD_REQUEST, "inputs: expected numbers, or lists of numbers of the same length"
+        ) from None
+    if not np.isfinite(array).all():
+        raise Refusal(ErrorCode.BAD_REQUEST, "inputs: all numbers have to be finite")
+    return array

@@ -1,0 +1,31 @@
+"""Errors of the API server."""
+
+from fedjob_protocol.errors import FedJobError
+
+
+class ApiError(FedJobError):
+    """A request to the API server failed."""
+
+
+class ApiUnavailableError(ApiError):
+    """There was no answer, or the API server could not process the request now; it may succeed later."""
+
+
+class ApiRefusedError(ApiError):
+    """The API server refused a request."""
+
+    def __init__(self, message: str, *, status: int, reason: str = "") -> None:
+        super().__init__(message)
+        self.status = status
+        self.reason = reason
+        """Reason, such as ``AlreadyExists``; empty if there was none."""
+
+    @property
+    def is_absent(self) -> bool:
+        """Whether the object, or its kind, does not exist."""
+        return self.status == 404
+
+    @property
+    def is_conflict(self) -> bool:
+        """Whether the object exists already, or has another version or unique id than requested."""
+        return self.status == 409

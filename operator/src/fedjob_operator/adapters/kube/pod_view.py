@@ -1,0 +1,336 @@
+"""Turn the document of a pod into the view that decisions use. Pure.
+
+A program's termination message comes from a peer: its length and its possible reasons are limited.
+"""
+
+import ipaddress
+import re
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from types import MappingProxyType
+from typing import Final
+
+from fedjob_operator.adapters.kube.documents import integer, job_of, label, meta, text, time, uid_of
+from fedjob_operator.api.types import Document, as_object, entries
+from fedjob_operator.api.v1alpha1 import INDEX_LABEL, ROLE_LABEL
+from fedjob_operator.build.names import (
+    AGGREGATOR_CONTAINER,
+    CLIENT_CONTAINER,
+    KEY_LABEL,
+    ORDINAL_LABEL,
+    POD_GROUP_LABEL,
+)
+from fedjob_operator.core.gpus import gpus_of, names_gpu
+from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
+from fedjob_protocol.wire import printable
+
+MAX_INDEX: Final = 1_000_000
+MAX_POD_GROUP: Final = 10**11
+"""In seconds since 1970."""
+MAX_PULL_CAUSE: Final = 200
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+UNBOUND: Final = "unbound immediate PersistentVolumeClaims"
+"""The scheduler's message about a pod whose claims have no volumes."""
+_EVICTED: Final = frozenset(
+    {"Evicted", "Preempting", "Preempted", "Shutdown", "NodeShutdown", "Terminated", "NodeLost"}
+)
+"""Reasons of nodes and schedulers for ending a pod through no fault of its own."""
+_REFUSED: Final = re.compile(
+    r"^(OutOf\w.*|UnexpectedAdmissionError|NodeAffinity|NodePorts|.*AdmissionError|AppArmor|.*Rejected)$"
+)
+"""Reasons of a kubelet for refusing a pod that was scheduled to it."""
+_INSUFFICIENT: Final = re.compile(r"Insufficient (\S+)")
+_MISSING_CLAIM: Final = re.compile(r'persistentvolumeclaim "[^"]*" (not found|is being deleted)|' + UNBOUND)
+_NOT_STARTED: Final = frozenset({"ContainerCreating", "PodInitializing"})
+_NO_PROGRAM: Final = MappingProxyType(
+    {126: "the program cannot be executed", 127: "the program is not in the image", 128: "the program was not started"}
+)
+"""Meanings of exit codes of shells and container runtimes."""
+_CANNOT_PULL: Final = re.compile(
+    r"^(ErrImage\w+|ImagePullBackOff|InvalidImageName|ImageInspectError|RegistryUnavailable|SignatureValidationFailed)$"
+)
+_CANNOT_START: Final = re.compile(r"^((Create|Run)Container\w*Error|StartError|ContainerCannotRun|P\w+HookError)$")
+"""Reasons of a kubelet for a container that cannot start."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HeldUp:
+    """A pod that has not started, and whose status does not say why."""
+
+    uid: str
+    role: PodRole
+    index: int
+    since: datetime
+    """When it was scheduled; before that, when it was created."""
+    claims: tuple[str, ...] = ()
+    """Names of its volume claims until it is scheduled; one of them may have no volume."""
+
+
+class _Pod:
+    """Parts of a pod's document; missing ones are empty."""
+
+    def __init__(self, document: Document, role: PodRole) -> None:
+        self.meta = meta(document)
+        self.spec = as_object(document.get("spec"))
+        self.status = as_object(document.get("status"))
+        self.is_over = self.status.get("phase") in ("Failed", "Succeeded")
+        self.main = AGGREGATOR_CONTAINER if role is PodRole.AGGREGATOR else CLIENT_CONTAINER
+        self.container = _first(self.status.get("containerStatuses"), "name", self.main)
+        self.state = as_object(self.container.get("state"))
+        self.terminated = as_object(self.state.get("terminated"))
+        self.last_terminated = _last_terminated(self.container)
+
+    def condition(self, kind: str) -> Document:
+        """Return a condition of the pod."""
+        return _first(self.status.get("conditions"), "type", kind)
+
+
+def _first(items: object, key: str, value: str) -> Document:
+    return next((item for item in entries(items) if item.get(key) == value), {})
+
+
+def _last_terminated(container: Document) -> Document:
+    return as_object(as_object(container.get("lastState")).get("terminated"))
+
+
+def view(document: Document) -> PodView | None:
+    """Return the view of a pod; ``None`` if no job controls it, whatever its labels say."""
+    role, index, ordinal = _slot(document)
+    uid = uid_of(document)
+    if role is None or index is None or ordinal is None or not uid or job_of(document) is None:
+        return None
+    pod = _Pod(document, role)
+    phase, end = _phase(pod)
+    # A pod holds its GPUs from scheduling to its end, also while it is being deleted.
+    holds_gpus = phase is not PodPhase.EXITED and bool(pod.spec.get("nodeName")) and not pod.is_over
+    return PodView(
+        role=role,
+        index=index,
+        ordinal=ordinal,
+        incarnation=f"{uid}/{integer(pod.container.get('restartCount')) or 0}",
+        phase=phase,
+        since=_since(pod, phase),
+        url=_url(pod.status, role) if phase is PodPhase.READY else None,
+        exit=end,
+        waiting=_waiting(pod) if phase is PodPhase.STARTING and end is None else None,
+        silent_since=_silent_since(pod) if phase is PodPhase.STOPPING else None,
+        is_kept=phase is PodPhase.STOPPING and pod.is_over and bool(pod.meta.get("finalizers")),
+        pod_group=_number(label(document, POD_GROUP_LABEL), most=MAX_POD_GROUP),
+        key_id=label(document, KEY_LABEL) or None,
+        gpus_held=gpus_of(document) if holds_gpus else 0,
+    )
+
+
+def held_up(document: Document) -> HeldUp | None:
+    """Return a pod that waits for volumes, if its status does not say why."""
+    role, index, _ = _slot(document)
+    if role is None or index is None:
+        return None
+    pod = _Pod(document, role)
+    volumes = entries(pod.spec.get("volumes"))
+    names = (text(as_object(volume.get("persistentVolumeClaim")).get("claimName")) for volume in volumes)
+    claims = tuple(name for name in names if name)
+    since = _held_up_since(pod, has_claims=bool(claims))
+    if since is None:
+        return None
+    claims = () if pod.spec.get("nodeName") else claims
+    return HeldUp(uid=uid_of(document), role=role, index=index, since=since, claims=claims)
+
+
+def _held_up_since(pod: _Pod, *, has_claims: bool) -> datetime | None:
+    if pod.meta.get("deletionTimestamp") or pod.status.get("phase") != "Pending":
+        return None
+    scheduled = pod.condition("PodScheduled")
+    if scheduled.get("status") != "True":
+        # While a volume is provisioned for the chosen node, the scheduler reports nothing.
+        is_unbound = not scheduled or UNBOUND in text(scheduled.get("message"))
+        return time(pod.meta.get("creationTimestamp")) if is_unbound and has_claims else None
+    # Volumes are mounted before the sandbox exists, images are pulled after that: a slow pull is not a hold-up.
+    has_sandbox = pod.condition("PodReadyToStartContainers").get("status") == "True"
+    if has_sandbox or _waiting_reason(pod.state) not in _NOT_STARTED:
+        return None
+    return time(scheduled.get("lastTransitionTime"))
+
+
+def pod_uid(incarnation: str) -> str:
+    """Return a pod's unique id from the identity of the program that runs in it."""
+    return incarnation.partition("/")[0]
+
+
+def one_line(value: str, most: int = MAX_MESSAGE) -> str:
+    """Return a peer's text as one printable line of limited length."""
+    line = " ".join(printable(value[: most * 4]).split())
+    return line if len(line) <= most else line[: most - 3] + "..."
+
+
+def _slot(document: Document) -> tuple[PodRole | None, int | None, int | None]:
+    """Return role, index and ordinal of a pod."""
+    try:
+        role = PodRole(label(document, ROLE_LABEL))
+    except ValueError:
+        role = None
+    return role, _number(label(document, INDEX_LABEL)), _number(label(document, ORDINAL_LABEL))
+
+
+def _number(value: str, *, most: int = MAX_INDEX) -> int | None:
+    if not (value.isascii() and value.isdigit() and len(value) <= len(str(most))):
+        return None
+    return int(value) if int(value) <= most else None
+
+
+def _phase(pod: _Pod) -> tuple[PodPhase, Cause | None]:
+    """Return the pod's phase, and why the program ended, for good or the last time."""
+    if pod.meta.get("deletionTimestamp"):
+        return PodPhase.STOPPING, None
+    if pod.is_over:
+        return PodPhase.EXITED, _end(pod)
+    if pod.terminated and pod.spec.get("restartPolicy") != "Always":
+        # Containers that a template added may still run; ours does not restart.
+        return PodPhase.EXITED, _exit(pod, pod.terminated)
+    if pod.state.get("running") and pod.condition("Ready").get("status") == "True":
+        return PodPhase.READY, None
+    last = pod.terminated or pod.last_terminated
+    return PodPhase.STARTING, _exit(pod, last) if last else None
+
+
+def _since(pod: _Pod, phase: PodPhase) -> datetime:
+    """Return when the pod entered its phase, as exactly as the document says."""
+    created = time(pod.meta.get("creationTimestamp")) or EPOCH
+    readiness = time(pod.condition("Ready").get("lastTransitionTime"))
+    match phase:
+        case PodPhase.STOPPING:
+            end = time(pod.meta.get("deletionTimestamp")) or created
+            return end - timedelta(seconds=integer(pod.meta.get("deletionGracePeriodSeconds")) or 0)
+        case PodPhase.EXITED:
+            return time(pod.terminated.get("finishedAt")) or readiness or created
+        case PodPhase.READY:
+            return readiness or created
+        case PodPhase.STARTING:
+            return time((pod.terminated or pod.last_terminated).get("finishedAt")) or created
+
+
+def _url(status: Document, role: PodRole) -> str | None:
+    try:
+        address = ipaddress.ip_address(text(status.get("podIP")))
+    except ValueError:
+        return None
+    port = AGGREGATOR_PORT if role is PodRole.AGGREGATOR else CLIENT_PORT
+    host = f"[{address}]" if address.version == 6 else str(address)
+    return f"http://{host}:{port}"
+
+
+def _silent_since(pod: _Pod) -> datetime | None:
+    """Return when a deleted pod should have ended, if its kubelet reports it neither ready nor ended.
+
+    A live kubelet reports the end of the container before it removes the pod.
+    """
+    is_ready = pod.condition("Ready").get("status") == "True"
+    if pod.is_over or pod.terminated or is_ready or not pod.spec.get("nodeName"):
+        return None
+    return time(pod.meta.get("deletionTimestamp"))
+
+
+def _waiting(pod: _Pod) -> Cause | None:
+    """Return why a pod is not ready."""
+    if _lost_node(pod):
+        node = one_line(text(pod.spec.get("nodeName")), 253)
+        return Cause(reason=Reason.NODE_UNREACHABLE, message=f"node {node} is unreachable")
+    scheduled = pod.condition("PodScheduled")
+    if scheduled.get("status") == "False":
+        return _unscheduled(one_line(text(scheduled.get("message")) or text(scheduled.get("reason"))))
+    for container in (*entries(pod.status.get("initContainerStatuses")), *entries(pod.status.get("containerStatuses"))):
+        if found := _container_waiting(container):
+            return found
+    return None
+
+
+def _lost_node(pod: _Pod) -> bool:
+    """Return whether the node controller set the pod to not ready; a kubelet sets the containers, too."""
+    if pod.spec.get("readinessGates") or not pod.state.get("running"):
+        return False
+    ready = tuple(pod.condition(kind).get("status") for kind in ("Ready", "ContainersReady"))
+    return text(pod.status.get("reason")) == "NodeLost" or ready == ("False", "True")
+
+
+def _unscheduled(message: str) -> Cause:
+    reason = Reason.UNSCHEDULABLE
+    if any(names_gpu(found) for found in _INSUFFICIENT.findall(message)):
+        reason = Reason.GPU_UNAVAILABLE
+    elif _MISSING_CLAIM.search(message):
+        reason = Reason.VOLUME_UNAVAILABLE
+    return Cause(reason=reason, message=message)
+
+
+def _waiting_reason(state: Document) -> str:
+    return text(as_object(state.get("waiting")).get("reason"))
+
+
+def _container_waiting(container: Document) -> Cause | None:
+    """Return why a container does not start."""
+    state = as_object(container.get("state"))
+    reason, message = _waiting_reason(state), text(as_object(state.get("waiting")).get("message"))
+    last = _last_terminated(container)
+    if last and reason == "CrashLoopBackOff":
+        return _exit_of(last, container=text(container.get("name")))
+    if _CANNOT_PULL.match(reason):
+        # The kubelet gives the same reasons for a failed pull and for the back-off. The image is in quotes.
+        cause = one_line(message.rpartition('": ')[2], MAX_PULL_CAUSE) or reason
+        message = one_line(f"cannot pull {text(container.get('image'))}: {cause}")
+        return Cause(reason=Reason.IMAGE_PULL_FAILED, message=message)
+    if _CANNOT_START.match(reason):
+        return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(_joined(reason, message)))
+    return None
+
+
+def _end(pod: _Pod) -> Cause:
+    """Return why a pod ended for good."""
+    reason, message = text(pod.status.get("reason")), text(pod.status.get("message"))
+    disruption = pod.condition("DisruptionTarget")
+    if reason in _EVICTED or disruption.get("status") == "True":
+        return Cause(reason=Reason.EVICTED, message=one_line(message or text(disruption.get("message")) or reason))
+    if _REFUSED.match(reason):
+        # Also when a device plugin is gone or has no healthy device left.
+        cause = Reason.GPU_UNAVAILABLE if names_gpu(f"{reason} {message}") else Reason.POD_REFUSED
+        return Cause(reason=cause, message=one_line(f"{reason}: {message}"))
+    for container in entries(pod.status.get("initContainerStatuses")):
+        terminated = as_object(as_object(container.get("state")).get("terminated"))
+        if integer(terminated.get("exitCode")):
+            return _exit_of(terminated, container=text(container.get("name")))
+    if pod.terminated:
+        return _exit(pod, pod.terminated)
+    return Cause(
+        reason=Reason.CRASHED, message=one_line(f"{reason}: {message}" if reason else message or "the pod ended")
+    )
+
+
+def _exit(pod: _Pod, terminated: Document) -> Cause:
+    """Return why the program ended."""
+    limits = as_object(as_object(_first(pod.spec.get("containers"), "name", pod.main).get("resources")).get("limits"))
+    return _exit_of(terminated, memory=str(limits.get("memory") or ""))
+
+
+def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> Cause:
+    """Return why a container ended; ``container`` is its name, or empty for our program."""
+    reason, code = text(terminated.get("reason")), integer(terminated.get("exitCode")) or 0
+    prefix = f"container {one_line(container, 63)}: " if container else ""
+    message = text(terminated.get("message"))
+    if reason == "OOMKilled":
+        limit = f" of {one_line(memory, 32)}" if memory else ""
+        cause = f"{prefix}exceeded its memory limit{limit}, exit code {code}"
+        return Cause(reason=Reason.OOM_KILLED, message=cause)
+    if _CANNOT_START.match(reason):
+        return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
+    if not container and (own := Cause.reported(message)):
+        return Cause(reason=own.reason, message=one_line(own.message))
+    end = Cause.with_code(code)
+    if code in _NO_PROGRAM:
+        end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")
+    # Without a termination message this is the end of the log, whose last line is the most useful one.
+    last = one_line(message.strip().rpartition("\n")[2], 256)
+    return Cause(reason=end.reason, message=prefix + _joined(end.message, last))
+
+
+def _joined(first: str, rest: str) -> str:
+    return f"{first}: {rest}" if rest else first

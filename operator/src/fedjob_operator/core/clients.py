@@ -1,0 +1,103 @@
+"""The clients of a job: their groups, indices and names."""
+
+from fedjob_operator.api.resolve import evaluation_modes, group_capacity, group_size
+from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator.api.status import LayoutEntry
+from fedjob_operator.api.types import EvaluationMode
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.observed import PodRole
+from fedjob_protocol.registration import ExternalGroup, ExternalGroups
+
+PodSlot = tuple[PodRole, int]
+"""Role and index of a pod. Successive pods of a slot differ in their ordinal."""
+
+
+def needs_evaluator(job: FederatedJob) -> bool:
+    """Return whether the job has an evaluator."""
+    return EvaluationMode.EVALUATOR in evaluation_modes(job.spec)
+
+
+def pod_name(job_name: str, role: PodRole, index: int, ordinal: int) -> str:
+    """Return the name of a pod, such as ``mnist-client-3-0``."""
+    return f"{job_name}-{role}-{index}-{ordinal}"
+
+
+def client_name(job: FederatedJob, index: int) -> str:
+    """Return the name of a client: that of a member, or its group and its index in the job."""
+    return member_name(job, index) or f"{client_group(job, index).name}-{index}"
+
+
+def site_name(job: FederatedJob, index: int) -> str:
+    """Return the name of a client in a study: that of its group, if it is alone in it."""
+    group = client_group(job, index)
+    return member_name(job, index) or (group.name if group_capacity(group) == 1 else client_name(job, index))
+
+
+def client_title(job: FederatedJob, index: int) -> str:
+    """Return the title of a client in messages: the name of a member, or its index."""
+    return member_name(job, index) or f"client {index}"
+
+
+def member_name(job: FederatedJob, index: int) -> str | None:
+    """Return the name of a member; ``None`` for clients without a name of their own."""
+    for entry, group in groups_of(job):
+        position = index - entry.first
+        if group.external is not None and 0 <= position < len(group.external.members):
+            return group.external.members[position]
+    return None
+
+
+def external_groups(job: FederatedJob) -> ExternalGroups | None:
+    """Return the external groups of an accepted job with their client indices; ``None`` if there are none."""
+    groups = tuple(
+        ExternalGroup(group=entry.group, first=entry.first, count=entry.count, members=group.external.members)
+        for entry, group in groups_of(job)
+        if group.external is not None
+    )
+    return ExternalGroups(groups=groups) if groups else None
+
+
+def has_external(job: FederatedJob) -> bool:
+    """Return whether clients of a job register themselves."""
+    return any(group.external is not None for group in job.spec.client_groups)
+
+
+def is_due(spec: FederatedJobSpec, round_number: int) -> bool:
+    """Return whether a round is evaluated: every ``periodRounds``-th and the last, but never the initial model."""
+    if not spec.evaluation.modes or round_number == 0:
+        return False
+    return round_number % spec.evaluation.period_rounds == 0 or round_number == spec.rounds
+
+
+def client_indices(layout: tuple[LayoutEntry, ...]) -> range:
+    """Return all client indices reserved for a job."""
+    return range(sum(entry.count for entry in layout))
+
+
+def wanted_clients(job: FederatedJob) -> dict[int, ClientGroup]:
+    """Return the indices that the spec declares now, in order and with their groups, without refused late joiners."""
+    late = frozenset(job.status.clients.late_indices)
+    return {
+        index: group
+        for entry, group in groups_of(job)
+        for index in range(entry.first, entry.first + min(entry.count, group_size(group)))
+        if index not in late
+    }
+
+
+def groups_of(job: FederatedJob) -> list[tuple[LayoutEntry, ClientGroup]]:
+    """Return each entry of the layout with its group, except for groups that are no longer in the spec."""
+    groups = {group.name: group for group in job.spec.client_groups}
+    return [(entry, groups[entry.group]) for entry in job.status.layout if entry.group in groups]
+
+
+def client_group(job: FederatedJob, index: int) -> ClientGroup:
+    """Return the group that a client index belongs to.
+
+    Raises:
+        LookupError: No group of the spec has this index.
+    """
+    for entry, group in groups_of(job):
+        if entry.first <= index < entry.first + entry.count:
+            return group
+    raise LookupError(f"no client group has index {index}")

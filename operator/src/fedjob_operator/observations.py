@@ -1,0 +1,180 @@
+"""Remember the latest answers of a job's programs."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import datetime
+from typing import Any
+
+from fedjob_operator.core import actions
+from fedjob_operator.core.actions import Action, Call
+from fedjob_operator.core.observed import (
+    CallFailure,
+    ModelServersSeen,
+    Observed,
+    OriginSeen,
+    PodCheck,
+    PodRole,
+    PodView,
+    ReplicaSeen,
+    incarnation_of,
+)
+from fedjob_operator.ports import (
+    Answer,
+)
+from fedjob_protocol.aggregator_api import (
+    AggregatorState,
+    CheckpointInfo,
+    ClientReplacements,
+    Member,
+    ReplacedClients,
+    RoundView,
+)
+from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, SurveyView, TaskView
+from fedjob_protocol.errors import ErrorCode
+
+_ON_ROUNDS = (actions.OpenRound, actions.WatchRound, actions.ReportFailure, actions.RecordEvaluation)
+_OUT_OF_DATE = frozenset(
+    {
+        ErrorCode.NOT_FOUND,
+        ErrorCode.WRONG_BOOT,
+        ErrorCode.WRONG_ROUND,
+        ErrorCode.WRONG_BASE,
+        ErrorCode.ROUND_CLOSED,
+        ErrorCode.ROUND_CONFLICT,
+        ErrorCode.STALE_ATTEMPT,
+        ErrorCode.NOT_LEADER,
+    }
+)
+"""Answers that show that the cached state of an aggregator is out of date: it was restarted in place, or an earlier
+answer was lost. The state is read again, as after ``stale-term``, which shows that another operator is active."""
+
+
+class Observations:
+    """Answers and failures since ``began_at``."""
+
+    def __init__(self, began_at: datetime | None = None, *, has_rival: bool = False) -> None:
+        self._seen = Observed(began_at=began_at, has_rival=has_rival)
+        self._evaluator: str | None = None
+        self._members: frozenset[str] = frozenset()
+
+    def look(self, pods: tuple[PodView, ...], *, others_lack_room: bool = False) -> Observed:
+        """Return all observations together with the current pods; drop those of programs that are gone."""
+        running = {pod.incarnation for pod in pods} | self._members
+        if not running.issuperset(self._seen.replicas):
+            self.update(replicas={key: replica for key, replica in self._seen.replicas.items() if key in running})
+        if not running.issuperset(self._seen.infos):
+            self.update(infos={key: info for key, info in self._seen.infos.items() if key in running})
+        self._keep_failures(lambda _, failure: failure.incarnation is None or failure.incarnation in running)
+        evaluation = self._seen.evaluation
+        if evaluation and evaluation.state is EvaluationState.FAILED and self._evaluator not in running:
+            self.update(evaluation=None)  # the next evaluator may succeed
+        return replace(self._seen, pods=pods, others_lack_room=others_lack_room)
+
+    def update(self, **fields: Any) -> None:
+        """Replace some of the observations."""
+        self._seen = replace(self._seen, **fields)
+
+    def learn(self, action: Action, answer: Answer) -> None:  # noqa: C901, PLR0912 - one case per answer
+        """Record the answer to an action."""
+        self._forget_failures(action)
+        match action, answer:
+            case _, PodCheck():
+                self.update(pod_check=answer)
+            case _, ModelServersSeen():
+                self.update(model_servers=answer)
+            case _, OriginSeen():
+                self.update(origin=answer)
+            case actions.Evaluate(pod=PodView(role=PodRole.EVALUATOR)), EvaluationView():
+                self._evaluator = action.pod.incarnation
+                self.update(evaluation=answer)
+            case actions.Evaluate(), EvaluationView():
+                self.update(client_evaluations={**self._seen.client_evaluations, action.pod.index: answer})
+            case ((actions.ReadState() | actions.Appoint()), AggregatorState()):
+                self._set(action.pod.incarnation, ReplicaSeen(state=answer, round=answer.current))
+            case actions.ListReplaced(), ReplacedClients():
+                self._learn_replaced(answer.clients)
+                self._learn_members(answer.members)
+            case actions.AskSummary(), SurveyView():
+                known = {key: view for key, view in self._seen.summaries.items() if key in self._seen.infos}
+                view = answer.model_copy(update={"question": action.task.question})
+                self.update(summaries={**known, action.pod.incarnation: view})
+            case actions.Dismiss(), ClientInfo():
+                self.update(dismissed=self._seen.dismissed | {action.pod.incarnation})
+            case ((actions.FetchInfo() | actions.ConfigureClient()), ClientInfo()):
+                self.update(infos={**self._seen.infos, action.pod.incarnation: answer})
+            case Call(), RoundView():
+                self._learn_round(action.pod.incarnation, answer)
+            case actions.StartTask(), TaskView():
+                self.update(accepted={**self._seen.accepted, action.pod.index: action.key})
+            case _:
+                pass
+
+    def fail(self, action: Action, *, code: str | None, message: str, now: datetime) -> None:
+        """Record a failed action; of several failures in a row, the first one sets the time."""
+        before = self._seen.failures.get(action.key)
+        failure = CallFailure(
+            code=code,
+            message=message,
+            since=before.since if before else now,
+            incarnation=action.pod.incarnation if isinstance(action, Call) else None,
+            round=action.round if isinstance(action, (*_ON_ROUNDS, actions.StartTask)) else None,
+        )
+        self.update(failures={**self._seen.failures, action.key: failure})
+        if code == ErrorCode.STALE_TERM and isinstance(action, Call) and action.pod.relay is None:
+            self.update(replicas={})
+        elif code in _OUT_OF_DATE and isinstance(action, _ON_ROUNDS):
+            self._set(action.pod.incarnation, None)
+
+    def _keep_failures(self, is_kept: Callable[[str, CallFailure], bool]) -> None:
+        failures = self._seen.failures
+        left = {key: failure for key, failure in failures.items() if is_kept(key, failure)}
+        if len(left) < len(failures):
+            self.update(failures=left)
+
+    def _forget_failures(self, action: Action) -> None:
+        """Drop failures of an action that succeeded, and missing answers of the program that answered it."""
+        answered = action.pod.incarnation if isinstance(action, Call) else None
+        self._keep_failures(
+            lambda key, failure: (
+                key != action.key and (failure.code is not None or answered is None or failure.incarnation != answered)
+            )
+        )
+
+    def _learn_replaced(self, clients: list[ClientReplacements]) -> None:
+        requested = {entry.client: entry.generation for entry in clients}
+        self.update(replaced={**self._seen.replaced, **requested})
+
+    def _learn_members(self, listed: tuple[Member, ...]) -> None:
+        members = {member.client: member for member in listed}
+        if members != self._seen.members:
+            self._members = frozenset(incarnation_of(member) for member in listed)
+            self.update(members=members, dismissed=self._seen.dismissed & self._members)
+
+    def _set(self, incarnation: str, replica: ReplicaSeen | None) -> None:
+        """Replace an aggregator's state, or forget it."""
+        others = {key: other for key, other in self._seen.replicas.items() if key != incarnation}
+        self.update(replicas=others if replica is None else {**others, incarnation: replica})
+
+    def _learn_round(self, incarnation: str, view: RoundView) -> None:
+        replica = self._seen.replicas.get(incarnation)
+        if replica is None:
+            return
+        self._learn_replaced(view.replaced)
+        if replica.state.boot_id != view.boot_id:
+            self._set(incarnation, None)  # restarted in place: read its state again
+            return
+        before = replica.round
+        is_newer = before is None or (view.round, view.attempt) >= (before.round, before.attempt)
+        self._set(incarnation, ReplicaSeen(state=_committed(replica.state, view), round=view if is_newer else before))
+        if is_newer:
+            # Calls about earlier rounds are never repeated.
+            self._keep_failures(lambda _, failure: failure.round is None or failure.round >= view.round)
+
+
+def _committed(state: AggregatorState, view: RoundView) -> AggregatorState:
+    """Update a state, which is read once per boot, with a round that was committed since."""
+    record = view.record
+    if record is None or (state.committed and state.committed.round >= record.round):
+        return state
+    newest = CheckpointInfo(round=record.round, digest=record.digest, parent=record.parent, bytes=record.model_bytes)
+    return state.model_copy(update={"committed": newest})

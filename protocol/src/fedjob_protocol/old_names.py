@@ -1,0 +1,113 @@
+"""Keep the import paths of earlier releases working. Every program imports this first, so it imports little."""
+
+import importlib
+import sys
+from collections.abc import Sequence
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.util import find_spec
+from types import CodeType, ModuleType
+from typing import Any, Final
+
+MOVED: Final = {
+    "fedjob.manifest": "fedjob_protocol.yaml_files",
+    "fedjob_aggregator.aggregation.folding": ".aggregation.spooling .aggregation.elements .aggregation.next_model",
+    "fedjob_aggregator.http.forwarding": ".http.proxy",
+    "fedjob_aggregator.registrations": ".members.registry .members.groups .members.relay",
+    "fedjob_aggregator.service": ".service.rounds",
+    "fedjob_aggregator.storage.checkpoints": "fedjob_protocol.stored .storage.round_log .storage.failure_log",
+    "fedjob_client.command": ".program.command",
+    "fedjob_client.data.registry": ".checks.shares",
+    "fedjob_client.data.table": ".data.csv_table .data.reading.limits",
+    "fedjob_client.evaluations": ".tasks.evaluations",
+    "fedjob_client.flower": (
+        ".flower.start .flower.strategies .flower.manifest .flower.settings .flower.replies .flower.client_app "
+        ".flower.__main__"
+    ),
+    "fedjob_client.gpu": ".cuda.driver",
+    "fedjob_client.lab": ".program.lab",
+    "fedjob_client.metrics": ".tasks.metrics",
+    "fedjob_client.parameters": ".data.parameters",
+    "fedjob_client.personal": ".local.personal",
+    "fedjob_client.pictures": ".data.pictures",
+    "fedjob_client.registration": ".program.registration",
+    "fedjob_client.routes": ".program.routes",
+    "fedjob_client.service": ".program.service",
+    "fedjob_client.task_machine": ".tasks.machine",
+    "fedjob_client.task_runner": ".tasks.runner",
+    "fedjob_client.training": ".local.training",
+    "fedjob_client.transfer": ".tasks.transfer .local.encoding .local.model_files",
+    "fedjob_client.trial": ".checks.trial",
+    "fedjob_client.worker": ".tasks.trainer_thread",
+    "fedjob_operator.adapters.kube.documents": ".adapters.kube.pod_view .adapters.kube.nesting .adapters.kube.errors",
+    "fedjob_operator.core.context": ".core.inventory .core.clients",
+    "fedjob_operator.core.decide": ".core.acceptance",
+    "fedjob_operator.core.evaluation": ".core.divergence .core.adoption .core.stopping",
+    "fedjob_operator.core.pods": ".core.gpus .core.replacements",
+    "fedjob_operator.reconcile": ".performer",
+}
+"""For each released module, the modules that now hold its names. A leading dot stands for its package."""
+
+
+class _Finder:
+    """Finds the modules in `MOVED`."""
+
+    @staticmethod
+    def find_spec(name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if name not in MOVED:
+            return None
+        spec = PathFinder.find_spec(name, path, target)
+        if spec is not None and spec.origin is not None:
+            spec.loader = _Reduced(name, spec.origin)
+            return spec
+        is_package = any(other.startswith(f"{name}.") for other in MOVED)
+        return ModuleSpec(name, _Removed(), is_package=is_package)  # type: ignore[arg-type]
+
+
+class _Reduced(SourceFileLoader):
+    """Loads a module that has given some of its names to others."""
+
+    def exec_module(self, module: ModuleType) -> None:  # type: ignore[explicit-override]
+        super().exec_module(module)
+        _forward(module)
+
+
+class _Removed:
+    """Stands in for a module that has no file."""
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        first, *others = _successors(module.__name__)
+        if others or hasattr(module, "__path__"):
+            _forward(module)
+        else:  # the same object, so that assignments to it take effect
+            sys.modules[module.__name__] = importlib.import_module(first)
+
+    def get_code(self, name: str) -> CodeType | None:
+        """Return the code for ``python -m``."""
+        spec = find_spec(_successors(name)[0])
+        return spec.loader.get_code(spec.name) if spec and isinstance(spec.loader, SourceFileLoader) else None
+
+
+def _successors(name: str) -> list[str]:
+    return [name.partition(".")[0] + each if each.startswith(".") else each for each in MOVED[name].split()]
+
+
+def _forward(module: ModuleType) -> None:
+    vars(module)["__getattr__"] = lambda attribute: moved(module.__name__, attribute)
+
+
+def moved(name: str, attribute: str) -> Any:
+    """Return an attribute that the module ``name`` had in a release."""
+    if not attribute.startswith("__"):
+        for successor in map(importlib.import_module, _successors(name)):
+            if attribute in vars(successor):
+                return vars(successor)[attribute]
+    raise AttributeError(f"module {name!r} has no attribute {attribute!r}")
+
+
+def install() -> None:
+    """Make the old names importable in this process."""
+    if _Finder not in sys.meta_path:
+        sys.meta_path.insert(0, _Finder)
