@@ -18,7 +18,7 @@ from typing import Final
 
 from pictures import FEDJOB, ROOT, photograph
 
-from fedjob.folder import RunFolder
+from fedjob._local.folder import RunFolder
 
 ROUNDS: Final = 30
 LAST_ROUNDS: Final = 3

@@ -15,8 +15,8 @@ from prometheus_client import generate_latest
 from report import Check, Row, Section
 from rounds import fedjob_run, trivial_manifest
 
-from fedjob.folder import RunFolder
-from fedjob.page.data import ROUNDS_AT_ONCE
+from fedjob._local.folder import RunFolder
+from fedjob._page.data import ROUNDS_AT_ONCE
 from fedjob_aggregator.storage.disk import Disk
 from fedjob_aggregator.storage.round_log import RoundLogFile
 from fedjob_operator.adapters.local import JobFile

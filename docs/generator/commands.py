@@ -7,7 +7,7 @@ import click
 from cyclopts import App
 from rich.console import Console
 
-from fedjob.__main__ import cli
+from fedjob._cli.commands.root import cli
 from fedjob_aggregator.command import main as aggregator
 from fedjob_client.program.command import main as client
 from generator.markdown import fence, page

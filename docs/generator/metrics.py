@@ -6,7 +6,7 @@ from typing import Final
 from prometheus_client import CollectorRegistry
 from prometheus_client.metrics_core import Metric
 
-from fedjob.doctor import SMALL_JOB
+from fedjob._cluster.doctor import SMALL_JOB
 from fedjob_aggregator.metrics import MetricsRecorder as AggregatorRecorder
 from fedjob_client.tasks.metrics import MetricsRecorder as ClientRecorder
 from fedjob_operator.adapters.metrics import EVENTS, REQUESTS, WRITES, OperatorMetrics

@@ -14,8 +14,8 @@ import transformers
 from safetensors.numpy import load_file
 from tokenizers import Tokenizer, models, pre_tokenizers
 
-from fedjob.init import app_document
-from fedjob.manifest import read_document
+from fedjob._manifest.flower import app_document
+from fedjob._manifest.reading import read_document
 from tests.support.repository import ROOT, section
 from tests.support.runs import fedjob
 

@@ -4,10 +4,10 @@ Each pytest worker has its own server, ready in about 4 s. A CRD is cluster-wide
 interfere with each other.
 """
 
-import os
 import subprocess
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import IO
@@ -59,9 +59,10 @@ class Commands:
     def _settings(self, token: str | None = None) -> dict[str, str]:
         access = self._cluster.access
         self._proxy.token = token or access.token
-        config = access.at(self._proxy.url).kubeconfig(self._folder / "user.kubeconfig", self._namespace)
-        folders = [PROGRAMS, self._cluster.server.assets, os.environ["PATH"]]
-        return {"KUBECONFIG": str(config), "PATH": os.pathsep.join(map(str, folders))}
+        config = replace(access.at(self._proxy.url), token=self._proxy.token).kubeconfig(
+            self._folder / "user.kubeconfig", self._namespace
+        )
+        return {"KUBECONFIG": str(config), "PATH": str(PROGRAMS)}  # without kubectl
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from fedjob.manifest import ManifestError, load_manifest
+from fedjob._errors import ManifestError
+from fedjob._manifest.reading import load_manifest
 from fedjob_operator.api.types import dump
 from tests.support.cluster.apiserver import ApiServer
 from tests.support.repository import ROOT

@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 import yaml
 
-from fedjob.manifest import load_manifest
+from fedjob._manifest.reading import load_manifest
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from tests.support.repository import ROOT

@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from fedjob.manifest import load_manifest
+from fedjob._manifest.reading import load_manifest
 from tests.gpu.conftest import SIMULATED
 from tests.support.repository import ROOT
 

@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from fedjob.folder import RunFolder
+from fedjob._local.folder import RunFolder
 from tests.support.runs import fedjob
 
 MANIFEST = """

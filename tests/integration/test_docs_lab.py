@@ -16,7 +16,7 @@ import psutil
 import pytest
 import requests
 
-from fedjob.__main__ import lab_command
+from fedjob._cli.commands.running import lab_command
 from tests.support.repository import ROOT, blocks, section
 from tests.support.runs import FEDJOB, PROGRAMS, assert_gone, environment
 from tests.support.tcp_ports import free_port

@@ -13,9 +13,9 @@ import pandas as pd
 import pytest
 import statsmodels.api as sm
 
-from fedjob.folder import RunFolder
-from fedjob.manifest import check_document, load_manifest, read_document
-from fedjob.page.serve import PageServer
+from fedjob._local.folder import RunFolder
+from fedjob._manifest.reading import check_document, load_manifest, read_document
+from fedjob._page.serve import PageServer
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_protocol.yaml_files import read_documents
 from tests.integration.steering import invoke

@@ -1,6 +1,6 @@
 """Where programs cannot work together, the status and `fedjob doctor` name both versions."""
 
-from fedjob.doctor import version_finding
+from fedjob._cluster.doctor import version_finding
 from tests.integration.steering import running_first
 from tests.support.outside import hand_started
 from tests.support.runs import live_run, manifest, write_manifest

@@ -16,7 +16,7 @@ import requests
 from PIL import Image
 from sklearn.datasets import load_digits
 
-from fedjob.server import session_summary
+from fedjob._engine.sessions import session_summary
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import checkpoint_name

@@ -10,7 +10,7 @@ import pandas as pd
 import pytest
 import statsmodels.api as sm
 
-from fedjob.manifest import load_manifest
+from fedjob._manifest.reading import load_manifest
 from tests.integration.steering import invoke
 from tests.support.runs import fedjob
 

@@ -1,10 +1,15 @@
 """End a child process together with its parent.
 
 This module imports next to nothing: the imports of a program take seconds, and the parent may die during them.
+
+``python -m fedjob_protocol.lifeline MODULE …`` runs a module that needs its standard input for something else.
 """
 
 import os
+import runpy
+import sys
 import threading
+import time
 from collections.abc import Mapping
 from typing import Final, NoReturn
 
@@ -31,3 +36,14 @@ def _watch() -> NoReturn:
             pass
     finally:  # a read error also means that the parent is gone
         os._exit(EXIT_LIFELINE)
+
+
+def _watch_parent(parent: int) -> NoReturn:
+    while os.getppid() == parent:
+        time.sleep(0.5)
+    os._exit(EXIT_LIFELINE)
+
+
+if __name__ == "__main__":
+    threading.Thread(target=_watch_parent, args=(os.getppid(),), name="lifeline", daemon=True).start()
+    runpy.run_module(sys.argv.pop(1), run_name="__main__", alter_sys=True)

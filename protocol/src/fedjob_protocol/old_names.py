@@ -9,7 +9,37 @@ from types import CodeType, ModuleType
 from typing import Any, Final
 
 MOVED: Final = {
-    "fedjob.manifest": "fedjob_protocol.yaml_files",
+    "fedjob": "._cli.output ._errors ._cli.released",
+    "fedjob.__main__": (
+        "._cli.commands.options ._cli.commands.managing ._cli.commands.preparing ._cli.commands.results "
+        "._cli.commands.root ._cli.commands.running ._engine.security"
+    ),
+    "fedjob.child": "._local.processes ._local.http ._cli.terminal ._cli.lab ._observer",
+    "fedjob.cluster": "._cli.cluster ._cluster.submission",
+    "fedjob.describe": "._results.description ._cli.describe",
+    "fedjob.doctor": "._cluster.doctor ._cli.cluster",
+    "fedjob.engine": "._engine.listening ._cli.signals ._engine.loop",
+    "fedjob.folder": "._local.folder",
+    "fedjob.init": "._manifest.flower ._manifest.template ._cli.init",
+    "fedjob.kubectl": "._cluster.client ._cluster.job ._cli.released ._results.source",
+    "fedjob.logs": "._local.logs ._cli.logs ._cli.released",
+    "fedjob.manifest": (
+        "._manifest.reading fedjob_protocol.yaml_files ._errors ._manifest.writing ._manifest.overrides"
+    ),
+    "fedjob.models": "._cli.models ._results.models ._results.card ._results.verification",
+    "fedjob.page": "._page",
+    "fedjob.page.data": "._page.data",
+    "fedjob.page.serve": "._page.serve ._cli.page ._local.folder",
+    "fedjob.partition": "._results.partition ._cli.partition",
+    "fedjob.predict": "._results.inputs ._cli.predict",
+    "fedjob.progress": "._results.progress ._cli.progress ._cluster.job ._cli.watch",
+    "fedjob.run": (
+        "._cli.run ._manifest.checks ._local.downloads ._manifest.trial ._cli.checks ._local.folder ._local.logs "
+        "._engine.preparation"
+    ),
+    "fedjob.server": "._engine.sessions ._engine.server ._cli.server",
+    "fedjob.show": "._cli.tables ._manifest.fields",
+    "fedjob.tracking": "._results.tracking",
     "fedjob_aggregator.aggregation.folding": ".aggregation.spooling .aggregation.elements .aggregation.next_model",
     "fedjob_aggregator.http.forwarding": ".http.proxy",
     "fedjob_aggregator.registrations": ".members.registry .members.groups .members.relay",
@@ -100,7 +130,9 @@ def _forward(module: ModuleType) -> None:
 
 def moved(name: str, attribute: str) -> Any:
     """Return an attribute that the module ``name`` had in a release."""
-    if not attribute.startswith("__"):
+    if f"{name}.{attribute}" in MOVED:
+        return importlib.import_module(f"{name}.{attribute}")
+    if not attribute.startswith("_"):
         for successor in map(importlib.import_module, _successors(name)):
             if attribute in vars(successor):
                 return vars(successor)[attribute]

@@ -14,6 +14,8 @@ from fedjob_protocol.process import BACKLOG
 
 MAX_CONNECTIONS: Final = 32
 """Without a limit, any peer could exhaust the threads. Closing the oldest connection lets probes get through."""
+POLL_SECONDS: Final = 0.1
+"""Longest time that `ThreadedServer.close` waits."""
 MAX_HEAD_BYTES: Final = 64 << 10
 
 
@@ -39,7 +41,7 @@ class ThreadedServer(ThreadingHTTPServer):
     def start(self) -> None:
         """Start serving."""
         limit_connections(self)
-        Thread(target=self.serve_forever, daemon=True).start()
+        Thread(target=self.serve_forever, args=(POLL_SECONDS,), daemon=True).start()
 
     def close(self) -> None:
         """Stop serving."""

@@ -14,8 +14,7 @@ from tests.support.runs import environment
 
 PRELOADED: Final = (
     *PROGRAM_MODULES,
-    "fedjob.engine",
-    "fedjob.run",
+    "fedjob._cli.run",
     "fedjob_operator.service",
     "uvloop",
     "uvicorn.loops.auto",

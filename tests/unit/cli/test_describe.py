@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from fedjob.__main__ import cli
-from fedjob.describe import description, timeline
+from fedjob._results.description import description, timeline
 from fedjob_operator.api.status import CurrentRound, FederatedJobStatus, RecentRound
 from fedjob_operator.api.types import IntentState, Phase
 from fedjob_protocol.aggregator_api import LoggedFailure

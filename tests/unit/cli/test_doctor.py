@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from fedjob.doctor import images_of, operator_finding, unavailable_images
+from fedjob._cluster.doctor import images_of, operator_finding, unavailable_images
 from tests.support.builders import EPOCH
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from fedjob import CommandError
-from fedjob.init import app_document
+from fedjob import FedjobError
+from fedjob._manifest.flower import app_document
 
 
 @pytest.mark.parametrize(
@@ -16,5 +16,5 @@ from fedjob.init import app_document
 def test_missing_requirements_are_reported(tmp_path, files, message):
     for name in files:
         (tmp_path / name).touch()
-    with pytest.raises(CommandError, match=message.format(tmp_path)):
+    with pytest.raises(FedjobError, match=message.format(tmp_path)):
         app_document(tmp_path)

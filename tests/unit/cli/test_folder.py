@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from fedjob import CommandError
-from fedjob.folder import RunFolder, choose
+from fedjob import FedjobError
+from fedjob._local.folder import RunFolder, choose
 
 
 @pytest.fixture(autouse=True)
@@ -24,7 +24,7 @@ def test_the_next_run_gets_the_next_number_and_a_job_whose_name_ends_with_one_is
 def test_a_folder_below_a_file_gives_a_one_line_error():
     Path("file").write_text("")
 
-    with pytest.raises(CommandError, match="file/run"):
+    with pytest.raises(FedjobError, match="file/run"):
         RunFolder(Path("file/run")).prepare()
 
 
@@ -44,7 +44,7 @@ def test_the_files_of_a_running_job_stay_when_another_run_wants_its_folder():
         access = Path("here/run/aggregator.json")
         access.write_text("{}")
 
-        with pytest.raises(CommandError, match="in use by another"):
+        with pytest.raises(FedjobError, match="in use by another"):
             RunFolder(Path("here")).prepare()
 
         assert access.exists()

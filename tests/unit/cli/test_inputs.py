@@ -5,8 +5,8 @@ import json
 import numpy as np
 import pytest
 
-from fedjob import CommandError
-from fedjob.predict import read_inputs
+from fedjob import FedjobError
+from fedjob._results.inputs import read_inputs
 
 
 def test_json_npz_and_csv_give_the_same_rows(tmp_path):
@@ -37,7 +37,7 @@ def test_json_npz_and_csv_give_the_same_rows(tmp_path):
 def test_unreadable_input_is_reported(tmp_path, name, content, expected_message):
     if content is not None:
         (tmp_path / name).write_bytes(content)
-    with pytest.raises(CommandError) as caught:
+    with pytest.raises(FedjobError) as caught:
         read_inputs(tmp_path / name)
     assert str(caught.value).startswith(f"{tmp_path / name}: ")
     assert expected_message in str(caught.value)
@@ -53,5 +53,5 @@ def test_unreadable_input_is_reported(tmp_path, name, content, expected_message)
 )
 def test_an_npz_without_numbers_named_x_is_refused(tmp_path, arrays, expected_message):
     np.savez(tmp_path / "a.npz", **arrays)
-    with pytest.raises(CommandError, match=f"a.npz: {expected_message}"):
+    with pytest.raises(FedjobError, match=f"a.npz: {expected_message}"):
         read_inputs(tmp_path / "a.npz")

@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 from pydantic import BaseModel
 
-from fedjob.manifest import ManifestError, load_manifest
+from fedjob._errors import ManifestError
+from fedjob._manifest.reading import load_manifest
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 

@@ -4,9 +4,10 @@ import json
 
 import pytest
 
-from fedjob.init import TEMPLATE
-from fedjob.manifest import ManifestError, load_manifest
-from fedjob.run import missing_paths
+from fedjob._errors import ManifestError
+from fedjob._manifest.checks import missing_paths
+from fedjob._manifest.reading import load_manifest
+from fedjob._manifest.template import TEMPLATE
 from fedjob_operator.api.rules import local_problems
 from fedjob_operator.api.types import dump
 from fedjob_protocol.yaml_files import MAX_BYTES

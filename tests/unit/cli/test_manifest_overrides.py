@@ -2,7 +2,8 @@
 
 import pytest
 
-from fedjob.manifest import ManifestError, load_manifest
+from fedjob._errors import ManifestError
+from fedjob._manifest.reading import load_manifest
 
 MANIFEST = """\
 apiVersion: fedjob.dev/v1alpha1

@@ -7,10 +7,11 @@ import urllib.request
 
 import pytest
 
-from fedjob import CommandError
-from fedjob.folder import RunFolder
-from fedjob.page.data import Rounds
-from fedjob.page.serve import PageServer, stop_run
+from fedjob import FedjobError
+from fedjob._cli.page import stop_run
+from fedjob._local.folder import RunFolder
+from fedjob._page.data import Rounds
+from fedjob._page.serve import PageServer
 from fedjob_operator.api.types import dump
 from fedjob_protocol.aggregator_api import FailedClient, Spread
 from fedjob_protocol.tensors import sha256_of
@@ -59,8 +60,8 @@ def read(url, **headers):
 
 
 def test_a_job_is_shown_immediately_and_its_rounds_incrementally(page, monkeypatch):
-    monkeypatch.setattr("fedjob.page.data.ROUNDS_AT_ONCE", 1)
-    monkeypatch.setattr("fedjob.page.data.READ_SECONDS", 1e-9)
+    monkeypatch.setattr("fedjob._page.data.ROUNDS_AT_ONCE", 1)
+    monkeypatch.setattr("fedjob._page.data.READ_SECONDS", 1e-9)
     pieces = [json.loads(read(f"{page.url}jobs/0")[1])]
     while pieces[-1]["more"]:
         pieces.append(json.loads(read(f"{page.url}jobs/0?uid={pieces[0]['uid']}&since={len(pieces)}")[1]))
@@ -144,5 +145,5 @@ def test_file_contents_never_cause_a_process_to_be_stopped(page, tmp_path):
     folder = RunFolder(tmp_path / "run")
     with folder.prepare():  # another process holds it
         folder.page_file.write_text("http://127.0.0.1:1/x/")
-        with pytest.raises(CommandError, match="press Ctrl-C where it runs"):
+        with pytest.raises(FedjobError, match="press Ctrl-C where it runs"):
             stop_run(folder)

@@ -3,9 +3,9 @@
 import pytest
 from PIL import Image
 
-from fedjob import CommandError
-from fedjob.manifest import load_manifest
-from fedjob.partition import draw, label_distance, survey_request
+from fedjob import FedjobError
+from fedjob._manifest.reading import load_manifest
+from fedjob._results.partition import draw, label_distance, survey_request
 from fedjob_protocol.client_api import ClientShare, Survey
 from tests.support.runs import manifest, write_manifest
 
@@ -69,8 +69,8 @@ def test_the_plot_has_a_bar_for_each_client_with_its_classes_in_proportion(tmp_p
 
 def test_a_plot_failure_is_a_one_line_error(tmp_path):
     survey = Survey(clients=(a_share(0, 1),))
-    with pytest.raises(CommandError, match="No such file or directory"):
+    with pytest.raises(FedjobError, match="No such file or directory"):
         draw(survey, tmp_path / "nosuch" / "out.png", title="job")
     many = Survey(clients=tuple(a_share(index, 1) for index in range(1001)))
-    with pytest.raises(CommandError, match="at most 1000 clients, the job has 1001"):
+    with pytest.raises(FedjobError, match="at most 1000 clients, the job has 1001"):
         draw(many, tmp_path / "out.png", title="job")

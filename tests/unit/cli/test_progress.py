@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob.progress import notices
+from fedjob._results.progress import notices
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.inventory import ORDINARY

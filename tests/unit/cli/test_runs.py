@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import signal
 
 import click
@@ -9,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from fedjob.__main__ import cli
-from fedjob.engine import interruptible
+from fedjob._cli.signals import interruptible
 from fedjob_operator.api.types import dump
 from fedjob_operator.core.conditions import finish
 from fedjob_protocol.reasons import Reason
@@ -97,12 +98,13 @@ def test_every_command_prints_json_if_asked():
 
 
 def test_the_command_that_resumes_a_run_has_its_options(tmp_path, monkeypatch):
-    def interrupt(*_):
-        raise KeyboardInterrupt
+    async def interrupt(*_, **__):
+        os.kill(os.getpid(), signal.SIGINT)
+        await asyncio.Event().wait()
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("fedjob.run.execute", interrupt)
-    monkeypatch.setattr("fedjob.run.trackers_of", lambda *_: [])
+    monkeypatch.setattr("fedjob._engine.execution.execute", interrupt)
+    monkeypatch.setattr("fedjob._engine.execution.trackers_of", lambda *_: [])
     (tmp_path / "job.yaml").write_text(json.dumps(document()))
     done = CliRunner().invoke(cli, ["run", "job.yaml", "--set=spec.seed=1", "--tensorboard=curves"])
     assert done.exit_code == 130, done.output

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from fedjob.server import session_job, session_summary
+from fedjob._engine.sessions import session_job, session_summary
 from fedjob_operator.api.rules import spec_problems
 from fedjob_operator.api.status import Metric
 from fedjob_operator.api.types import Phase

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob.models import broken_links
+from fedjob._results.verification import broken_links
 from fedjob_protocol.aggregator_api import ModelReference
 from tests.support.builders import chain_digest, record
 

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 import yaml
 
-from fedjob.__main__ import server_command
+from fedjob._cli.commands.running import server_command
 from fedjob_client.program.command import main as client_command
 from tests.support.repository import ROOT
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from fedjob.__main__ import cli
-from fedjob.manifest import load_manifest
+from fedjob._manifest.reading import load_manifest
 from tests.support.repository import ROOT, anchors, blocks, links, pages
 
 README = ROOT / "README.md"

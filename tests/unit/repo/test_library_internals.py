@@ -22,7 +22,7 @@ USES = [
     ("fedjob_client.tasks.transfer", "aiohttp:ClientRequest", "update_expect_continue _continue loop"),
     ("fedjob_client.tasks.transfer", "aiohttp:Payload", "_autoclose _size _value"),
     ("fedjob_client.cuda.kernels", "numba.cuda.simulator.kernelapi:FakeCUDAShared", "array _allocations"),
-    ("fedjob.tracking", "tensorboardX:record_writer", "register_writer_factory"),
+    ("fedjob._results.tracking", "tensorboardX:record_writer", "register_writer_factory"),
 ]
 
 

@@ -100,7 +100,7 @@ def test_the_root_and_cli_are_the_same_distribution_with_all_programs():
     [
         ("cuda", {"numba-cuda"}),
         ("images", {"pillow"}),
-        ("kubernetes", {"kopf", "kubernetes"}),
+        ("kubernetes", {"kopf"}),
         ("plot", {"matplotlib"}),
         ("tensorboard", {"tensorboardx"}),
     ],

@@ -1,1 +1,1 @@
-"""The output of commands, by topic."""
+"""The command line: it parses, calls the library and prints. No other package prints."""

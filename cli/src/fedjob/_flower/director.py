@@ -6,9 +6,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar
 
+from fedjob._engine.loop import execute
 from fedjob._flower.process import AppError, Request, ServerProcess
-from fedjob.engine import execute
-from fedjob.folder import RunFolder
+from fedjob._local.folder import RunFolder
 from fedjob_operator.adapters.local import LocalSettings
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, Final
 
-from fedjob.manifest import apply_overrides
+from fedjob._manifest.overrides import apply_overrides
 
 SERVERS_FIELDS: Final = (
     "model.initFrom",

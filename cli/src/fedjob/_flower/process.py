@@ -6,23 +6,21 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from multiprocessing import Pipe
 from pathlib import Path
 from typing import IO, Any, TypeAlias
 
-from fedjob.child import STOP_SECONDS
+from fedjob._errors import ProgramError
+from fedjob._local.processes import STOP_SECONDS
 
 Request: TypeAlias = dict[str, Any]
 
 
-class AppError(Exception):
+class AppError(ProgramError):
     """The app was refused, raised an exception, or died."""
-
-    def __init__(self, message: str, traceback: str = "") -> None:
-        super().__init__(message)
-        self.traceback = traceback
 
 
 class ServerProcess:
@@ -36,9 +34,14 @@ class ServerProcess:
     """
 
     def __init__(
-        self, folder: Path, run_config: Sequence[str], output: IO[str], on_initial: Callable[[dict[str, float]], None]
+        self,
+        folder: Path,
+        run_config: Sequence[str],
+        output: IO[str] | None,
+        on_initial: Callable[[dict[str, float]], None],
     ) -> None:
         self._on_initial = on_initial
+        self._is_interrupted = False
         self._connection, theirs = Pipe()
         with theirs:
             self._process = subprocess.Popen(  # noqa: S603 - our own program
@@ -61,7 +64,7 @@ class ServerProcess:
             how = f"was killed by signal {-code}" if code < 0 else f"ended early with exit code {code}"
             raise AppError(f"the ServerApp {how}") from None
         if request["kind"] == "error":
-            raise AppError(request["message"], request["traceback"])
+            raise AppError(request["message"], traceback=request["traceback"])
         if request["kind"] == "initial":
             self._on_initial(request["metrics"])
         return request
@@ -85,13 +88,26 @@ class ServerProcess:
         """Wait for the threads and exit handlers of an app that has returned: they may still write files."""
         self._process.wait()
 
+    def interrupt(self) -> None:
+        """Make `receive` and `wait` return, from another thread: interrupt the app, and kill it if it goes on."""
+        self._is_interrupted = True
+        self._process.send_signal(signal.SIGINT)
+        timer = threading.Timer(STOP_SECONDS, self._kill)
+        timer.daemon = True
+        timer.start()
+
+    def _kill(self) -> None:
+        if not self._connection.closed:
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._process.pid, signal.SIGKILL)
+
     def close(self) -> None:
         """Interrupt the app; after `STOP_SECONDS` kill it, with the processes that it started."""
         with self._process, self._connection:
             try:
-                self._process.send_signal(signal.SIGINT)
+                if not self._is_interrupted:
+                    self._process.send_signal(signal.SIGINT)
                 with suppress(subprocess.TimeoutExpired):
                     self._process.wait(STOP_SECONDS)
             finally:
-                with suppress(ProcessLookupError, PermissionError):
-                    os.killpg(self._process.pid, signal.SIGKILL)
+                self._kill()

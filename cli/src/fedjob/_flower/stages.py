@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from fedjob import file_errors
-from fedjob.folder import RunFolder
+from fedjob._errors import file_errors
+from fedjob._local.folder import RunFolder
 from fedjob_operator.adapters.local import JobFile, aggregator_folders
 from fedjob_operator.api.v1alpha1 import FederatedJob
 

@@ -1,1 +1,1 @@
-"""Manifests. These modules return and raise; they do not print."""
+"""Read, change, check and write manifests."""

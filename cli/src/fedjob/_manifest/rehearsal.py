@@ -5,9 +5,9 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedjob import EXIT_USAGE, CommandError
-from fedjob.child import run_module
-from fedjob.manifest import with_layout
+from fedjob._errors import DataError, UsageError
+from fedjob._local.processes import run_module
+from fedjob._manifest.reading import with_layout
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.clients import client_indices
@@ -27,29 +27,29 @@ class Rehearsal(Answer):
     """Of Newton's method without a penalty."""
 
 
-def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False) -> Rehearsal:
+def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path: str = "") -> Rehearsal:
     """Survey the tables, whose paths start at ``folder``; with ``fits``, also fit the regression.
 
     Raises:
-        CommandError: If the job has no tables on this machine, or one cannot be read.
+        FedjobError: If the job has no tables on this machine, or one cannot be read.
     """
     if members := [group.name for group in job.spec.client_groups if group.external]:
         message = "its files are at its sites, which can use `fedjob-client check`; the job surveys them when it runs"
-        raise CommandError(f"group {members[0]} is external: {message}", exit_code=EXIT_USAGE)
+        raise UsageError(f"group {members[0]} is external: {message}")
     job = with_layout(job)
     configs = [
-        client_config(job, role=PodRole.CLIENT, index=index, trainer_path=str(folder))
+        client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path or str(folder))
         for index in client_indices(job.status.layout)
     ]
     if not configs or any(config.data.name != TABLE for config in configs):
         message = f"a survey needs clients that all have the data set {TABLE}; for others, use `fedjob partition`"
-        raise CommandError(f"{job.metadata.name}: {message}", exit_code=EXIT_USAGE)
+        raise UsageError(f"{job.metadata.name}: {message}")
     clients = [config.model_dump(mode="json", by_alias=True, exclude_none=True) for config in configs]
     text = json.dumps({"clients": clients, "fits": fits})
     done = run_module("fedjob_client.tables.rehearsal", folder=folder, task="reading the tables", text=text)
     if done.returncode != 0:
-        raise CommandError(done.stderr)
+        raise DataError(done.stderr)
     try:
         return Rehearsal.model_validate_json(done.stdout)
     except ValidationError as error:
-        raise CommandError(f"unexpected output while reading the tables: {done.stdout[:200]!r}") from error
+        raise DataError(f"unexpected output while reading the tables: {done.stdout[:200]!r}") from error

@@ -9,9 +9,11 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob import EXIT_USAGE, CommandError
+from fedjob._errors import FedjobError, UsageError
+from fedjob._manifest.overrides import apply_overrides
+from fedjob._manifest.reading import check_document
 from fedjob._manifest.rehearsal import Rehearsal, rehearse
-from fedjob.manifest import apply_overrides, check_document
+from fedjob._observer import option
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
 from fedjob_protocol.tables.columns import level_rows
 from fedjob_protocol.tables.fit import NEWTON, REGRESSIONS, FitState
@@ -20,7 +22,7 @@ from fedjob_protocol.tables.summary import TABLE, SiteSummary
 ROUNDS: Final = 40
 MAX_STEM: Final = 34
 """Characters of a file's name that its group keeps; with a number, a name has at most 40."""
-_NUMBERS: Final = "the label has more than two numbers (--positive makes them yes and no)"
+_NUMBERS: Final = "the label has more than two numbers ({} makes them yes and no)"
 _OBSTACLES: Final = {
     FitState.COLLINEAR: "are collinear",
     FitState.SEPARATED: "separate the outcomes",
@@ -57,11 +59,11 @@ def draft(request: Request) -> Draft:
     """Choose model and strategy by rehearsing them.
 
     Raises:
-        CommandError: If the request is incomplete, or a table cannot be read.
+        FedjobError: If the request is incomplete, or a table cannot be read.
     """
     _check(request)
     model, reason, found = _chosen(request)
-    choices = [f"the model is {model}, as {reason}; --model sets another"] if reason else []
+    choices = [f"the model is {model}, as {reason}; {option('--model')} sets another"] if reason else []
     strategy = _strategy(model)
     if obstacle := found.fit and _OBSTACLES.get(found.fit.state):
         strategy["parameters"] = {"ridge": 1}
@@ -69,7 +71,7 @@ def draft(request: Request) -> Draft:
     if found.fit and obstacle and document["spec"].get("strategy") == strategy:
         choices.append(
             f"ridge: 1 is set, as these columns {obstacle}: {found.fit.message}. The penalty shrinks the estimates; "
-            "for exact ones, leave out such columns with --ignore"
+            f"for exact ones, leave out such columns with {option('--ignore')}"
         )
     check_document(document)
     return Draft(document, found, tuple(choices))
@@ -89,16 +91,17 @@ def group_names(tables: Sequence[Path]) -> list[str]:
 
 def _check(request: Request) -> None:
     tables, problem = request.tables, None
+    label, time, event, clients = map(option, ("--label", "--time", "--event", "--clients"))
     if not tables:
-        problem = "name the file of each site with --table FILE"
+        problem = f"name the file of each site with {option('--table')} FILE"
     elif request.parameters.keys() & {"label", "time", "event"} not in ({"label"}, {"time", "event"}):
-        problem = "name the outcome either with --label COLUMN, or with --time COLUMN and --event COLUMN"
+        problem = f"name the outcome either with {label} COLUMN, or with {time} COLUMN and {event} COLUMN"
     elif request.clients and len(tables) > 1:
-        problem = f"--clients divides one table, but there are {len(tables)}; omit it to get a client for each"
+        problem = f"{clients} divides one table, but there are {len(tables)}; omit it to get a client for each"
     elif len({path.resolve() for path in tables}) < len(tables):
         problem = "--table names a file twice, so its rows would count twice; to divide one file, use --clients"
     if problem:
-        raise CommandError(problem, exit_code=EXIT_USAGE)
+        raise UsageError(problem)
 
 
 def _chosen(request: Request) -> tuple[str, str, Rehearsal]:
@@ -113,20 +116,20 @@ def _chosen(request: Request) -> tuple[str, str, Rehearsal]:
     if "time" in request.parameters:
         return "cox", "the outcome is the time until an event", tried("cox")
     if "positive" in request.parameters:
-        return "logistic", "--positive makes two classes", tried("logistic")
+        return "logistic", f"{option('--positive')} makes two classes", tried("logistic")
     try:
         found = tried("logistic")
-    except CommandError as refusal:
+    except FedjobError as refusal:
         # A site refuses thousands of labels as classes. Any other error comes again.
         try:
-            return "linear", _NUMBERS, tried("linear")
-        except CommandError:
+            return "linear", _NUMBERS.format(option("--positive")), tried("linear")
+        except FedjobError:
             raise refusal from None
     if not any(_has_many_labels(site.summary) for site in found.survey.sites):
         return "logistic", "the label has two classes", found
     labels = level_rows(site.summary.label for site in found.survey.sites)
     if all(re.fullmatch(r"-?[0-9][0-9.]*(e[-+]?[0-9]+)?", key) for key in labels):
-        return "linear", _NUMBERS, tried("linear")
+        return "linear", _NUMBERS.format(option("--positive")), tried("linear")
     return "softmax", "the label has more than two classes", tried("softmax")
 
 

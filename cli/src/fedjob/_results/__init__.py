@@ -1,1 +1,1 @@
-"""Results of jobs. These modules return and raise; they do not print."""
+"""Results of jobs, on this machine or on a cluster."""

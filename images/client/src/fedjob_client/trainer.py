@@ -5,6 +5,7 @@
 
 import importlib
 import inspect
+import os
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -161,11 +162,11 @@ def load_trainer(reference: str, path: str | None = None) -> TrainerFactory:
 
     Args:
         reference: ``package.module:Class``.
-        path: Directory to add to the import path.
+        path: Directory to add to the import path, or several as in ``PYTHONPATH``.
     """
     module_name, _, attribute = reference.partition(":")
-    if path is not None and path not in sys.path:
-        sys.path.insert(0, path)
+    folders = [] if path is None else [path] if Path(path).is_dir() else path.split(os.pathsep)
+    sys.path[:0] = [folder for folder in folders if folder not in sys.path]
     try:
         module = importlib.import_module(module_name)
     except ModuleNotFoundError as error:

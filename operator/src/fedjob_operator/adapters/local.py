@@ -172,6 +172,8 @@ class LocalSettings:
     """Folder of the run, for the aggregator's data, logs and run-time files."""
     trainer_path: str
     """Folder of the manifest: custom trainers are imported from it, and data paths are relative to it."""
+    code_path: str = ""
+    """Folders to import trainers from instead, as in ``PYTHONPATH``."""
     forks: ForkServer
     """Starts the processes on Linux."""
     job_key: str = field(default_factory=lambda: secrets.token_urlsafe(32))
@@ -283,7 +285,8 @@ class LocalPods:
                 folder=settings.trainer_path,
             )
             if action.role is not PodRole.AGGREGATOR and not self._has_libraries:
-                settings.forks.load(trainer_libraries(job, Path(settings.trainer_path)))  # the aggregator needs none
+                for folder in (settings.code_path or settings.trainer_path).split(os.pathsep):
+                    settings.forks.load(trainer_libraries(job, Path(folder)))  # the aggregator needs none
                 self._has_libraries = True
             return await settings.forks.start(invocation, errors, listening)
 
@@ -303,7 +306,7 @@ class LocalPods:
             job,
             role=action.role,
             index=action.index,
-            trainer_path=settings.trainer_path,
+            trainer_path=settings.code_path or settings.trainer_path,
             model_file=origin.path if origin else init_from.file if init_from else None,
             model_digest=origin.digest if origin else None,
         )

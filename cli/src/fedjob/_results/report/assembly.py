@@ -3,15 +3,15 @@
 from collections.abc import Iterator
 from typing import Final
 
-from fedjob import CommandError
+from fedjob._errors import ResultError
+from fedjob._results.models import read_model
 from fedjob._results.report.characteristics import min_cell, row_counts, table_one
 from fedjob._results.report.coefficients import coefficients
 from fedjob._results.report.document import Coefficient, Metrics, Report
 from fedjob._results.report.methods import caveats, methods, title
 from fedjob._results.report.performance import curves, overall_metrics, site_metrics
 from fedjob._results.report.study import Study
-from fedjob.kubectl import Source
-from fedjob.models import read_model
+from fedjob._results.source import Source
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.clients import client_name
 from fedjob_operator.core.conditions import TERMINAL
@@ -27,17 +27,17 @@ def read_study(source: Source) -> Study:
     """Read what a report needs.
 
     Raises:
-        CommandError: If the job is not complete, or its final round cannot be read.
+        FedjobError: If the job is not complete, or its final round cannot be read.
     """
     job = source.load()
     status, name = job.status, job.metadata.name
     if status.phase is not Phase.COMPLETE or status.model is None:
         state = status.phase if status.phase in TERMINAL or source.is_running() else "Interrupted"
         why = f" ({status.message})" if status.phase is Phase.FAILED else ""
-        raise CommandError(f"job {name} has no results: it is {state}{why}; see fedjob describe {source.target}")
+        raise ResultError(f"job {name} has no results: it is {state}{why}; see fedjob describe {source.target}")
     records = source.rounds(job)[: status.model.round + 1]
     if not records or records[-1].digest != status.model.digest:
-        raise CommandError(f"the round log of job {name} lacks its final model; see fedjob verify {source.target}")
+        raise ResultError(f"the round log of job {name} lacks its final model; see fedjob verify {source.target}")
     if records[0].survey is None:
         return Study(job=job, records=records, preparation=None, tensors={})
     data, _, header = read_model(source, job, status.model.round, status.model.digest)

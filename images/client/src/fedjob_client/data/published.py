@@ -174,18 +174,20 @@ def _download(url: str, part: Path, file: File) -> None:
 
 
 def main() -> None:
-    """Download a data set, and print the folder."""
+    """Download a data set, and print the folder or the error."""
     name, *options = sys.argv[1:]
     given = dict(option.split("=", 1) for option in options)
     folder = Path(given.get("--dir") or default_folder(name))
-    sys.stdout.write(str(folder))
     if "--quiet" in given and is_complete(name, folder):
+        sys.stdout.write(str(folder))
         return
     try:
         folder.mkdir(parents=True, exist_ok=True)
         files = fetch(name, folder, base=given.get("--from"))
     except (DataError, OSError) as error:
-        sys.exit(f"fedjob: {error}")
+        sys.stdout.write(str(error))
+        sys.exit(1)
+    sys.stdout.write(str(folder))
     what = f"{len(files)} files downloaded and verified" if files else "has all files already"
     sys.stderr.write(f"{folder}: {what}\n")
 

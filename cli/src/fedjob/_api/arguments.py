@@ -1,0 +1,86 @@
+"""Keyword arguments that several functions share, and the values that they become."""
+
+import os
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any, TypeAlias, TypedDict
+
+from fedjob._cluster.client import Cluster
+from fedjob._engine.execution import Plan
+from fedjob._engine.security import Security, parse_address
+from fedjob._errors import UsageError
+from fedjob._local.code import Code
+from fedjob._local.folder import RUNS
+
+StrPath: TypeAlias = str | os.PathLike[str]
+OnRound: TypeAlias = Callable[[dict[str, Any]], object]
+
+
+class RunArguments(TypedDict, total=False):
+    """Further keyword arguments of a run on this machine. Each is an option of `fedjob run`."""
+
+    tensorboard: StrPath
+    """Folder for TensorBoard's event files."""
+    mlflow: str
+    """URI of an MLflow tracking server."""
+    listen: str
+    """HOST:PORT at which external clients register."""
+    tls_cert: StrPath
+    """PEM file with the certificate of that address."""
+    tls_key: StrPath
+    """PEM file with its key."""
+    insecure: bool
+    """Accept clients of other machines without a token."""
+
+
+class ClusterArguments(TypedDict, total=False):
+    """Keyword arguments that select a cluster. In a pod without a kubeconfig, its ServiceAccount is used."""
+
+    namespace: str | None
+    """Default: that of the context, or of this pod."""
+    context: str | None
+    """Default: the current one."""
+    kubeconfig: StrPath | None
+    """Default: `KUBECONFIG`, or `~/.kube/config`."""
+
+
+def plan_of(home: Path, code: Code, folder: StrPath | None, given: RunArguments, *, resume: bool) -> Plan:
+    """Return the options of a run. Its paths are absolute, since the caller may change its folder meanwhile."""
+    _check_names(given, RunArguments.__optional_keys__)
+    certificate, key = absolute(given.get("tls_cert")), absolute(given.get("tls_key"))
+    return Plan(
+        home=home,
+        code=code,
+        folder=absolute(folder),
+        runs=RUNS.absolute(),
+        resume=resume,
+        events=absolute(given.get("tensorboard")),
+        mlflow=given.get("mlflow"),
+        listen=parse_address(given["listen"]) if given.get("listen") else None,
+        environment=Security(tls_cert=certificate, tls_key=key, insecure=given.get("insecure")).environment(),
+    )
+
+
+def cluster_of(given: ClusterArguments) -> Cluster:
+    """Return the selected cluster."""
+    _check_names(given, ClusterArguments.__optional_keys__)
+    file = absolute(given.get("kubeconfig"))
+    return Cluster(
+        namespace=given.get("namespace"), context=given.get("context"), kubeconfig=str(file) if file else None
+    )
+
+
+def local_path(path: StrPath) -> Path:
+    """Return a path on this machine, with ``~`` expanded."""
+    return Path(path).expanduser()
+
+
+def absolute(path: StrPath | None) -> Path | None:
+    """Return a path that does not depend on the working folder."""
+    return None if path is None else local_path(path).absolute()
+
+
+def _check_names(given: Iterable[str], known: frozenset[str]) -> None:
+    if unknown := sorted({*given} - known):
+        hint = "fields of the job are changed with `replace`"
+        raise UsageError(f"there is no argument {unknown[0]}; there are {', '.join(sorted(known))}, and {hint}")

@@ -1,0 +1,225 @@
+"""Turn a class of a notebook or a script into the source of a module, with the globals that it uses.
+
+The module has no other statement of the notebook, so a script needs no ``__main__`` guard. Nothing is pickled.
+"""
+
+import abc
+import ast
+import copy
+import functools
+import inspect
+import linecache
+import symtable
+import sys
+from collections.abc import Iterator
+from pathlib import PurePath
+from types import CodeType
+from typing import Any, Final, TypeAlias
+
+from fedjob._errors import UsageError
+
+MAIN: Final = frozenset({"__main__", "__mp_main__"})
+MAX_CONSTANT: Final = 2000
+"""Longest constant in characters. A longer one is probably data, which must not travel as code."""
+Definition: TypeAlias = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
+
+
+def refusal(name: str, problem: str) -> UsageError:
+    """Return the error for a class that cannot travel."""
+    remedy = (
+        "Define it at the top level of a cell, and let it use only imports, constants, functions and classes; load "
+        "data in its constructor. Or move it to a file, as with %%writefile trainer.py, and import it from there."
+    )
+    return UsageError(f"{name} cannot be sent to the clients as source: {problem}", remedy=remedy)
+
+
+def module_source(trainer: Any) -> str:
+    """Return a module that defines a class as it is now.
+
+    Raises:
+        UsageError: If the source would not give the same class.
+    """
+    module = _Module(trainer.__qualname__, vars(sys.modules[trainer.__module__]))
+    module.check_current(trainer)
+    module.pending.append(trainer.__qualname__.partition(".")[0])
+    while module.pending:
+        module.add(module.pending.pop(0))
+    head = "\n".join(["from __future__ import annotations", *sorted(module.imports)])
+    return "\n\n\n".join([head, *module.parts]) + "\n"
+
+
+class _Module:
+    def __init__(self, title: str, namespace: dict[str, Any]) -> None:
+        self._title, self._globals = title, namespace
+        self._known = {"__name__", "__doc__"}
+        self.imports: set[str] = set()
+        self.parts: list[str] = []
+        self.pending: list[str] = []
+        """Classes that only the bodies of functions use. They come later, as they may be subclasses."""
+
+    def check_current(self, value: Any) -> None:
+        first, *others = value.__qualname__.split(".")
+        found = functools.reduce(lambda owner, name: getattr(owner, name, None), others, self._globals.get(first))
+        if value.__module__ in MAIN and found is not value:
+            raise refusal(self._title, f"{value.__qualname__} was defined again; run the cells that use it again")
+
+    def add(self, name: str) -> None:
+        if name in self._known or name not in self._globals:  # a builtin, or an error that the client will report
+            return
+        self._known.add(name)
+        value = self._globals[name]
+        home, own = getattr(value, "__module__", None), getattr(value, "__qualname__", "<")
+        if inspect.ismodule(value) and value.__name__ not in MAIN:
+            self.imports.add(f"import {value.__name__}" + ("" if value.__name__ == name else f" as {name}"))
+        elif (text := self._constant(value)) is not None:
+            self.parts.append(f"{name} = {text}")
+        elif home in MAIN and own == name:
+            self._define(value)
+        elif home in MAIN and self._globals.get(own) is value:
+            self.add(own)
+            self.parts.append(f"{name} = {own}")
+        elif statement := self._import_of(name, value):
+            self.imports.add(statement)
+        else:
+            raise refusal(self._title, f"it uses the global {name}, of type {type(value).__name__}")
+
+    def _constant(self, value: Any) -> str | None:
+        """Return an expression for a small, plain value."""
+        kind = type(value)
+        if isinstance(value, PurePath):
+            self.imports.add("import pathlib as _pathlib")
+            return f"_pathlib.Path({str(value)!r})"
+        if kind.__module__ == "torch" and kind.__name__ in {"device", "dtype"}:
+            self.imports.add("import torch as _torch")
+            return f"_torch.device({str(value)!r})" if kind.__name__ == "device" else f"_{value}"
+        if kind.__module__ != "builtins" or len(text := repr(value)) > MAX_CONSTANT:
+            return None
+        try:
+            is_same = ast.literal_eval(text) == value
+        except (ValueError, SyntaxError):
+            return f"float({text!r})" if kind is float else None
+        if kind is set and value:  # its order differs between processes
+            text = "{" + ", ".join(sorted(map(repr, value))) + "}"
+        return text if is_same else None
+
+    def _import_of(self, name: str, value: Any) -> str | None:
+        statements = (node for _, tree in self._cells for node in ast.walk(tree) if isinstance(node, ast.ImportFrom))
+        origins = [(node.module, a.name) for node in statements for a in node.names if (a.asname or a.name) == name]
+        for home, own in (*origins, (getattr(value, "__module__", None), getattr(value, "__qualname__", name))):
+            if home and home not in MAIN and getattr(sys.modules.get(home), own, None) is value:
+                return f"from {home} import {own}" + ("" if own == name else f" as {name}")
+        return None
+
+    @functools.cached_property
+    def _cells(self) -> list[tuple[str, ast.Module]]:
+        """The sources of the notebook or script, newest first."""
+        texts = [
+            *reversed(self._globals.get("_ih", ())),
+            "".join(linecache.getlines(self._globals.get("__file__", ""))),
+        ]
+        return [(text, _parsed(text)) for text in texts]
+
+    def _define(self, value: Any) -> None:
+        text, node = self._find(value)
+        first = min(each.lineno for each in (node, *node.decorator_list))
+        source = ast.unparse(node) if node.col_offset else "\n".join(text.split("\n")[first - 1 : node.end_lineno])
+        eager = _globals_of(symtable.symtable(ast.unparse(_without_bodies(node)), "", "exec"))
+        used = _globals_of(symtable.symtable(source, "", "exec"))
+        later = {name for name in used - eager if inspect.isclass(self._globals.get(name))}
+        for name in sorted(used - later):
+            self.add(name)
+        self.pending += sorted(later)
+        for attribute in (each for each in ast.walk(node) if isinstance(each, ast.Attribute)):
+            root, _, rest = ast.unparse(attribute).partition(".")
+            package = self._globals.get(root)
+            if inspect.ismodule(package) and (submodule := f"{package.__name__}.{rest}") in sys.modules:
+                self.imports.add(f"import {submodule} as _")  # importing the package may not import it
+        self.parts.append("\n".join([source, *self._changes(value, node)]))
+
+    def _find(self, value: Any) -> tuple[str, Definition]:
+        """Return the cell and the statement that defined a value. The code of a function knows its cell and line."""
+        members = vars(value).values() if inspect.isclass(value) else [value]
+        codes = [code for member in members if (code := _code_of(member)) and _is_part(code, value)]
+        cells = self._cells
+        if codes:
+            text = "".join(linecache.getlines(codes[0].co_filename))
+            cells = [(text, _parsed(text))]
+        for text, tree in cells:
+            found = [node for node in ast.walk(tree) if isinstance(node, Definition) and node.name == value.__name__]
+            if codes:
+                ends = [node for node in found if codes[0].co_firstlineno <= (node.end_lineno or 0)]
+                found = sorted(ends, key=lambda node: node.lineno)[:1]
+            if len(found) == 1:
+                return text, found[0]
+            if found:
+                raise refusal(self._title, f"{value.__name__} is defined twice in one cell")
+        raise refusal(self._title, f"this interpreter has not kept the source of {value.__name__}")
+
+    def _changes(self, value: Any, node: Definition) -> Iterator[str]:
+        """Yield assignments of the constants that the source alone may set differently."""
+        if not isinstance(node, ast.ClassDef):
+            self._check_defaults(value, node)
+            return
+        for base in value.__bases__:
+            self.check_current(base)
+        methods = {each.name: each for each in node.body if isinstance(each, ast.FunctionDef)}
+        assigned = {ast.unparse(each) for each in node.body if isinstance(each, ast.Assign)}
+        scope = symtable.symtable(ast.unparse(node), "", "exec").get_children()[-1]
+        is_plain = type(value) in {type, abc.ABCMeta} and not node.decorator_list and not issubclass(value, tuple)
+        for name, member in vars(value).items():
+            code, text = _code_of(member), None if name.startswith("__") else self._constant(member)
+            if name in methods and code and _is_part(code, value):
+                self._check_defaults(member, methods[name])
+            elif text is not None:
+                if f"{name} = {text}" not in assigned and (is_plain or not name.startswith("_")):
+                    yield f"{node.name}.{name} = {text}"
+            elif (name in methods and not methods[name].decorator_list) or (
+                is_plain and not name.startswith("_") and name not in scope.get_identifiers()
+            ):
+                raise refusal(self._title, f"{node.name}.{name} was set outside the class")
+
+    def _check_defaults(self, function: Any, node: ast.FunctionDef | ast.AsyncFunctionDef) -> None:
+        function = inspect.unwrap(function)
+        values = [
+            *(getattr(function, "__defaults__", None) or ()),
+            *(getattr(function, "__kwdefaults__", None) or {}).values(),
+        ]
+        for default, value in zip(filter(None, (*node.args.defaults, *node.args.kw_defaults)), values, strict=False):
+            now = self._globals.get(default.id, value) if isinstance(default, ast.Name) else value
+            if self._constant(now) != self._constant(value):
+                changed = f"{ast.unparse(default)} has changed since it became a default of {node.name}"
+                raise refusal(self._title, f"{changed}; run that cell again")
+
+
+def _parsed(text: str) -> ast.Module:
+    try:
+        return ast.parse(text)
+    except (SyntaxError, ValueError):
+        return ast.Module([], [])
+
+
+def _code_of(member: Any) -> CodeType | None:
+    return getattr(inspect.unwrap(member.fget if isinstance(member, property) else member), "__code__", None)  # type: ignore[arg-type]
+
+
+def _is_part(code: CodeType, value: Any) -> bool:
+    """Return whether a function was written in a definition, and not generated or attached later."""
+    return bool(code.co_qualname.partition(".")[0] == value.__name__)
+
+
+def _without_bodies(node: Definition) -> Definition:
+    node = copy.deepcopy(node)
+    for each in ast.walk(node):
+        if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef):
+            each.body = [ast.Pass()]
+    return node
+
+
+def _globals_of(scope: symtable.SymbolTable) -> set[str]:
+    is_function = isinstance(scope, symtable.Function)  # in a class, `rate = rate` reads a global
+    own = {
+        each.get_name()
+        for each in scope.get_symbols()
+        if each.is_referenced() and (each.is_global() or not is_function)
+    }
+    return own.union(*map(_globals_of, scope.get_children()))

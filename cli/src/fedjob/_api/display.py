@@ -1,0 +1,115 @@
+"""HTML for notebooks. All text is escaped, and kept from the notebook's formula renderer."""
+
+import html
+import importlib
+import math
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+from fedjob._local.folder import RunFolder
+from fedjob._results.description import describe_source, facts
+from fedjob._results.progress import rounded
+from fedjob._results.source import Source
+from fedjob_operator.api.rules import local_notes
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.conditions import TERMINAL
+from fedjob_protocol.wire import printable
+
+MAX_ROWS: Final = 40
+MAX_CURVES: Final = 6
+MAX_POINTS: Final = 300
+_TEXT: Final = 'class="tex2jax_ignore mathjax_ignore" style="text-align:left"'
+
+
+def live_output() -> Callable[[str], None] | None:
+    """Return a function that replaces one output of the running cell; ``None`` outside a notebook."""
+    ipython = sys.modules.get("IPython")
+    if ipython is None or getattr(ipython.get_ipython(), "kernel", None) is None:
+        return None
+    display = importlib.import_module("IPython.display").display
+    handle = display({"text/html": ""}, raw=True, display_id=True)
+    return lambda text: handle.update({"text/html": text}, raw=True)
+
+
+def cell_text(value: object) -> str:
+    """Format the value in a cell."""
+    if isinstance(value, str) and value.startswith("sha256:"):
+        return f"{value[:19]}…"
+    return "" if value is None else f"{value:.5g}" if isinstance(value, float) else printable(str(value))
+
+
+def shortened_rows(rows: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Return all rows, or the first and last of many."""
+    if len(rows) <= MAX_ROWS:
+        return list(rows)
+    return [*rows[: MAX_ROWS // 4], dict.fromkeys(rows[0], "…"), *rows[-MAX_ROWS // 4 :]]
+
+
+def table(columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> str:
+    """Return a table."""
+
+    def cell(tag: str, column: str, value: object) -> str:
+        is_number = isinstance(rows[-1].get(column), int | float)
+        return f"<{tag} {'' if is_number else _TEXT}>{html.escape(cell_text(value))}</{tag}>"
+
+    head = "".join(cell("th", name, name) for name in columns)
+    body = ("".join(cell("td", name, row.get(name)) for name in columns) for row in shortened_rows(rows))
+    count = f"<p>{len(rows)} records</p>" if not 0 < len(rows) <= MAX_ROWS else ""
+    return f"<table><thead><tr>{head}</tr></thead><tbody><tr>{'</tr><tr>'.join(body)}</tr></tbody></table>{count}"
+
+
+def heading(text: str) -> str:
+    """Return a bold line."""
+    return f"<p {_TEXT}><b>{html.escape(text)}</b></p>"
+
+
+def bullets(lines: Sequence[str]) -> str:
+    """Return a list."""
+    return f"<ul {_TEXT}>{''.join(f'<li>{html.escape(line)}</li>' for line in lines)}</ul>" if lines else ""
+
+
+def folded(title: str, text: str) -> str:
+    """Return text that a click on its title shows."""
+    return f"<details><summary>{html.escape(title)}</summary><pre>{html.escape(text)}</pre></details>"
+
+
+def framed(page: str) -> str:
+    """Return a whole page in a frame, so that its styles do not reach the notebook."""
+    return (
+        f'<iframe title="Report" sandbox srcdoc="{html.escape(page)}" style="width:100%;height:42em;border:0"></iframe>'
+    )
+
+
+def run_view(source: Source, job: FederatedJob, curves: Mapping[str, Mapping[int, float]]) -> str:
+    """Return the state of a job, with a curve for each metric."""
+    found = describe_source(source, job)
+    hidden = {"job", "next"} if job.status.phase is Phase.COMPLETE else {"job"}
+    lines = [(name, value) for name, value in facts(job, found) if value and name not in hidden]
+    if isinstance(source, RunFolder):
+        lines += [("note", str(note)) for note in local_notes(job)]
+    rows = "".join(f"<tr><th>{name}</th><td {_TEXT}>{html.escape(value)}</td></tr>" for name, value in lines)
+    last = job.status.rounds.committed if job.status.phase in TERMINAL else job.spec.rounds
+    charts = "".join(_chart(name, curves[name], last) for name in sorted(curves)[:MAX_CURVES])
+    return f"{heading(f'Run {job.metadata.name}: {source.target}')}<table>{rows}</table><div>{charts}</div>"
+
+
+def _chart(name: str, values: Mapping[int, float], last: int) -> str:
+    points = sorted(values.items())
+    points = points[:: -math.ceil(len(points) / MAX_POINTS)]
+    low, high = min(values.values()), max(values.values())
+    places = [
+        (56 + 214 * (number - 1) / max(last - 1, 1), 130 - 100 * ((value - low) / (high - low) if high > low else 0.5))
+        for number, value in points
+    ]
+    title = html.escape(f"{printable(name)} {rounded(points[0][1])}")
+    return (
+        f'<svg width="290" height="160" role="img" aria-label="{title}" fill="currentColor" font-size="11">'
+        f'<text x="56" y="16" font-size="13">{title}</text>'
+        '<path d="M52 26V134H274" fill="none" stroke="currentColor" opacity=".35"/>'
+        f'<g text-anchor="end"><text x="48" y="34">{high:.4g}</text><text x="48" y="134">{low:.4g}</text>'
+        f'<text x="274" y="149">round {last}</text></g><text x="53" y="149">1</text>'
+        f'<polyline points="{" ".join(f"{x:.1f},{y:.1f}" for x, y in places)}" fill="none" stroke="#2f80d0" '
+        f'stroke-width="2"/><circle cx="{places[0][0]:.1f}" cy="{places[0][1]:.1f}" r="3" fill="#2f80d0"/></svg>'
+    )

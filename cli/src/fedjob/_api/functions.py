@@ -1,0 +1,48 @@
+"""Functions that need no job."""
+
+import os
+from dataclasses import asdict
+from pathlib import Path
+from typing import Unpack
+
+from fedjob._api.arguments import ClusterArguments, StrPath, absolute, cluster_of, local_path
+from fedjob._api.records import Records
+from fedjob._api.run import Run
+from fedjob._cluster.doctor import check_cluster
+from fedjob._errors import UsageError
+from fedjob._local import downloads
+from fedjob._local.folder import RunFolder, all_runs
+from fedjob._results.source import source_of
+from fedjob_operator.adapters.kube.documents import JOBS
+
+
+def open(target: StrPath, **where: Unpack[ClusterArguments]) -> Run:
+    """Return the run in a folder or, with any of the `ClusterArguments`, the job with this name on a cluster.
+
+    `namespace=None` selects the current namespace.
+    """
+    source = source_of(os.fspath(target), cluster_of(where)) if where else RunFolder(local_path(target).absolute())
+    source.load()
+    return Run(source)
+
+
+def list_runs(dir: StrPath = "runs", *, all_namespaces: bool = False, **where: Unpack[ClusterArguments]) -> list[Run]:
+    """Return the runs below a folder or, with any other argument, the jobs on a cluster."""
+    if not where and not all_namespaces:
+        return [Run(RunFolder(path)) for path in all_runs(local_path(dir).absolute())]
+    cluster = cluster_of(where)
+    jobs = [item["metadata"] for item in cluster.items(cluster.path(JOBS, everywhere=all_namespaces))]
+    clusters = {job["namespace"]: cluster_of({**where, "namespace": job["namespace"]}) for job in jobs}
+    return [Run(source_of(job["name"], clusters[job["namespace"]])) for job in jobs]
+
+
+def doctor(**where: Unpack[ClusterArguments]) -> Records[None]:
+    """Check whether a cluster can run jobs: a record for each check, whose `remedy` is empty if it passed."""
+    return Records(map(asdict, check_cluster(cluster_of(where))), None)
+
+
+def fetch_data(name: str, dir: StrPath | None = None, *, mirror: str | None = None) -> Path:
+    """Download and verify `mnist` or `cifar10`, and return the folder. By default, jobs without a path find it."""
+    if name not in downloads.PUBLISHED:
+        raise UsageError(f"{name!r} cannot be downloaded; use {' or '.join(downloads.PUBLISHED)}")
+    return downloads.fetch_data(name, absolute(dir), base=mirror)

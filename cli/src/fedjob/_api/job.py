@@ -1,0 +1,280 @@
+"""A job before it runs."""
+
+import copy
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, Self, Unpack, cast
+
+from typing_extensions import override
+
+from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, local_path, plan_of
+from fedjob._api.display import bullets, folded, heading
+from fedjob._api.records import Records
+from fedjob._api.run import Run, launch
+from fedjob._api.trainers import locate
+from fedjob._cluster.submission import create_job
+from fedjob._engine.execution import start_job
+from fedjob._errors import UsageError, file_errors
+from fedjob._local.code import Code
+from fedjob._manifest.checks import check_here, home_of
+from fedjob._manifest.fields import merged
+from fedjob._manifest.overrides import apply_overrides
+from fedjob._manifest.reading import check_document, job_document, read_document
+from fedjob._manifest.rehearsal import rehearse
+from fedjob._manifest.tables import Request, draft
+from fedjob._manifest.trial import run_trial, validated
+from fedjob._manifest.writing import manifest_text
+from fedjob._observer import warn
+from fedjob._results.partition import class_count, count_examples, draw, padded
+from fedjob._results.source import source_of
+from fedjob._results.survey import findings, survey_rows
+from fedjob_operator.api.problems import Problem
+from fedjob_operator.api.resolve import num_clients
+from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_protocol.builtin import DATA_SETS
+from fedjob_protocol.client_api import Survey
+from fedjob_protocol.tables.summary import TABLE, TableSurvey
+
+_REPLICAS: Final = "spec.clientGroups[0].replicas"
+
+
+class Job:
+    """A valid manifest, with the folder at which its relative paths start. It never changes.
+
+    Args:
+        name: Name of the job.
+        folder: Start of relative data paths, and of imports.
+        trainer: Your trainer for all client groups: a class, or `module:Class`.
+        clients: Number of clients, if there is one group.
+        **spec: [Fields of the spec](federatedjob.md), as for `replace`.
+    """
+
+    folder: Path
+    """Start of relative data paths."""
+    notes: tuple[str, ...]
+    """The guesses and choices that `from_tables` made, and its warnings."""
+
+    def __init__(
+        self,
+        name: str = "job",
+        *,
+        folder: StrPath = ".",
+        trainer: type | str | None = None,
+        clients: int | None = None,
+        **spec: Any,
+    ) -> None:
+        start = {"model": {"name": "own"}} if trainer else {}
+        self._document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {}, "spec": start}
+        self.folder, self.notes = local_path(folder).resolve(), ()
+        self._code = Code(self.folder)
+        if clients is None and not {"client_groups", "clientGroups"} & spec.keys():
+            raise UsageError("a job needs clients=N, or client_groups=[…]; to read a manifest, use Job.from_yaml")
+        self._change((), name, trainer, clients, spec)
+
+    @classmethod
+    def from_dict(cls, document: Mapping[str, Any], *overrides: str, folder: StrPath = ".") -> Self:
+        """Return the job of a whole manifest. `overrides` are those of `--set`, such as `"spec.rounds=3"`."""
+        job = cls.__new__(cls)
+        job.folder, job.notes = local_path(folder).resolve(), ()
+        job._code = Code(job.folder)
+        job._accept(apply_overrides(job_document(dict(document), "the manifest"), overrides))
+        return job
+
+    @classmethod
+    def from_yaml(cls, file: StrPath, *overrides: str) -> Self:
+        """Read a manifest. Its relative paths and imports start at its folder."""
+        path = local_path(file)
+        return cls.from_dict(job_document(read_document(path), str(path)), *overrides, folder=home_of(path))
+
+    @classmethod
+    def from_tables(
+        cls,
+        tables: StrPath | Iterable[StrPath],
+        *,
+        name: str = "study",
+        model: str | None = None,
+        clients: int | None = None,
+        **parameters: Any,
+    ) -> Self:
+        """Read a table for each site, and choose a model for them, as `fedjob init --table` does.
+
+        If the tables do not fit together, you get a warning and the job; `survey` shows the differences.
+
+        Args:
+            tables: Files: CSV, xlsx or parquet.
+            name: Name of the job.
+            model: A built-in model. Default: chosen by the label.
+            clients: Divide one table among this many clients.
+            **parameters: [Parameters of the tables](../data.md), also in snake_case: `label`, or `time` and `event`;
+                `positive`, `ignore`, `categorical` and others.
+        """
+        files = [tables] if isinstance(tables, str | os.PathLike) or hasattr(tables, "to_csv") else list(tables)
+        if not all(isinstance(file, str | os.PathLike) for file in files):
+            raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
+        data = merged({}, parameters, DATA_SETS[TABLE])
+        for listed in data.keys() & {"positive", "ignore", "categorical"}:
+            data[listed] = data[listed] if isinstance(data[listed], list) else [data[listed]]
+        paths = [local_path(cast("StrPath", file)) for file in files]
+        found = draft(Request(tables=paths, parameters=data, folder=Path.cwd(), model=model, clients=clients))
+        job, survey = cls.from_dict(found.document).replace(name=name), found.rehearsal.survey
+        job.notes = (*findings(survey), *(f"note: {choice}" for choice in found.choices))
+        for line in (*survey.warnings, *(f"the job would fail: {error}" for error in survey.errors)):
+            warn(line)
+        return job
+
+    @property
+    def name(self) -> str:
+        """Name of the job."""
+        return self._job.metadata.name
+
+    @property
+    def spec(self) -> FederatedJobSpec:
+        """The [spec](federatedjob.md) with its defaults, in snake_case."""
+        return self._job.spec
+
+    def replace(
+        self,
+        *overrides: str,
+        name: str | None = None,
+        trainer: type | str | None = None,
+        clients: int | None = None,
+        **spec: Any,
+    ) -> Self:
+        """Return a changed copy.
+
+        Args:
+            *overrides: Changes as for `--set`, such as `"spec.clientGroups[1].gpus=1"`; applied last.
+            name: Name of the job.
+            trainer: Your trainer for all client groups: a class, or `module:Class`.
+            clients: Number of clients, if there is one group.
+            **spec: Fields of the spec, in camelCase or snake_case. A mapping is merged, a list is replaced, and `None`
+                restores the default. `strategy="FedAdam"` sets the name of a section; a new name drops its parameters.
+        """
+        job = copy.copy(self)
+        job._change(overrides, name, trainer, clients, spec)
+        if job.spec.data != self.spec.data or job.spec.model != self.spec.model:
+            job.notes = ()
+        return job
+
+    def _change(
+        self, overrides: Sequence[str], name: str | None, trainer: type | str | None, clients: int | None, spec: Any
+    ) -> None:
+        changes = {"spec": spec, "metadata": {} if name is None else {"name": name}}
+        document = merged(self.to_dict(), changes, FederatedJob)
+        groups = document["spec"].setdefault("clientGroups", [{"name": "clients"}])
+        groups = [group for group in groups if isinstance(group, dict)] if isinstance(groups, list) else []
+        if clients is not None:
+            if len(groups) != 1:
+                raise UsageError(f'clients= needs one group, but there are {len(groups)}; use "{_REPLICAS}={clients}"')
+            groups[0]["replicas"] = merged(None, clients, None)
+        for group in groups:
+            if (own := trainer or group.get("trainer")) is not None:
+                group["trainer"], self._code = (own, self._code) if isinstance(own, str) else locate(own, self._code)
+        self._accept(apply_overrides(document, overrides))
+
+    def _accept(self, document: dict[str, Any]) -> None:
+        self._job = check_document(document)
+        self._document = {name: value for name, value in document.items() if name != "status"}
+        used = {f"{group.trainer.partition(':')[0]}.py" for group in self.spec.client_groups if group.trainer}
+        self._code = Code(self._code.folder, {name: text for name, text in self._code.modules.items() if name in used})
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the manifest, without defaults that you did not write."""
+        return copy.deepcopy(self._document)
+
+    def to_yaml(self, file: StrPath | None = None) -> str:
+        """Return the manifest, and write it to `file`, with a trainer from a notebook cell as a module beside it.
+
+        Relative paths stay as they are, so save it in `folder`.
+        """
+        text = manifest_text(self._document, [], [])
+        if file is not None:
+            with file_errors(path := local_path(file)):
+                path.write_text(text, encoding="utf-8")
+            self._code.write(path.parent)
+        return text
+
+    def validate(self) -> list[Problem]:
+        """Import the trainers, and return the problems that keep the job from running on this machine only."""
+        with self._code.import_path() as path:
+            return validated(self._job, self.folder, path)
+
+    def try_client(self, client: int = 0) -> dict[str, Any]:
+        """Train one client for one epoch on a few examples, as `fedjob try` does, and return its figures."""
+        check_here(self._job, self.folder)
+        with self._code.import_path() as path:
+            return run_trial(self._job, client, self.folder, path)
+
+    def survey(self) -> Records[TableSurvey]:
+        """Compare the tables of the sites: a record for each column. `details.errors` would make the job fail."""
+        check_here(self._job, self.folder)
+        with self._code.import_path() as path:
+            survey = rehearse(self._job, self.folder, import_path=path).survey
+        return Records(survey_rows(survey), survey, findings(survey))
+
+    def partition(self, *, plot: StrPath | None = None) -> Records[Survey]:
+        """Count the examples of each client by class; `plot` names a PNG file for a bar chart."""
+        survey, unknown = count_examples(self._job, self.folder)
+        if plot is not None:
+            draw(survey, local_path(plot), title=self.name)
+        classes = class_count(survey.clients)
+        rows = [
+            {"client": share.name, "examples": share.examples}
+            | {f"class {label}": number for label, number in enumerate(padded(share, classes))}
+            for share in survey.clients
+        ]
+        return Records(
+            rows, survey, [f"group {name} has its own trainer, which reads its own data" for name in unknown]
+        )
+
+    def run(
+        self,
+        dir: StrPath | None = None,
+        *,
+        resume: bool = False,
+        wait: bool = True,
+        on_round: OnRound | None = None,
+        **options: Unpack[RunArguments],
+    ) -> Run:
+        """Run the job on this machine. It stops when this process ends.
+
+        Args:
+            dir: Folder of the run. Default: `runs/NAME`, `runs/NAME-2` and so on.
+            resume: Continue the run in `dir`, or the newest one of this job.
+            wait: Call `Run.wait`; otherwise return once the job has started.
+            on_round: As for `Run.wait`.
+            **options: See `RunArguments`.
+        """
+        plan = plan_of(self.folder, self._code, dir, options, resume=resume)
+        return launch(partial(start_job, self._job), plan, options, wait=wait, on_round=on_round)
+
+    def submit(self, **where: Unpack[ClusterArguments]) -> Run:
+        """Create the job on a cluster, and return at once."""
+        cluster = cluster_of(where)
+        create_job(cluster, self._job)
+        return Run(source_of(self.name, cluster), code=self._code)
+
+    @override
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Job) and (self._job, self.folder) == (other._job, other.folder)
+
+    @override
+    def __hash__(self) -> int:
+        return hash((self.name, self.folder))
+
+    @override
+    def __repr__(self) -> str:
+        return f"<Job {self._title()}>"
+
+    def _title(self) -> str:
+        spec = self.spec
+        return (
+            f"{self.name}: {spec.model.name}, {spec.strategy.name}, {num_clients(spec)} clients, {spec.rounds} rounds"
+        )
+
+    def _repr_html_(self) -> str:
+        texts = {"manifest": self.to_yaml(), **self._code.modules}
+        return heading(f"Job {self._title()}") + bullets(self.notes) + "".join(map(folded, texts, texts.values()))

@@ -1,0 +1,109 @@
+"""A committed model."""
+
+import json
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
+from typing_extensions import override
+
+from fedjob._api.arguments import StrPath, local_path
+from fedjob._api.display import heading, table
+from fedjob._errors import UsageError, file_errors
+from fedjob._observer import option
+from fedjob._results.card import card_inputs, model_card
+from fedjob._results.models import as_tensors, choose_round, read_model, restored, write_model
+from fedjob._results.source import Source
+from fedjob_protocol.tensors import decode, sha256_of
+
+FORMATS: Final = {".safetensors": "safetensors", ".npz": "npz", ".pt": "pt", ".pth": "pt"}
+
+
+class Model(Mapping[str, NDArray[Any]]):
+    """A mapping from the names of tensors to NumPy arrays, from `Run.model`."""
+
+    round: int
+    """The round that committed it."""
+    digest: str
+    """SHA-256 of its checkpoint."""
+
+    def __init__(self, source: Source, which: str) -> None:
+        self._job = source.load()
+        self.round = choose_round(self._job, which)
+        self._records = source.rounds(self._job)
+        known = next((record.digest for record in self._records if record.round == self.round), None)
+        self._data, _, self._header = read_model(source, self._job, self.round, known)
+        self.digest = known or sha256_of(self._data)
+
+    def _as(self, kind: str) -> Mapping[str, NDArray[Any]]:
+        arrays: Mapping[str, NDArray[Any]] = decode(self._data)[0]
+        description = self._records[0].description if self._records and kind != "safetensors" else None
+        return restored(arrays, description, with_constants=kind == "pt") if description else arrays
+
+    @cached_property
+    def _arrays(self) -> dict[str, NDArray[Any]]:
+        return {name: np.array(array) for name, array in self._as("npz").items()}
+
+    def _card(self, arrays: Mapping[str, Any]) -> dict[str, Any]:
+        job, records = self._job, self._records
+        return model_card(job, self.round, self.digest, arrays, records) | card_inputs(job, self._header, records)
+
+    @property
+    def card(self) -> dict[str, Any]:
+        """Job, seed, metrics, tensors, and the chain of digests that leads to the model."""
+        return self._card(self._arrays)
+
+    def state_dict(self) -> dict[str, Any]:
+        """Return tensors for PyTorch's `load_state_dict`. Layers that stay at the clients are not among them."""
+        return as_tensors(self._as("pt"))
+
+    def save(self, file: StrPath | None = None, *, format: str | None = None, force: bool = False) -> str:
+        """Write the model as it was committed, and its card to `FILE.json`; return the file.
+
+        Args:
+            file: Default: `JOB-round-N.FORMAT`.
+            format: `safetensors` (the checkpoint itself), `npz` or `pt`. Default: by the ending, or safetensors.
+            force: Replace an existing file.
+        """
+        kind = format or FORMATS.get(Path(file or "").suffix.lower(), "safetensors")
+        if kind not in FORMATS.values():
+            raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt")
+        path = local_path(file or f"{self._job.metadata.name}-round-{self.round}.{kind}")
+        if path.exists() and not force:
+            raise UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
+        arrays = self._as(kind)
+        with file_errors(path):
+            write_model(path, kind, self._data, arrays)
+            Path(f"{path}.json").write_text(json.dumps(self._card(arrays), indent=1) + "\n", encoding="utf-8")
+        return str(path)
+
+    @override
+    def __getitem__(self, name: str) -> NDArray[Any]:
+        return self._arrays[name]
+
+    @override
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._arrays)
+
+    @override
+    def __len__(self) -> int:
+        return len(self._arrays)
+
+    @override
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Model) and self.digest == other.digest
+
+    @override
+    def __hash__(self) -> int:
+        return hash(self.digest)
+
+    @override
+    def __repr__(self) -> str:
+        return f"<Model of {self._job.metadata.name}, round {self.round}: {len(self)} tensors, {self.digest}>"
+
+    def _repr_html_(self) -> str:
+        rows = [{"tensor": name, "type": array.dtype, "shape": array.shape} for name, array in self.items()]
+        return heading(f"Model of {self._job.metadata.name}, round {self.round}") + table([*rows[0]], rows)

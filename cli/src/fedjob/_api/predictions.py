@@ -1,0 +1,58 @@
+"""Convert Python's values to the inputs of a prediction, and its answer to records."""
+
+import json
+import os
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from fedjob._api.arguments import local_path
+from fedjob._errors import UsageError
+
+
+@contextmanager
+def input_file(inputs: Any) -> Iterator[Path | None]:
+    """Yield a file with the inputs, so that they pass the same checks as those of the command."""
+    if inputs is None or isinstance(inputs, str | os.PathLike):
+        yield None if inputs is None else local_path(inputs)
+        return
+    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
+        try:
+            file = _write(inputs, Path(scratch))
+        except (TypeError, ValueError) as error:
+            remedy = "use a file, a DataFrame, a list of mappings or an array"
+            raise UsageError(f"inputs of type {type(inputs).__name__} cannot be used ({error}); {remedy}") from error
+        yield file
+
+
+def _write(inputs: Any, folder: Path) -> Path:
+    if hasattr(inputs, "to_dicts"):  # of Polars
+        inputs = inputs.to_dicts()
+    elif hasattr(inputs, "columns") and hasattr(inputs, "notna"):
+        inputs = inputs.astype(object).where(inputs.notna(), None).to_dict("records")
+    file = folder / "inputs.json"
+    file.write_text(json.dumps([inputs] if isinstance(inputs, Mapping) else inputs, default=_plain), encoding="utf-8")
+    return file
+
+
+def _plain(value: Any) -> Any:
+    for method in ("tolist", "isoformat", "__float__"):
+        if hasattr(value, method):
+            return getattr(value, method)()
+    raise TypeError(f"it has a {type(value).__name__}")
+
+
+def prediction_rows(found: Mapping[str, Any], names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    """Yield a record for each output of ``/predict``, with the classes as the sites spell them."""
+
+    def spelt(value: Any) -> Any:
+        return names.get(str(value), value) if isinstance(value, int | str) else value
+
+    chances, labels = found.get("probabilities"), found.get("labels")
+    classes = (found.get("classes") or range(len(chances[0]))) if chances else ()
+    columns = [f"p({spelt(name)})" for name in classes]
+    for number, output in enumerate(found["outputs"]):
+        row = {"prediction": spelt(output)} | ({} if labels is None else {"label": spelt(labels[number])})
+        yield row | (dict(zip(columns, chances[number], strict=True)) if chances else {})

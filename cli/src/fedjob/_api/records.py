@@ -1,0 +1,71 @@
+"""Results in the form of a table."""
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from typing_extensions import override
+
+from fedjob._api.display import bullets, cell_text, shortened_rows, table
+from fedjob._errors import UsageError
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.wire import printable
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+Details = TypeVar("Details")
+
+
+class Records(list[dict[str, Any]], Generic[Details]):
+    """A list of dictionaries that shows as a table."""
+
+    details: Details
+    """The whole result, as the command prints it with `-o json`."""
+    notes: tuple[str, ...]
+    """Guesses, warnings and errors, shown below the table."""
+
+    def __init__(self, rows: Iterable[dict[str, Any]], details: Details, notes: Iterable[str] = ()) -> None:
+        super().__init__(rows)
+        self.details, self.notes = details, tuple(notes)
+
+    @property
+    def columns(self) -> list[str]:
+        """The keys of all records."""
+        return list(dict.fromkeys(name for row in (max(self, key=len, default={}), *self) for name in row))
+
+    def to_pandas(self) -> "pd.DataFrame":
+        """Return a DataFrame. Needs pandas."""
+        try:
+            import pandas as pd  # noqa: PLC0415 - optional
+        except ImportError:
+            raise UsageError("to_pandas needs pandas, which is not installed: pip install pandas") from None
+        return pd.DataFrame(list(self), columns=self.columns)
+
+    @override
+    def __repr__(self) -> str:
+        columns = self.columns
+        rows = [
+            [*map(cell_text, columns)],
+            *([cell_text(row.get(name)) for name in columns] for row in shortened_rows(self)),
+        ]
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] if self else ["no records"]
+        return "\n".join([*lines, *map(printable, self.notes)])
+
+    def _repr_html_(self) -> str:
+        return table(self.columns, self) + bullets(self.notes)
+
+
+def round_row(record: RoundRecord) -> dict[str, Any]:
+    """Return the record of a round. A metric with the name of another column gets the prefix ``metrics/``."""
+    own = {
+        "updates": len(record.contributors),
+        "examples": record.examples,
+        "refused": len(record.refused),
+        "failed": len(record.failed),
+        "seconds": record.duration_seconds,
+        "digest": record.digest,
+    }
+    metrics = sorted((record.metrics or {}).items())
+    named = {f"metrics/{name}" if name in {"round", *own} else name: value for name, value in metrics}
+    return {"round": record.round, **named, **own}

@@ -1,0 +1,311 @@
+"""A job that has started, on this machine or on a cluster."""
+
+import os
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, Self, TypeAlias, Unpack
+
+from typing_extensions import override
+
+from fedjob._api.arguments import OnRound, RunArguments, StrPath, absolute, local_path, plan_of
+from fedjob._api.display import run_view
+from fedjob._api.model import Model
+from fedjob._api.predictions import input_file, prediction_rows
+from fedjob._api.records import Records, round_row
+from fedjob._api.report import Report
+from fedjob._api.waiting import History, wait_for
+from fedjob._cluster.job import ClusterJob
+from fedjob._cluster.logs import followed_logs, pod_logs
+from fedjob._cluster.submission import resume_job
+from fedjob._engine.execution import Plan, start_job
+from fedjob._engine.runner import Runner
+from fedjob._errors import FedjobError, JobFailedError, UsageError
+from fedjob._flower.stages import stage_of
+from fedjob._local.code import Code
+from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._local.logs import LogLine, ProgramFilter, run_logs
+from fedjob._manifest.flower import FLOWER_TRAINER
+from fedjob._manifest.reading import check_document
+from fedjob._page.serve import PageServer
+from fedjob._results.description import Description, describe_source, read_timeline
+from fedjob._results.inputs import Inputs
+from fedjob._results.prediction import prediction
+from fedjob._results.report.assembly import read_study, report_of
+from fedjob._results.source import Source, passive, source_of
+from fedjob._results.tracking import trackers_of
+from fedjob._results.verification import Verification, verification
+from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.types import dump
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.wire import printable_lines
+
+ROLES: Final = ("client", "aggregator", "evaluator", "server")
+Start: TypeAlias = Callable[[Plan], Runner]
+
+
+class Logs(str):
+    """Log lines as one text, which a notebook shows line by line."""
+
+    __slots__ = ()
+
+    def _repr_pretty_(self, printer: Any, _cycle: object) -> None:
+        printer.text(str(self))
+
+
+class Run:
+    """A job on this machine or on a cluster, from `Job.run`, `Job.submit` or `open`. Each call reads its state anew."""
+
+    def __init__(self, source: Source, *, code: Code | None = None) -> None:
+        self._source, self._code = source, code
+        self._runner: Runner | None = None
+        self._started: tuple[Start, Plan, RunArguments] | None = None
+        self._page: PageServer | None = None
+
+    @property
+    def name(self) -> str:
+        """Name of the job."""
+        return self._source.name if isinstance(self._source, ClusterJob) else self._source.load().metadata.name
+
+    @property
+    def dir(self) -> Path | None:
+        """Folder of a run on this machine."""
+        return self._source.path if isinstance(self._source, RunFolder) else None
+
+    @property
+    def namespace(self) -> str | None:
+        """Namespace of a job on a cluster."""
+        return self._source.cluster.current_namespace if isinstance(self._source, ClusterJob) else None
+
+    @property
+    def spec(self) -> FederatedJobSpec:
+        """The [spec](federatedjob.md), in snake_case."""
+        return self._source.load().spec
+
+    @property
+    def status(self) -> FederatedJobStatus:
+        """The [status](federatedjob.md), in snake_case."""
+        return self._source.load().status
+
+    @property
+    def state(self) -> str:
+        """The phase, such as `Running`, `Complete` or `Failed`; `Interrupted` for a local run that nothing runs."""
+        return self.describe().state
+
+    @property
+    def digest(self) -> str | None:
+        """SHA-256 of the newest model and its history; `None` before there is one."""
+        return model.digest if (model := self.status.model) else None
+
+    @property
+    def metrics(self) -> dict[str, float]:
+        """Metrics of the last evaluation."""
+        return {metric.name: metric.value for metric in self.status.metrics}
+
+    def describe(self) -> Description:
+        """Return the state, its cause, the next step and the warnings."""
+        return describe_source(self._source, self._source.load())
+
+    def timeline(self) -> Records[None]:
+        """Return the latest events, oldest first."""
+        return Records(map(asdict, read_timeline(self._source, self._source.load())), None)
+
+    def rounds(self) -> Records[list[RoundRecord]]:
+        """Return a record for each trained round, with its metrics. `details` has the whole log, from round 0."""
+        job = self._source.load()
+        records = self._source.rounds(job) if job.status.start_time or self.dir else []
+        return Records(map(round_row, records[1:]), records)
+
+    def model(self, checkpoint: str | int = "final") -> Model:
+        """Read and verify a model: `"final"`, `"best"`, or the number of a round whose model is kept."""
+        return Model(self._source, str(checkpoint))
+
+    def report(self) -> Report:
+        """Return the report of a complete job: Table 1, coefficients, metrics and methods."""
+        return Report(report_of(read_study(self._source)))
+
+    def predict(
+        self,
+        inputs: Any = None,
+        *,
+        images: Iterable[StrPath] = (),
+        image_size: str | None = None,
+        invert: bool = False,
+        samples: int = 8,
+        checkpoint: str | int | None = None,
+        trainer_path: StrPath | None = None,
+    ) -> Records[dict[str, Any]]:
+        """Return a record for each input, with its `prediction` and the probabilities of the classes.
+
+        Args:
+            inputs: A file as for `fedjob predict`, a DataFrame, a list of mappings, or an array.
+            images: PNG or JPEG files instead.
+            image_size: Input size of the model, such as `28x28`.
+            invert: Invert the images.
+            samples: Without inputs and images: number of held-out examples of a local run.
+            checkpoint: As for `model`. Default: that of the job's model servers, or else the final one.
+            trainer_path: Folder of your trainer, for a run from `open`. Its code is executed on this machine.
+        """
+        code = self._code if trainer_path is None else Code(local_path(trainer_path).resolve())
+        pictures = tuple(map(local_path, [images] if isinstance(images, str | os.PathLike) else images))
+        with input_file(inputs) as file:
+            wanted = Inputs(inputs=file, images=pictures, image_size=image_size, is_inverted=invert, samples=samples)
+            which = None if checkpoint is None else str(checkpoint)
+            found, names = prediction(self._source, wanted, which=which, code=code)
+        return Records(prediction_rows(found, names), found, found.get("notes") or ())
+
+    def verify(self) -> Verification:
+        """Check that each round is there once, and that the models are intact; raise `ResultError` if not."""
+        found = verification(self._source)
+        found.check()
+        return found
+
+    def track(self, *, tensorboard: StrPath | None = None, mlflow: str | None = None) -> None:
+        """Write the committed rounds to a folder for TensorBoard, or to an MLflow server."""
+        job = self._source.load()
+        records = self._source.rounds(job)
+        for tracker in trackers_of(job, self.dir.name if self.dir else self.name, absolute(tensorboard), mlflow):
+            tracker.add(records[1:])
+            tracker.finish(job, None)
+
+    def page(self) -> str:
+        """Serve the page of `fedjob open` on loopback while this process lives, and return its URL."""
+        self._page = self._page or PageServer([passive(self._source)])
+        return self._page.url
+
+    def logs(self, *, role: str | None = None, index: int | None = None, tail: int = 100) -> Logs:
+        """Return the last `tail` lines of each program, or all with -1.
+
+        `role` is `client`, `aggregator`, `evaluator` or `server`.
+        """
+        lines = self.iter_logs(role=role, index=index, tail=tail, follow=False)
+        return Logs(printable_lines("\n".join(map(str, lines))))
+
+    def iter_logs(
+        self, *, role: str | None = None, index: int | None = None, tail: int = 100, follow: bool = True
+    ) -> Iterator[LogLine]:
+        """Yield the lines of `logs`, and with `follow` new ones until the job is finished."""
+        if role not in (None, *ROLES):
+            raise UsageError(f"there is no role {role!r}; use one of {', '.join(ROLES)}")
+        which = ProgramFilter(job=self.name, role=role, index=index)
+        if isinstance(self._source, RunFolder):
+            return run_logs(self._source, which, follow=follow, tail=tail)
+        return (followed_logs if follow else pod_logs)(self._source, which, tail=tail)
+
+    def wait(self, timeout: float | None = None, *, on_round: OnRound | None = None) -> Self:
+        """Wait until the job is complete. A notebook shows its curves meanwhile.
+
+        An interrupt stops a run that this object has started on this machine; any other job goes on.
+
+        Args:
+            timeout: Longest wait in seconds.
+            on_round: Gets the record of each round, from round 1 on, in this thread. The job does not wait for it.
+
+        Raises:
+            JobFailedError: With reason, remedy and the trainer's traceback.
+            JobStoppedError: If it is stopped or suspended.
+            WaitTimeoutError: If the time is over.
+        """
+        if self._runner and self._runner.has_ended() and self._source.is_running():
+            self._runner = None  # something else has resumed it
+        try:
+            wait_for(self._source, self._runner, timeout, on_round)
+        except JobFailedError as error:
+            error.run = self
+            raise
+        return self
+
+    def stop(self) -> None:
+        """Stop the job and free its resources; its rounds are kept. On a cluster, the pods end shortly after."""
+        if isinstance(self._source, ClusterJob):
+            self._source.set_suspended(is_suspended=True)
+        elif self._runner and not self._runner.has_ended():
+            self._runner.stop()
+            self._runner.join()
+            self._runner = None
+        elif self._source.is_running():
+            self._source.stop()
+
+    def resume(self, *overrides: str, wait: bool | None = None, **options: Unpack[RunArguments]) -> Self:
+        """Continue a stopped job. On this machine, that executes the trainer that the run was started with.
+
+        A failed job on a cluster continues from its last model in a new job, for which this object then stands.
+
+        Args:
+            *overrides: Changes as for `--set`; on a cluster only for a failed job.
+            wait: Call `wait`. Default: on this machine yes, as `Job.run`; on a cluster no, as `Job.submit`.
+            **options: On this machine: see `RunArguments`.
+        """
+        source = self._source
+        if isinstance(source, ClusterJob):
+            if options:
+                raise UsageError(f"{', '.join(options)} can only be used for runs on this machine")
+            self._source = source_of(resume_job(source, overrides)["metadata"]["name"], source.cluster)
+            return self.wait() if wait else self
+        if overrides or not source.is_running():
+            start, plan, before = self._started or (_restart(source, ()), _stored_plan(source), RunArguments())
+            options = {**before, **options}
+            plan = plan_of(plan.home, plan.code, source.path, options, resume=True)
+            self._attach(_restart(source, overrides) if overrides else start, plan, options)
+        return self if wait is False else self.wait()
+
+    def _attach(self, start: Start, plan: Plan, options: RunArguments) -> None:
+        runner = start(plan)
+        self._source = RunFolder(runner.started().path)
+        self._runner, self._started, self._code = runner, (start, plan, options), plan.code
+
+    def delete(self) -> list[str]:
+        """Delete a stopped local run with its models, or a job on a cluster; return the volumes that are kept."""
+        if isinstance(self._source, ClusterJob):
+            return self._source.delete()
+        self._source.delete()
+        return []
+
+    @override
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Let a pool of processes return a run: without its threads and connections."""
+        return partial(Run, code=self._code), (self._source,)
+
+    @override
+    def __repr__(self) -> str:
+        try:
+            job = self._source.load()
+        except FedjobError as error:
+            return f"<Run {self._source.target}: {error.message}>"
+        state, rounds = describe_source(self._source, job).state, max(job.status.rounds.committed, 0)
+        return f"<Run {self._source.target}: {state}, {rounds}/{job.spec.rounds} rounds>"
+
+    def _repr_html_(self) -> str | None:
+        try:
+            job, history = self._source.load(), History(self._source)
+        except FedjobError:
+            return None
+        history.update(job)
+        return run_view(self._source, job, history.curves)
+
+
+def launch(start: Start, plan: Plan, options: RunArguments, *, wait: bool, on_round: OnRound | None) -> Run:
+    """Start a run on this machine."""
+    if on_round and not wait:
+        raise UsageError("on_round is called while you wait; with wait=False, pass it to Run.wait")
+    run = Run(RunFolder(plan.runs))
+    run._attach(start, plan, options)
+    return run.wait(on_round=on_round) if wait else run
+
+
+def _restart(folder: RunFolder, overrides: Sequence[str]) -> Start:
+    job = folder.load()
+    if job.spec.client_groups[0].trainer == FLOWER_TRAINER and stage_of(job):
+        remedy = f"fedjob.FlowerApp(…).run({str(folder.path)!r}, resume=True), with its settings"
+        raise UsageError(f"{folder.path} needs the ServerApp of its Flower app; resume it with {remedy}")
+    return partial(start_job, check_document(dump(job), overrides))
+
+
+def _stored_plan(folder: RunFolder) -> Plan:
+    home = Path(folder.load().metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, ".")).resolve()
+    if not home.is_dir():
+        remedy = f"job.run({str(folder.path)!r}, resume=True)"
+        raise UsageError(f"{folder.path} was started in {home}, which does not exist; resume it with {remedy}")
+    return plan_of(home, Code.of_run(folder), folder.path, {}, resume=True)

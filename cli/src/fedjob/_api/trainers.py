@@ -1,0 +1,51 @@
+"""Find the name under which other processes import a trainer class."""
+
+import hashlib
+import inspect
+import re
+import sys
+from pathlib import Path
+from types import ModuleType
+
+from fedjob._api.cells import MAIN, module_source, refusal
+from fedjob._errors import UsageError
+from fedjob._local.code import Code
+
+
+def locate(trainer: object, code: Code) -> tuple[str, Code]:
+    """Return ``module:Class`` for a class, and the code that has it.
+
+    Raises:
+        UsageError: If another process cannot get the same class.
+    """
+    if not inspect.isclass(trainer) and not inspect.isfunction(trainer):
+        kind = type(trainer).__name__
+        raise UsageError(f"the trainer is an object of type {kind}; pass its class, since each client creates its own")
+    name, module = trainer.__qualname__, sys.modules.get(trainer.__module__)
+    if "<" in name:
+        raise refusal(name, "it is defined inside a function")
+    file = getattr(module, "__file__", None)
+    if trainer.__module__ in MAIN:
+        source = module_source(trainer)
+        stem = f"trainer_{hashlib.sha256(source.encode()).hexdigest()[:12]}"
+        return f"{stem}:{name}", Code(_folder_for(source, code), {**code.modules, f"{stem}.py": source})
+    if module is None or file is None:
+        raise refusal(name, f"its module {trainer.__module__} has no file")
+    return f"{module.__name__}:{name}", Code(_root(module) or code.folder, code.modules)
+
+
+def _folder_for(source: str, code: Code) -> Path:
+    """Return the folder of the user's modules that a source imports."""
+    names = re.findall(r"^\s*(?:from|import) (\w+)", source, re.MULTILINE)
+    roots = {root for name in names if name in sys.modules and (root := _root(sys.modules[name]))}
+    return code.folder if code.folder in roots or not roots else min(roots)
+
+
+def _root(module: ModuleType) -> Path | None:
+    """Return the folder from which a module was imported, unless it is installed."""
+    top = module.__name__.partition(".")[0]
+    places = [*getattr(module, "__path__", ()), getattr(module, "__file__", None)]
+    if not places[0] or top in sys.stdlib_module_names or top in {"fedjob", "fedjob_client", "fedjob_protocol"}:
+        return None
+    root = Path(places[0]).absolute().parents[module.__name__.count(".")].resolve()
+    return None if root.name in {"site-packages", "dist-packages"} else root

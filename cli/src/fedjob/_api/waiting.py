@@ -1,0 +1,115 @@
+"""Wait for a job, and follow its rounds."""
+
+import math
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import nullcontext, suppress
+from typing import Final
+
+from fedjob._api.arguments import OnRound
+from fedjob._api.display import live_output, run_view
+from fedjob._api.records import round_row
+from fedjob._cluster.job import ClusterJob
+from fedjob._engine.runner import Runner
+from fedjob._errors import FedjobError, JobStoppedError, WaitTimeoutError
+from fedjob._local.folder import RunFolder
+from fedjob._local.logs import MAX_WARNINGS, logged_warnings
+from fedjob._observer import warn
+from fedjob._results.description import describe_source
+from fedjob._results.failure import failure_of
+from fedjob._results.source import Source, passive
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.conditions import TERMINAL
+from fedjob_protocol.aggregator_api import RoundRecord
+
+LOOK_SECONDS: Final = 0.25
+"""Interval at which a run of this process is read, and shortest one at which a notebook is updated."""
+
+
+def wait_for(source: Source, runner: Runner | None, timeout: float | None, on_round: OnRound | None) -> None:
+    """Return once a job is complete; see `Run.wait`."""
+    deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+    history, output = History(source, on_round), live_output()
+    shown: tuple[float, object] = -math.inf, None
+    try:
+        with runner.attended() if runner else nullcontext():
+            for job in _own_versions(source, runner, deadline) if runner else _versions(source, deadline):
+                if output or on_round:
+                    history.update(job)
+                state = job.status.phase, job.status.reason
+                if output and (time.monotonic() - shown[0] >= LOOK_SECONDS or state != shown[1]):
+                    shown = time.monotonic(), state
+                    output(run_view(source, job, history.curves))
+    finally:
+        if output:
+            with suppress(FedjobError):
+                output(run_view(source, source.load(), history.curves))
+    is_over = runner.has_ended() if runner else _has_stopped(job) or not source.is_running()
+    if not is_over:
+        found = describe_source(source, job)
+        raise WaitTimeoutError(f"job {job.metadata.name} is {found.state} after {timeout:g} s: {found.cause}")
+    job = runner.result() if runner else job if _has_stopped(job) else source.load()
+    if on_round:
+        history.update(job, is_last=True)
+    _judge(source, job)
+
+
+def _judge(source: Source, job: FederatedJob) -> None:
+    if job.status.phase is Phase.FAILED:
+        raise failure_of(source, job)
+    if job.status.phase is not Phase.COMPLETE:
+        kept = max(job.status.rounds.committed, 0)
+        raise JobStoppedError(f"job {job.metadata.name} is stopped after {kept} rounds; continue it with resume()")
+    logged = logged_warnings(source.path)[:MAX_WARNINGS] if isinstance(source, RunFolder) else []
+    for line in (*describe_source(source, job).warnings, *logged):
+        warn(line)
+
+
+def _own_versions(source: Source, runner: Runner, deadline: float) -> Iterator[FederatedJob]:
+    while True:
+        has_ended = runner.has_ended(min(LOOK_SECONDS, deadline - time.monotonic()))
+        yield source.load()
+        if has_ended or time.monotonic() >= deadline:
+            return
+
+
+def _versions(source: Source, deadline: float) -> Iterator[FederatedJob]:
+    for job in source.versions(deadline):
+        yield job
+        if isinstance(source, ClusterJob) and _has_stopped(job):
+            return
+
+
+def _has_stopped(job: FederatedJob) -> bool:
+    return job.status.phase in TERMINAL or (job.spec.suspend and job.status.phase is Phase.SUSPENDED)
+
+
+class History:
+    """The rounds of a job, read as they come."""
+
+    def __init__(self, source: Source, on_round: OnRound | None = None) -> None:
+        self._source, self._on_round, self._uid, self._next = source, on_round, "", 1
+        self._reader = passive(source)
+        self.curves: dict[str, dict[int, float]] = {}
+        """Values by metric and round."""
+
+    def update(self, job: FederatedJob, *, is_last: bool = False) -> None:
+        """Read new rounds. Until the last call, the status stands in for a log that cannot be read."""
+        if job.metadata.uid != self._uid:  # each stage of a Flower app is a job
+            self._uid, self._next, self.curves = job.metadata.uid, 1, {}
+        for row in job.status.recent_rounds:
+            self._add(row.number, {metric.name: metric.value for metric in row.metrics})
+        records: list[RoundRecord] = []
+        if job.status.rounds.committed >= self._next:
+            with nullcontext() if is_last and job.status.phase is Phase.COMPLETE else suppress(FedjobError):
+                records = (self._source if is_last else self._reader).rounds(job, self._next)
+        for record in records:
+            self._next = record.round + 1
+            self._add(record.round, record.metrics or {})
+            if self._on_round:
+                self._on_round(round_row(record))
+
+    def _add(self, number: int, metrics: Mapping[str, float]) -> None:
+        for name, value in metrics.items():
+            self.curves.setdefault(name, {})[number] = value

@@ -1,0 +1,41 @@
+"""``fedjob validate`` and ``try``."""
+
+import os
+import sys
+from pathlib import Path
+
+from fedjob._api.job import Job
+from fedjob._cli.output import answer, wants_json
+from fedjob._cli.run import load_for_here
+from fedjob._errors import ManifestError
+from fedjob._manifest.checks import home_of
+from fedjob._manifest.trial import TRIAL, trial_settings
+
+
+def validate(file: Path, overrides: tuple[str, ...]) -> None:
+    """Check a manifest, and import its trainers.
+
+    Raises:
+        ManifestError: If the job can run neither here nor on a cluster, or a trainer cannot be imported.
+    """
+    try:
+        job = Job.from_yaml(file, *overrides)
+        notes = job.validate()
+    except ManifestError as error:
+        answer({"problems": error.problems})
+        raise
+    answer(
+        {"job": job.name, "problems": [], "notes": notes},
+        f"{file}: {job.name} is valid",
+        *(f"note: cannot be used with `fedjob run`: {note}" for note in notes),
+    )
+
+
+def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
+    """Replace this process by a client that trains for one epoch, so that it has the terminal."""
+    job = load_for_here(file, overrides, substitute=file.is_dir())  # a trial aggregates nothing
+    training, environment = trial_settings(job, index, str(home_of(file)))
+    program = [sys.executable, "-P", "-m", TRIAL, "json" if wants_json() else "text", training]
+    sys.stdout.flush()
+    os.chdir(home_of(file))
+    os.execve(sys.executable, program, environment)  # noqa: S606 - our own program

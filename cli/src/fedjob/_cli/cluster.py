@@ -1,0 +1,78 @@
+"""Commands that change, list or check the jobs of a cluster."""
+
+import sys
+from pathlib import Path
+from typing import Final
+
+from fedjob._cli.output import answer, say, wants_json
+from fedjob._cli.watch import watch
+from fedjob._cluster.client import Cluster, parsed
+from fedjob._cluster.doctor import check_cluster
+from fedjob._cluster.job import ClusterJob
+from fedjob._cluster.submission import create_job, resume_job
+from fedjob._errors import EXIT_FAILED
+from fedjob._manifest.reading import load_manifest
+from fedjob_operator.adapters.kube.documents import JOBS
+from fedjob_operator.api.types import Document
+
+AS_TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io"
+"""Media type for the columns of ``kubectl get``."""
+
+
+def submit(cluster: Cluster, file: Path, overrides: tuple[str, ...], *, watch_it: bool) -> int:
+    """Create the job of a manifest; return the exit code."""
+    job = load_manifest(file, overrides)
+    _changed(create_job(cluster, job), "created")
+    return watch(job.metadata.name, cluster) if watch_it else 0
+
+
+def resume(cluster: Cluster, name: str, overrides: tuple[str, ...]) -> None:
+    """Resume a suspended job, or continue a failed one in a new job."""
+    job = resume_job(ClusterJob(cluster, name), overrides)
+    _changed(job, "patched" if job["metadata"]["name"] == name else "created")
+
+
+def set_suspended(cluster: Cluster, name: str, *, is_suspended: bool) -> None:
+    """Suspend or resume a job."""
+    _changed(ClusterJob(cluster, name).set_suspended(is_suspended=is_suspended), "patched")
+
+
+def _changed(job: Document, verb: str) -> None:
+    job["metadata"].pop("managedFields", None)
+    answer(job, f"federatedjob.fedjob.dev/{job['metadata']['name']} {verb}")
+
+
+def delete(cluster: Cluster, name: str) -> None:
+    """Delete a job, and name the volumes that are kept."""
+    kept = ClusterJob(cluster, name).delete()
+    lines = (f"the models are kept in {claim}" for claim in kept)
+    answer({"deleted": name, "kept": kept}, f'federatedjob.fedjob.dev "{name}" deleted', *lines)
+
+
+def show_jobs(cluster: Cluster, *, everywhere: bool) -> None:
+    """Print the jobs as ``kubectl get --output=wide`` does."""
+    path = cluster.path(JOBS, everywhere=everywhere)
+    if wants_json():
+        answer({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}, "items": cluster.items(path)})
+        return
+    with cluster.stream("GET", path, headers={"Accept": AS_TABLE}) as response:
+        table = parsed(response.read())
+    if not table.get("rows"):
+        say(
+            "there are no jobs" + ("" if everywhere else f" in namespace {cluster.current_namespace}"),
+            stream=sys.stderr,
+        )
+        return
+    rows = [["NAMESPACE", *(column["name"].upper() for column in table["columnDefinitions"])]]
+    for row in table["rows"]:
+        rows.append([row["object"]["metadata"]["namespace"], *("" if c is None else str(c) for c in row["cells"])])  # noqa: PERF401 - easier to read
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        say("   ".join([*map(str.ljust, row, widths)][0 if everywhere else 1 :]).rstrip())
+
+
+def examine(cluster: Cluster) -> int:
+    """Print the result of each check; return the exit code."""
+    findings = check_cluster(cluster)
+    answer(findings, *map(str, findings))
+    return EXIT_FAILED if any(finding.remedy for finding in findings) else 0

@@ -1,0 +1,178 @@
+"""Commands that submit, watch and change jobs."""
+
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from fedjob._cli.commands.options import CLUSTER, MANIFEST, ON_CLUSTER, OVERRIDES, TARGET
+from fedjob._cli.commands.root import cli
+from fedjob._cli.output import answer
+from fedjob._errors import FedjobError, UsageError
+
+if TYPE_CHECKING:
+    from fedjob._cluster.client import Cluster
+
+
+@cli.command("submit")
+@MANIFEST
+@OVERRIDES
+@click.option("--watch", "watch_it", is_flag=True, help="Show the progress until the job is finished.")
+@CLUSTER
+def submit_command(file: Path, overrides: tuple[str, ...], watch_it: bool, cluster: "Cluster") -> None:
+    """Create the job in FILE on a cluster. Exit code 2: wrong manifest, nothing was created."""
+    from fedjob._cli.cluster import submit
+
+    sys.exit(submit(cluster, file, overrides, watch_it=watch_it))
+
+
+@cli.command("list")
+@click.option("-A", "--all-namespaces", "everywhere", is_flag=True, help="List the jobs of all namespaces.")
+@ON_CLUSTER
+def list_command(everywhere: bool, cluster: "Cluster | None") -> None:
+    """List local runs. With -n or -A, or if there are none: list the jobs on a cluster."""
+    from fedjob._cli.cluster import show_jobs
+    from fedjob._cli.tables import show_runs
+    from fedjob._cluster.client import Cluster
+    from fedjob._local.folder import all_runs
+
+    if cluster is None and not everywhere and (runs := all_runs()):
+        show_runs(runs)
+        return
+    try:
+        show_jobs(cluster or Cluster(), everywhere=everywhere)
+    except FedjobError as failure:
+        if cluster is None and not everywhere:
+            raise FedjobError(f"there are no runs in runs/, and {failure}", exit_code=failure.exit_code) from failure
+        raise
+
+
+@cli.command("watch")
+@TARGET
+@ON_CLUSTER
+def watch_command(target: str, cluster: "Cluster | None") -> None:
+    """Show the progress of a job until it is finished.
+
+    Exit codes: 0 Complete, 1 Failed, 130 interrupted (the job continues).
+    """
+    from fedjob._cli.watch import watch
+
+    sys.exit(watch(target, cluster))
+
+
+@cli.command("open")
+@click.argument("targets", metavar="[TARGET]...", nargs=-1)
+@click.option("--browser/--no-browser", "has_browser", default=True, help="Open the page in your browser.")
+@ON_CLUSTER
+def open_command(targets: tuple[str, ...], has_browser: bool, cluster: "Cluster | None") -> None:
+    """Show jobs on a page in your browser.
+
+    The page shows state, curves, clients and rounds, and compares several jobs. It is served on this machine only.
+    Without TARGET it shows all runs in `runs`, with -n all jobs there.
+    """
+    from fedjob._cli.page import open_page
+
+    open_page(targets, cluster, has_browser=has_browser)
+
+
+@cli.command("describe")
+@TARGET
+@ON_CLUSTER
+def describe_command(target: str, cluster: "Cluster | None") -> None:
+    """Show what a job does, why it waits or failed, and what to do."""
+    from fedjob._cli.describe import describe
+
+    describe(target, cluster)
+
+
+@cli.command("doctor")
+@CLUSTER
+def doctor_command(cluster: "Cluster") -> None:
+    """Check whether a cluster can run jobs, and say what to fix.
+
+    Checks the resource, the operator, its images, your permissions, storage and GPUs. Exit codes: 0 ready, 1 not ready.
+    """
+    from fedjob._cli.cluster import examine
+
+    sys.exit(examine(cluster))
+
+
+@cli.command("logs")
+@TARGET
+@click.option("--role", type=click.Choice(["client", "aggregator", "evaluator", "server"]), help="Only this role.")
+@click.option("--index", type=click.IntRange(0), help="Only the client or aggregator with this index.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new lines until the job is finished.")
+@click.option("--tail", default=100, type=click.IntRange(-1), help="Lines of each log; -1 for all lines.")
+@ON_CLUSTER
+def logs_command(target: str, cluster: "Cluster | None", follow: bool, tail: int, **programs: Any) -> None:
+    """Print the logs of a job's programs.
+
+    On a cluster, also print the tracebacks of failed clients.
+    """
+    from fedjob._cli.logs import show_logs, show_run_logs
+    from fedjob._local.logs import ProgramFilter
+
+    which = ProgramFilter(job=target, **programs)
+    if cluster is None:
+        sys.exit(show_run_logs(Path(target), which, follow=follow, tail=tail))
+    sys.exit(show_logs(cluster, which, follow=follow, tail=tail))
+
+
+@cli.command("stop")
+@TARGET
+@ON_CLUSTER
+def stop_command(target: str, cluster: "Cluster | None") -> None:
+    """Stop a job and free its resources; its rounds are kept.
+
+    `fedjob run --resume` or, on a cluster, `fedjob resume` continue it.
+    """
+    from fedjob._cli.cluster import set_suspended
+    from fedjob._cli.page import stop_run
+    from fedjob._local.folder import RunFolder
+
+    if cluster is None:
+        stop_run(RunFolder(Path(target)))
+    else:
+        set_suspended(cluster, target, is_suspended=True)
+
+
+@cli.command("delete")
+@TARGET
+@click.option("--yes", is_flag=True, help="Do not ask.")
+@ON_CLUSTER
+def delete_command(target: str, yes: bool, cluster: "Cluster | None") -> None:
+    """Delete a run with its models, or a job on a cluster.
+
+    On a cluster, the volume with the models is kept unless the job says otherwise.
+    """
+    from fedjob._cli.cluster import delete
+    from fedjob._local.folder import RunFolder
+
+    if cluster is None:
+        folder = RunFolder(Path(target))
+        folder.check_deletable()
+    if not yes:
+        click.confirm(f"Delete {target}{' with its models' if cluster is None else ''}?", abort=True)
+    if cluster is None:
+        folder.delete()
+        answer({"deleted": target, "kept": []}, f"deleted {target}")
+    else:
+        delete(cluster, target)
+
+
+@cli.command("resume")
+@click.argument("name", metavar="NAME")
+@OVERRIDES
+@CLUSTER
+def resume_command(name: str, overrides: tuple[str, ...], cluster: "Cluster") -> None:
+    """Resume a suspended job on a cluster, or a failed one.
+
+    A failed job continues from its last committed round in a new job.
+    """
+    from fedjob._cli.cluster import resume
+    from fedjob._local.folder import RunFolder
+
+    if continuation := RunFolder(Path(name)).continuation():
+        raise UsageError(f"{name} is a run on this machine; continue it with: {continuation}")
+    resume(cluster, name, overrides)

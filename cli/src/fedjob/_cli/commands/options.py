@@ -1,0 +1,130 @@
+"""Options that several commands have."""
+
+import re
+from collections.abc import Callable
+from functools import wraps
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+import click
+
+from fedjob._cli.commands.root import PLUGIN
+from fedjob._engine.security import INSECURE_VARIABLE, Security, parse_address
+from fedjob._errors import FedjobError, UsageError
+
+if TYPE_CHECKING:
+    pass
+
+PORT = click.IntRange(1, 65535)
+FILE = click.Path(dir_okay=False, path_type=Path)
+FOLDER = click.Path(file_okay=False, path_type=Path)
+EXISTING_FOLDER = click.Path(exists=True, file_okay=False, path_type=Path)
+MANIFEST = click.argument("file", metavar="FILE", type=click.Path(path_type=Path))
+OVERRIDES = click.option(
+    "--set", "overrides", multiple=True, metavar="PATH=VALUE", help="Override a field, such as spec.rounds=3."
+)
+TENSORBOARD = click.option(
+    "--tensorboard",
+    "events",
+    type=FOLDER,
+    metavar="LOGDIR",
+    help="Also write the metrics as TensorBoard event files. Requires tensorboardX.",
+)
+MLFLOW = click.option(
+    "--mlflow",
+    metavar="URI",
+    help="Also record settings, metrics and the best model on an MLflow tracking server. Requires mlflow.",
+)
+SUBSTITUTE = click.option(
+    "--replace-aggregation",
+    "substitute",
+    is_flag=True,
+    help="Use the nearest strategy of fedjob instead of a Flower app's own. The model may differ from Flower's.",
+)
+TARGET = click.argument("target", metavar="TARGET")
+CHECKPOINT = click.option(
+    "--checkpoint",
+    "which",
+    default="final",
+    metavar="best|final|N",
+    help="Model to use: the best, the newest, or that of round N.",
+)
+
+Function = TypeVar("Function", bound=Callable[..., None])
+
+
+def security_options(command: Function) -> Function:
+    """Add the options for connections between clients and server, and pass them on as one `Security`."""
+
+    @wraps(command)
+    def secured(*, tls_cert: Path | None, tls_key: Path | None, insecure: bool, **given: Any) -> None:
+        command(**given, security=Security(tls_cert=tls_cert, tls_key=tls_key, insecure=insecure))
+
+    function = cast("Function", secured)
+    file = click.Path(exists=True, dir_okay=False, path_type=Path)
+    common: dict[str, Any] = {"show_envvar": True}
+    certificate = "PEM file with the certificate. Clients then connect with TLS. Reloaded on change."
+    key = "PEM file with the key of --tls-cert.  [default: read from --tls-cert]"
+    insecure = "Allow connections from other machines, although clients need no token to register."
+    function = click.option("--insecure", is_flag=True, envvar=INSECURE_VARIABLE, help=insecure, **common)(function)
+    function = click.option("--tls-key", type=file, envvar="FEDJOB_TLS_KEY", help=key, **common)(function)
+    return click.option("--tls-cert", type=file, envvar="FEDJOB_TLS_CERT", help=certificate, **common)(function)
+
+
+def folder_option(text: str, envvar: str | None = None) -> Callable[[Function], Function]:
+    """Return the option ``--dir`` with a help text, and the environment variable that sets it."""
+    return click.option("--dir", "folder", type=FOLDER, envvar=envvar, help=text)
+
+
+def _located(*, is_needed: bool) -> Callable[[Function], Function]:
+    """Add the options that select a cluster, and pass a `Cluster` to the command, or ``None`` for a local run.
+
+    A target is a local run if there is such a folder, otherwise a job on a cluster.
+    """
+
+    def decorate(command: Function) -> Function:
+        @click.option("-n", "--namespace", help="Namespace of the job on a cluster.  [default: from the context]")
+        @click.option("--context", help="Context of the kubeconfig.  [default: the current one]")
+        @wraps(command)
+        def located(*, namespace: str | None, context: str | None, **given: Any) -> None:
+            from fedjob._cluster.client import Cluster
+
+            is_plugin = click.get_current_context().find_root().info_name == PLUGIN
+            is_cluster = is_needed or is_plugin or namespace is not None or context is not None
+            target = next(iter(given.get("targets", ())), given.get("target"))
+            if is_cluster or target is None or "/" in target or Path(target).exists():
+                command(**given, cluster=Cluster(namespace=namespace, context=context) if is_cluster else None)
+                return
+            try:
+                command(**given, cluster=Cluster())
+            except FedjobError as failure:
+                hint = f" (there is runs/{target})" if Path("runs", target).exists() else ""
+                message = f"there is no folder {target}{hint}, so it is treated as a job on a cluster: {failure}"
+                raise FedjobError(message, exit_code=failure.exit_code) from failure
+
+        return cast("Function", located)
+
+    return decorate
+
+
+CLUSTER = _located(is_needed=True)
+ON_CLUSTER = _located(is_needed=False)
+
+
+def count(_context: click.Context, _parameter: click.Parameter, value: str | None) -> int | str | None:
+    """Parse a number of clients, or a percentage of them."""
+    if value is None:
+        return None
+    if re.fullmatch(r"[1-9][0-9]{0,4}|([1-9][0-9]?|100)%", value) is None:
+        raise click.BadParameter(f"{value!r} is neither a number of clients nor a percentage such as 50%")
+    return value if value.endswith("%") else int(value)
+
+
+def address(_context: click.Context, _parameter: click.Parameter, value: str | None) -> tuple[str, int] | None:
+    """Parse HOST:PORT."""
+    if value is None:
+        return None
+    try:
+        return parse_address(value)
+    except UsageError as error:
+        raise click.BadParameter(error.message) from None

@@ -1,0 +1,128 @@
+"""Commands that write and check manifests and data."""
+
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from fedjob._cli.commands.options import EXISTING_FOLDER, FILE, MANIFEST, OVERRIDES, SUBSTITUTE, folder_option
+from fedjob._cli.commands.root import cli
+from fedjob._cli.output import answer
+
+if TYPE_CHECKING:
+    pass
+
+
+@cli.command("validate")
+@MANIFEST
+@OVERRIDES
+def validate_command(file: Path, overrides: tuple[str, ...]) -> None:
+    """Check the manifest in FILE and import its trainers.
+
+    Exit codes: 0 valid, 2 invalid, with one line for each problem.
+    """
+    from fedjob._cli.checks import validate
+
+    validate(file, overrides)
+
+
+@cli.command("try")
+@MANIFEST
+@OVERRIDES
+@click.option("--client", "index", default=0, type=click.IntRange(0), help="Index of the client.")
+def try_command(file: Path, overrides: tuple[str, ...], index: int) -> None:
+    """Run the trainer of one client for one epoch, in this terminal.
+
+    Creates the initial model, trains it on a few examples (with your own `fit`, on all) and evaluates it. Tracebacks
+    are complete, and breakpoint() works.
+    """
+    from fedjob._cli.checks import try_client
+
+    try_client(file, overrides, index=index)
+
+
+@cli.command("partition")
+@MANIFEST
+@OVERRIDES
+@click.option("--plot", type=FILE, metavar="FILE.png", help="Also draw a bar chart. Requires matplotlib.")
+def partition_command(file: Path, overrides: tuple[str, ...], plot: Path | None) -> None:
+    """Show how many examples of each class every client has."""
+    from fedjob._cli.partition import show_partition
+
+    show_partition(file, overrides, plot=plot)
+
+
+@cli.command("survey")
+@MANIFEST
+@OVERRIDES
+def survey_command(file: Path, overrides: tuple[str, ...]) -> None:
+    """Compare the tables of the job in FILE, without training.
+
+    Exit codes: 0 they can be used, 1 the job would fail, 2 wrong manifest.
+    """
+    from fedjob._cli.study import show_survey
+
+    sys.exit(show_survey(file, overrides))
+
+
+@cli.group("data")
+def data_group() -> None:
+    """Download data sets."""
+
+
+@data_group.command("fetch")
+@click.argument("name", type=click.Choice(["cifar10", "mnist"]))
+@folder_option("Folder for the files.  [default: the one that jobs without data.path use]")
+@click.option("--from", "base", metavar="URL", help="URL of a mirror. The digests are verified as well.")
+def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None:
+    """Download a data set and verify its digests."""
+    from fedjob._local.downloads import fetch_data
+
+    answer({"name": name, "folder": str(fetch_data(name, folder, base=base))})
+
+
+@cli.command("init")
+@click.argument("file", metavar="[FILE]", required=False, type=FILE)
+@click.option(
+    "--flower",
+    type=EXISTING_FOLDER,
+    metavar="DIR",
+    help="Write a manifest and a Dockerfile for the Flower app in DIR.  [default FILE: DIR/job.yaml]",
+)
+@SUBSTITUTE
+@click.option(
+    "--table",
+    "tables",
+    multiple=True,
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="Table of one site: CSV, xlsx or parquet. Can be repeated.",
+)
+@click.option("--label", metavar="COLUMN", help="Column to predict; in files without a header, its number from 0.")
+@click.option("--time", metavar="COLUMN", help="Instead of --label: time until the event, or the end of follow-up.")
+@click.option("--event", metavar="COLUMN", help="With --time: whether the event happened.")
+@click.option("--positive", multiple=True, metavar="A,B", help="Labels that count as yes.")
+@click.option("--columns", multiple=True, metavar="A,B", help="Names of all columns, for files without a header.")
+@click.option("--ignore", multiple=True, metavar="A,B", help="Columns to leave out.")
+@click.option("--categorical", multiple=True, metavar="A,B", help="Columns whose numbers are codes.")
+@click.option("--model", metavar="NAME", help="Built-in model for the tables.  [default: chosen by the label]")
+@click.option("--clients", type=click.IntRange(1, 10_000), help="Divide one table among this many clients.")
+@OVERRIDES
+def init_command(file: Path | None, flower: Path | None, *, substitute: bool, **study: Any) -> None:
+    """Write a commented manifest to FILE (default: job.yaml).
+
+    With --table, read the tables, choose a model for them, and write what was found as comments.
+    """
+    if substitute and flower is None:
+        raise click.UsageError("--replace-aggregation needs --flower")
+    overrides = study.pop("overrides") if flower else ()
+    if not any(study.values()):
+        from fedjob._cli.init import init
+
+        init(file, flower, overrides, substitute=substitute)
+    elif flower is None:
+        from fedjob._cli.study import init_study
+
+        init_study(file or Path("job.yaml"), **study)
+    else:
+        raise click.UsageError("--flower cannot be combined with the options for tables")

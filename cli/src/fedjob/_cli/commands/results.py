@@ -1,0 +1,150 @@
+"""Commands for the results of a job."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from fedjob._cli.commands.options import CHECKPOINT, EXISTING_FOLDER, FILE, MLFLOW, ON_CLUSTER, TARGET, TENSORBOARD
+from fedjob._cli.commands.root import cli
+
+if TYPE_CHECKING:
+    from fedjob._cluster.client import Cluster
+
+
+@cli.command("report")
+@TARGET
+@click.option("--file", type=FILE, metavar="FILE", help="File to write or replace.  [default: TARGET-report.html]")
+@click.option(
+    "-o",
+    "--output",
+    "kind",
+    type=click.Choice(["html", "json", "csv"]),
+    default="html",
+    help="Output format. Without --file, json and csv are printed.",
+)
+@ON_CLUSTER
+def report_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
+    """Write the report of a complete job: Table 1, coefficients, metrics and methods."""
+    from fedjob._cli.study import write_report
+
+    write_report(target, cluster, **options)
+
+
+@cli.command("rounds")
+@TARGET
+@TENSORBOARD
+@MLFLOW
+@ON_CLUSTER
+def rounds_command(target: str, events: Path | None, mlflow: str | None, cluster: "Cluster | None") -> None:
+    """Show the committed rounds of a job. TARGET is the folder of a run or the name of a job on a cluster."""
+    from fedjob._api.run import Run
+    from fedjob._cli.tables import show_rounds
+    from fedjob._results.source import source_of
+
+    run = Run(source_of(target, cluster))
+    if events is not None or mlflow is not None:
+        run.track(tensorboard=events, mlflow=mlflow)
+    show_rounds(run.rounds().details)
+
+
+@cli.group("model")
+def model_group() -> None:
+    """Inspect and download models."""
+
+
+@model_group.command("show")
+@TARGET
+@ON_CLUSTER
+def model_show_command(target: str, cluster: "Cluster | None") -> None:
+    """Show round, digest and tensors of the newest model of a run or job."""
+    from fedjob._cli.models import show_model
+    from fedjob._results.source import source_of
+
+    show_model(source_of(target, cluster))
+
+
+@model_group.command("pull")
+@TARGET
+@CHECKPOINT
+@click.option(
+    "--format",
+    "kind",
+    type=click.Choice(["safetensors", "npz", "pt"]),
+    default="safetensors",
+    help="File format. pt requires PyTorch.",
+)
+@click.option("--file", type=FILE, metavar="FILE", help="File to write.  [default: JOB-round-N.FORMAT]")
+@click.option("--force", is_flag=True, help="Replace an existing file.")
+@ON_CLUSTER
+def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
+    """Download a model of a run or job, and write a model card to FILE.json.
+
+    The card has the job, seed, rounds, metrics, tensors, and the chain of digests that leads to the model.
+    """
+    from fedjob._cli.models import pull
+    from fedjob._results.source import source_of
+
+    pull(source_of(target, cluster), **options)
+
+
+@cli.command("predict")
+@TARGET
+@click.option(
+    "--inputs", type=FILE, metavar="FILE", help="JSON with a list (- for standard input), npz with array x, or a table."
+)
+@click.option(
+    "--image",
+    "images",
+    multiple=True,
+    type=FILE,
+    metavar="FILE",
+    help="PNG or JPEG, resized for the model. Can be repeated.",
+)
+@click.option(
+    "--image-size",
+    metavar="HxW[xC]",
+    help="Input size of the model, such as 28x28 or 32x32x3.  [default: that of the job's data set]",
+)
+@click.option(
+    "--invert", "is_inverted", is_flag=True, help="Invert the images. This is detected for handwritten digits."
+)
+@click.option(
+    "--samples",
+    default=8,
+    type=click.IntRange(1, 1000),
+    help="Without --inputs and --image: number of held-out examples of the run to predict.",
+)
+@click.option(
+    "--trainer-path", type=EXISTING_FOLDER, metavar="DIR", help="Folder of your trainer, whose code is executed."
+)
+@CHECKPOINT
+@ON_CLUSTER
+def predict_command(
+    target: str, which: str, cluster: "Cluster | None", trainer_path: Path | None, **options: Any
+) -> None:
+    """Predict with a model of a run or job. A job with model servers uses these."""
+    from fedjob._cli.predict import predict, predict_on_cluster
+    from fedjob._results.inputs import Inputs
+
+    inputs = Inputs(**options)
+    if cluster is not None:
+        predict_on_cluster(cluster, target, inputs, which=which, trainer_path=trainer_path)
+    else:
+        predict(Path(target), inputs, which=which, trainer_path=trainer_path)
+
+
+@cli.command("verify")
+@TARGET
+@ON_CLUSTER
+def verify_command(target: str, cluster: "Cluster | None") -> None:
+    """Check that a job has every round exactly once.
+
+    Once it is finished, also check that its models are intact.
+
+    Exit codes: 0 correct, 1 problems were found.
+    """
+    from fedjob._cli.models import verify
+    from fedjob._results.source import source_of
+
+    verify(source_of(target, cluster))

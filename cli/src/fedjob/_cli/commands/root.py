@@ -1,0 +1,126 @@
+"""The group of all commands, and their common behaviour."""
+
+import re
+import sys
+from typing import IO, TYPE_CHECKING, Any
+
+import click
+from typing_extensions import override
+
+from fedjob._cli.output import EXIT_INTERRUPTED, answers_in_json, say
+from fedjob._cli.terminal import Terminal
+from fedjob._errors import FedjobError
+from fedjob._observer import observed_by
+
+if TYPE_CHECKING:
+    pass
+
+PLUGIN = "kubectl fedjob"
+LOCAL = frozenset({"run", "try", "partition", "survey", "data", "lab", "server"})
+"""Commands that do not use a cluster."""
+
+
+def _select_output(context: click.Context, _parameter: click.Parameter, value: str) -> None:
+    if value == "json":
+        context.with_resource(answers_in_json())
+
+
+OUTPUT = click.Option(
+    ["-o", "--output"],
+    type=click.Choice(["text", "json"]),
+    default="text",
+    expose_value=False,
+    callback=_select_output,
+    help="Output format.",
+)
+
+
+class _Failure(click.ClickException):
+    """An error of the library, which ends the command without a traceback of ours."""
+
+    def __init__(self, error: FedjobError) -> None:
+        super().__init__(error.format_message())
+        self.exit_code = error.exit_code  # type: ignore[misc] # click reads it from the instance
+
+    @override
+    def show(self, file: IO[Any] | None = None) -> None:
+        say(self.message, stream=file or sys.stderr)
+
+
+class Command(click.Command):
+    """A command with the option ``--output``, which suggests ``--set`` for options that are fields of the manifest."""
+
+    def __init__(self, name: str | None, **settings: Any) -> None:
+        super().__init__(name, **settings)
+        if not any("--output" in parameter.opts for parameter in self.params):
+            self.params.append(OUTPUT)
+
+    @override
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments.
+
+        Raises:
+            click.UsageError: If they are wrong.
+        """
+        given = list(args)
+        try:
+            return super().parse_args(ctx, args)
+        except click.NoSuchOption as error:
+            from fedjob_operator.api.problems import nearest_field
+            from fedjob_operator.api.spec import FederatedJobSpec
+
+            name = error.option_name.lstrip("-")
+            if re.fullmatch(r"(?:n|num)?-?clients", name, re.IGNORECASE):
+                field: str | None = "spec.clientGroups[0].replicas"
+            else:
+                field = nearest_field(name, FederatedJobSpec, "spec")
+            if field is None or all(parameter.name != "overrides" for parameter in self.params):
+                raise
+            _, _, after = " ".join(given).partition(error.option_name)
+            value = re.match(r"[ =]([^\s-]\S*)", after)
+            raise click.UsageError(
+                f"No such option: {error.option_name}. To set this field of the manifest, use "
+                f"--set {field}={value[1] if value else 'VALUE'}",
+                ctx,
+            ) from None
+
+    @override
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command; Ctrl-C ends it with the usual exit code."""
+        try:
+            with observed_by(Terminal()):
+                return super().invoke(ctx)
+        except FedjobError as error:
+            raise _Failure(error) from error
+        except KeyboardInterrupt:
+            sys.exit(EXIT_INTERRUPTED)
+
+
+class Commands(click.Group):
+    """A group of commands."""
+
+    command_class = Command
+    group_class = type
+
+    @override
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        """Return the names of the commands; for ``kubectl fedjob``, of those that concern a cluster."""
+        names = super().list_commands(ctx)
+        return names if ctx.find_root().info_name != PLUGIN else [name for name in names if name not in LOCAL]
+
+
+@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"], "show_default": True})
+@click.version_option(package_name="fedjob", prog_name="fedjob")
+def cli() -> None:
+    """Run federated learning jobs on this machine or on Kubernetes."""
+
+
+@cli.command("completion", cls=click.Command)
+@click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
+def completion_command(shell: str) -> None:
+    """Print a script that completes commands. For bash: source <(fedjob completion bash)."""
+    from click.shell_completion import get_completion_class
+
+    kind = get_completion_class(shell)
+    if kind is not None:
+        click.echo(kind(cli, {}, "fedjob", "_FEDJOB_COMPLETE").source())

@@ -1,0 +1,29 @@
+"""``fedjob describe``."""
+
+from dataclasses import asdict
+from typing import Final
+
+from fedjob._cli.output import answer
+from fedjob._cluster.client import Cluster
+from fedjob._results.description import describe_source, facts, read_timeline
+from fedjob._results.source import source_of
+
+MAX_SHOWN: Final = 30
+"""Maximum number of timeline lines in the terminal."""
+
+
+def describe(target: str, cluster: Cluster | None) -> None:
+    """Print what a run or a job on a cluster does, why, and what to do next."""
+    source = source_of(target, cluster)
+    job = source.load()
+    found, moments = describe_source(source, job), read_timeline(source, job)
+    rows = [{"at": moment.at.isoformat(), "text": moment.text, "warning": moment.is_warning} for moment in moments]
+    answer(
+        {"job": job.metadata.name, **asdict(found), "timeline": rows},
+        *(f"{name + ':':<10}{value}" for name, value in facts(job, found) if value),
+        "\ntimeline (UTC)",
+        *(
+            f"{moment.at:%m-%d %H:%M:%S}  {'warning: ' if moment.is_warning else ''}{moment.text}"
+            for moment in moments[-MAX_SHOWN:]
+        ),
+    )

@@ -1,0 +1,50 @@
+"""``fedjob init``: write a manifest, from a template or from a Flower app."""
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedjob._cli.output import answer, say
+from fedjob._errors import FedjobError, UsageError
+from fedjob._flower.overrides import clients_in
+from fedjob._manifest.flower import app_document, app_files, left_out
+from fedjob._manifest.overrides import apply_overrides
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.template import TEMPLATE
+
+
+def init(file: Path | None, flower: Path | None, overrides: Sequence[str] = (), *, substitute: bool = False) -> None:
+    """Write a manifest; existing files are never replaced.
+
+    Args:
+        file: The manifest; ``None`` means ``job.yaml``.
+        flower: Folder of a Flower app, which gets a manifest and a Dockerfile; ``None`` writes the template.
+        overrides: Changes of the app's manifest.
+        substitute: Leave out what the app's manifest cannot do.
+
+    Raises:
+        FedjobError: If a file exists or cannot be written, or the Flower app cannot be read.
+    """
+    file = file or (flower or Path()) / "job.yaml"
+    files = {file: TEMPLATE}
+    if flower is not None:
+        document = app_document(flower, clients=clients_in(overrides), substitute=substitute)
+        check_document(document, overrides)
+        for line in left_out(document["metadata"].get("annotations", {})):
+            say(f"warning: {line}", stream=sys.stderr)
+        files[file], dockerfile = app_files(flower, apply_overrides(document, overrides))
+        if (flower / "Dockerfile").exists():
+            say(f"kept {flower / 'Dockerfile'}")
+        else:
+            files[flower / "Dockerfile"] = dockerfile
+    for path, text in files.items():
+        try:
+            with path.open("x", encoding="utf-8") as stream:
+                stream.write(text)
+        except FileExistsError:
+            raise UsageError(f"{path} already exists; use another file, or remove it") from None
+        except OSError as error:
+            raise FedjobError(f"{path}: {error.strerror or error}") from error
+        say(f"wrote {path}")
+    say(f"run it with: fedjob run {file}")
+    answer({"files": [str(path) for path in files]})

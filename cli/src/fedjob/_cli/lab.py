@@ -1,0 +1,77 @@
+"""``fedjob lab``."""
+
+import os
+import signal
+import tempfile
+import threading
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from fedjob._cli.output import answer
+from fedjob._errors import ProgramError, UsageError
+from fedjob._local.processes import HOST, Program
+from fedjob_protocol.process import CannotListenError, listen
+
+LOOK_SECONDS = 0.5
+
+
+def run_lab(*, clients: int, client_port: int, aggregator_port: int, metrics_port: int, folder: Path | None) -> None:
+    """Start the lab and wait until it is interrupted.
+
+    Args:
+        clients: Number of clients.
+        client_port: Port of the first client; the others follow.
+        aggregator_port: Port of the aggregator.
+        metrics_port: Port of the aggregator's metrics; those of the clients follow.
+        folder: The aggregator's folder; ``None`` means a temporary one.
+
+    Raises:
+        FedjobError: If a port is in use, or a program ends.
+    """
+    ports = range(client_port, client_port + clients)
+    scraped = range(metrics_port, metrics_port + clients + 1)
+    wanted = [(aggregator_port, "--aggregator-port"), *((port, "--client-port") for port in ports)]
+    wanted += [(port, "--metrics-port") for port in scraped]
+    if len({port for port, _ in wanted}) < len(wanted) or max(ports[-1], scraped[-1]) > 65535:
+        raise UsageError("the ports of the lab must all be different")
+    for port, option in wanted:
+        try:
+            listen(HOST, port, option=option).close()  # the programs would name their own options
+        except CannotListenError as error:
+            raise ProgramError(str(error)) from error
+    stop = threading.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: stop.set())
+    with tempfile.TemporaryDirectory(prefix="fedjob-lab-") as scratch, ExitStack() as stack:
+
+        def start(module: str, port: int, metrics: int, *arguments: str) -> Program:
+            address = ("--host", HOST, "--port", str(port), "--metrics-port", str(metrics))
+            log = Path(scratch) / f"{port}.log"
+            program = Program(module, *address, *arguments, environment=os.environ, log=log)
+            return stack.enter_context(closing(program))
+
+        data = str(folder or Path(scratch) / "aggregator")
+        programs = [start("fedjob_aggregator", aggregator_port, scraped[0], "--dir", data)]
+        programs += [
+            start("fedjob_client", port, scraped[index + 1], "--index", str(index)) for index, port in enumerate(ports)
+        ]
+        _explain([program.url() for program in programs], f"http://{HOST}:{scraped[0]}/metrics")
+        while not stop.wait(LOOK_SECONDS):
+            for program in programs:
+                if program.process.poll() is not None:
+                    raise ProgramError(f"a program of the lab ended with exit code {program.process.returncode}")
+
+
+def _explain(urls: list[str], metrics: str) -> None:
+    aggregator, *clients = urls
+    entries = ", ".join('{"w": 3.5, "b": 1.27}' for _ in clients)
+    answer(
+        {"aggregator": aggregator, "clients": clients, "metrics": metrics},
+        f"aggregator  {aggregator}",
+        *(f"client      {url}" for url in clients),
+        "try:",
+        f"  curl -X POST {clients[0]}/train",
+        f"  curl -X POST {aggregator}/aggregate -H 'Content-Type: application/json' -d '{{\"clients\": [{entries}]}}'",
+        "Ctrl-C stops the lab",
+        f"metrics     {metrics}, those of the clients at the next ports",
+    )

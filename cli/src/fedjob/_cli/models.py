@@ -1,0 +1,62 @@
+"""``fedjob model`` and ``verify``."""
+
+from pathlib import Path
+
+from fedjob._api.run import Run
+from fedjob._cli.output import answer, wants_json
+from fedjob._results.models import choose_round, read_model
+from fedjob._results.source import Source
+from fedjob._results.verification import verification
+from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
+
+
+def show_model(source: Source) -> None:
+    """Print round, digest and tensors of the newest model.
+
+    Raises:
+        FedjobError: If there is no model, or its digest is wrong.
+    """
+    job = source.load()
+    number = choose_round(job, "final")
+    assert job.status.model is not None
+    digest = job.status.model.digest
+    _, path, header = read_model(source, job, number, digest)
+    metadata, tensors = dict(header.metadata), header.schema.tensors
+    shapes = [{"name": item.name, "dtype": item.dtype, "shape": list(item.shape)} for item in tensors]
+    lines = [
+        f"file: {path}",
+        f"round: {number}",
+        f"digest: {digest} (computed from the file)",
+        f"parent: {metadata.get(PARENT_KEY, '-')}",
+    ]
+    if STATE_KEY in metadata:
+        lines.append(f"state: {metadata[STATE_KEY]} (state of the strategy, in {Path(state_name(number)).name})")
+    lines += [f"  {item.name}  {item.dtype}  {'x'.join(map(str, item.shape)) or 'scalar'}" for item in tensors]
+    answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes}, *lines)
+
+
+def pull(source: Source, *, which: str, kind: str, file: Path | None, force: bool) -> None:
+    """Write a model and its card; see `Model.save`."""
+    model = Run(source).model(which)
+    path, number = model.save(file, format=kind, force=force), model.round
+    answer(
+        {"round": number, "digest": model.digest, "path": path, "card": f"{path}.json"},
+        f"model: {path} (round {number}{': the initial model, not trained yet' if number == 0 else ''}, {kind})",
+        f"digest: {model.digest}",
+        f"card: {path}.json",
+    )
+
+
+def verify(source: Source) -> None:
+    """Check the rounds of a job and the models that it keeps, and print the result."""
+    found = verification(source)
+    document = {"job": found.job, "rounds": found.rounds, "digest": found.digest, "problems": found.problems}
+    answer(document)
+    found.check()
+    lines = [f"rounds 0 to {found.rounds}: none is missing or repeated, each starts from the model before it"]
+    if kept := found.models:
+        lines.append(f"models of the rounds {', '.join(map(str, kept))}: their digests are those in the round log")
+    else:
+        lines.append("models: not checked, since the job has not finished; `fedjob model pull` checks the latest")
+    if not wants_json():
+        answer(document, *lines, f"digest: {found.digest}")

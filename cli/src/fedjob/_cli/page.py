@@ -1,0 +1,58 @@
+"""``fedjob open``, and ``stop`` through the page."""
+
+import signal
+import webbrowser
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from threading import Event, Thread
+
+from fedjob._cli.output import answer, say
+from fedjob._cluster.client import Cluster
+from fedjob._cluster.job import ClusterJob
+from fedjob._errors import UsageError
+from fedjob._local.folder import RunFolder, all_runs
+from fedjob._page.serve import PageServer
+from fedjob._results.source import Source
+
+
+def stop_run(folder: RunFolder) -> None:
+    """Stop a run on this machine."""
+    folder.stop()
+    say(f"stopped; continue with: {folder.continuation()}")
+    answer(folder.load())
+
+
+def open_browser(url: str) -> None:
+    """Open a URL in the user's browser, without waiting for it."""
+    Thread(target=webbrowser.open, args=(url,), daemon=True).start()
+
+
+def open_page(targets: Sequence[str], cluster: Cluster | None, *, has_browser: bool) -> None:
+    """Serve the page of some jobs until interrupted.
+
+    Args:
+        targets: Folders of runs, or names of jobs on a cluster; by default all.
+        cluster: The cluster; ``None`` for runs.
+        has_browser: Open the page in the user's browser.
+
+    Raises:
+        FedjobError: If there is no such job.
+    """
+    with ExitStack() as stack:
+        if cluster is None:
+            folders = [Path(target) for target in targets] or all_runs()
+            sources: list[Source] = [RunFolder(folder) for folder in folders]
+        else:
+            sources = [ClusterJob(cluster, name) for name in targets or cluster.job_names()]
+        if not sources:
+            raise UsageError("there is no job to show; start one with: fedjob run FILE")
+        if len(sources) == 1:
+            sources[0].load()
+        server = stack.enter_context(closing(PageServer(sources)))
+        answer({"url": server.url}, f"{server.url} shows the page until you press Ctrl-C")
+        if has_browser:
+            open_browser(server.url)
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        with suppress(KeyboardInterrupt):
+            Event().wait()

@@ -1,0 +1,63 @@
+"""``fedjob predict``."""
+
+import json
+import sys
+from collections.abc import Mapping
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+from fedjob._cli.output import answer, say
+from fedjob._cluster.client import Cluster
+from fedjob._local.code import Code
+from fedjob._local.folder import RunFolder
+from fedjob._results.inputs import Inputs
+from fedjob._results.prediction import prediction
+from fedjob._results.source import source_of
+from fedjob_protocol.wire import printable
+
+
+def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None) -> None:
+    """Predict with a model of a run, and print the result."""
+    _show(
+        *prediction(RunFolder(path), inputs, which=which, code=Code(trainer_path.resolve()) if trainer_path else None)
+    )
+
+
+def predict_on_cluster(
+    cluster: Cluster, name: str, inputs: Inputs, *, which: str = "final", trainer_path: Path | None = None
+) -> None:
+    """Predict with a model of a job on a cluster, and print the result."""
+    code = Code(trainer_path.resolve()) if trainer_path else None
+    _show(*prediction(source_of(name, cluster), inputs, which=None if which == "final" else which, code=code))
+
+
+def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:
+    """Print an answer of ``/predict``, for tables with the name and probability of each class."""
+    outputs, labels, chances = found["outputs"], found.get("labels"), found.get("probabilities")
+    for note in found.get("notes") or ():
+        say(f"note: {printable(note)}", stream=sys.stderr)
+
+    @lru_cache(maxsize=1024, typed=True)
+    def spelt(value: int | str) -> str:
+        return printable(names.get(str(value), str(value)))
+
+    def text(value: object) -> str:
+        return spelt(value) if has_names and isinstance(value, int | str) else _text(value)
+
+    has_names = bool(names) or "classes" in found
+    if has_names and chances:
+        found["classNames"] = list(map(text, found.get("classes") or range(len(chances[0]))))
+    lines = [f"model of round {found.get('round')}"]
+    for number, output in enumerate(outputs):
+        chance = f"  (probability {max(chances[number]):.3f})" if chances and (has_names or "notes" in found) else ""
+        label = "" if labels is None else f"  (true: {text(labels[number])})"
+        lines.append(f"  {number}: {text(output)}{chance}{label}")
+    if labels is not None and all(isinstance(value, int | str) for value in [*outputs, *labels]):
+        right = sum(output == label for output, label in zip(outputs, labels, strict=True))
+        lines.append(f"{right} of {len(labels)} right")
+    answer(found, *lines)
+
+
+def _text(value: object) -> str:
+    return f"{value:.4f}" if isinstance(value, float) else json.dumps(value)

@@ -1,0 +1,99 @@
+"""Show the progress of a job: a live bar on a terminal, plain lines elsewhere."""
+
+import sys
+from datetime import timedelta
+from threading import Event, Thread
+from typing import Final
+
+from rich.console import Console
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
+
+from fedjob._cli.output import say
+from fedjob._results.progress import (
+    SLOW_SECONDS,
+    committed_rows,
+    notices,
+    round_line,
+    rounded,
+    seconds_left,
+    slow_round,
+)
+from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.process import utc_now
+from fedjob_protocol.wire import printable
+
+NARROW: Final = 100
+"""On terminals with fewer columns, the live line has rounds and metrics only."""
+
+
+class Display:
+    """The progress of a job, shown until `close`; without a bar if another program prints, too."""
+
+    def __init__(self, *, has_bar: bool = True) -> None:
+        self._is_live = has_bar and sys.stdout.isatty()
+        console = Console()
+        columns = [
+            TextColumn("{task.description}"),
+            MofNCompleteColumn(),
+            TextColumn("{task.fields[metrics]}"),
+            TextColumn("[dim]{task.fields[clients]}"),
+            TimeElapsedColumn(),
+            TextColumn("[dim]{task.fields[left]}"),
+            BarColumn(),
+        ]
+        self._bar = Progress(
+            *columns[: 3 if console.width < NARROW else None],
+            console=console,
+            redirect_stdout=False,
+            redirect_stderr=False,
+            disable=not self._is_live,
+        )
+        self._task = self._bar.add_task("starting", total=None, metrics="", clients="", left="")
+        self._status = FederatedJobStatus()
+        self._has_ended = Event()
+        self._bar.start()
+        Thread(target=self._report_slow_rounds, daemon=True).start()
+
+    def close(self) -> None:
+        """Stop updating the bar."""
+        self._has_ended.set()
+        self._bar.stop()
+
+    def update(self, job: FederatedJob, before: FederatedJobStatus) -> None:
+        """Show a new status of the job; ``before`` is the previous one."""
+        self._status = job.status
+        for line in notices(job, before):
+            self._print(line)
+        if not self._is_live:
+            for row in committed_rows(job, before):
+                if row.number > 0:
+                    say(round_line(job, row))
+            return
+        status = job.status
+        self._bar.update(
+            self._task,
+            description=str(status.phase) if status.phase is not Phase.RUNNING else "round",
+            completed=max(status.rounds.committed, 0),
+            total=job.spec.rounds,
+            metrics="  ".join(f"{metric.name} {rounded(metric.value)}" for metric in status.metrics),
+            clients=f"{status.clients.ready}/{status.clients.desired} clients",
+            left="" if (left := seconds_left(job)) is None else f"{timedelta(seconds=round(left))} left",
+        )
+
+    def _print(self, notice: str) -> None:
+        if self._is_live:
+            self._bar.console.print(printable(notice), style="yellow", markup=False, highlight=False)
+        else:
+            say(notice)
+
+    def _report_slow_rounds(self) -> None:
+        """Print once for each attempt that it takes much longer than the earlier rounds: the status does not change."""
+        reported = None
+        while not self._has_ended.wait(SLOW_SECONDS / 2):
+            status = self._status
+            started = status.current_round and status.current_round.started_at
+            if started != reported and (slow := slow_round(status, utc_now())):
+                reported = started
+                self._print(f"{status.message}; {slow}")

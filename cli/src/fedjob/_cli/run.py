@@ -1,0 +1,197 @@
+"""``fedjob run``."""
+
+import gc
+import shlex
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from typing_extensions import override
+
+from fedjob._cli.output import EXIT_INTERRUPTED, answer, say
+from fedjob._cli.page import open_browser
+from fedjob._cli.progress import Display
+from fedjob._cli.signals import interrupt_on_signals
+from fedjob._cli.summary import program_name, summary
+from fedjob._cli.terminal import Terminal
+from fedjob._engine.execution import Plan, start_job
+from fedjob._engine.runner import Runner
+from fedjob._engine.security import Security
+from fedjob._errors import EXIT_FAILED, JobStoppedError, UsageError
+from fedjob._flower.app import AppOptions, start_app
+from fedjob._flower.overrides import clients_in
+from fedjob._flower.stages import stage_of
+from fedjob._local.code import Code
+from fedjob._local.folder import RunFolder
+from fedjob._manifest.checks import check_here, home_of
+from fedjob._manifest.flower import app_document
+from fedjob._manifest.reading import check_document, load_manifest
+from fedjob._observer import observed_by
+from fedjob_operator.adapters.local import leader_folder
+from fedjob_operator.api.resolve import is_newton
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.reconcile import OnChange
+from fedjob_protocol.forkserver import ForkServer
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunOptions:
+    """Options of ``fedjob run``."""
+
+    file: Path
+    """A manifest, or the folder of a Flower app."""
+    overrides: tuple[str, ...]
+    folder: Path | None
+    resume: bool
+    events: Path | None
+    """Parent folder of TensorBoard event files."""
+    mlflow: str | None
+    """MLflow tracking server."""
+    listen: tuple[str, int] | None
+    """Address of the aggregator; ``None`` means a free port of 127.0.0.1."""
+    run_config: tuple[str, ...]
+    """Overrides of a Flower app's own settings."""
+    opens_page: bool
+    """Open the page in the user's browser."""
+    substitute: bool = False
+    """Aggregate with the nearest strategy of fedjob instead of a Flower app's own."""
+    security: Security = field(default_factory=Security)
+
+
+def run(options: RunOptions, forks: ForkServer) -> int:
+    """Run a job with programs that `forks` starts; return the exit code: 0 Complete, 1 Failed, 130 interrupted."""
+    interrupt_on_signals()
+    gc.freeze()  # modules live until the end; to search them for garbage, then as well, takes a quarter of a second
+    with observed_by(_RunTerminal(options)):
+        runner = _start(options, forks)
+    with suppress(KeyboardInterrupt), runner.attended():
+        runner.join()
+    try:
+        return 0 if runner.result().status.phase is Phase.COMPLETE else EXIT_FAILED
+    except JobStoppedError as error:
+        say(error.message)
+        if runner.folder:
+            answer(runner.folder.load())
+        return EXIT_INTERRUPTED
+
+
+def _start(options: RunOptions, forks: ForkServer) -> Runner:
+    file, home = options.file, home_of(options.file)
+    plan = Plan(
+        home=home,
+        code=Code(home),
+        folder=options.folder,
+        resume=options.resume,
+        events=options.events,
+        mlflow=options.mlflow,
+        listen=options.listen,
+        environment=options.security.environment(),
+    )
+    if file.is_dir():
+        app = AppOptions(
+            folder=file,
+            overrides=options.overrides,
+            run_config=options.run_config,
+            substitute=options.substitute,
+            output=sys.stdout,
+        )
+        return start_app(app, plan, forks)
+    job = load_for_here(file, options.overrides, options.run_config, substitute=options.substitute)
+    return start_job(job, plan, forks)
+
+
+class _RunTerminal(Terminal):
+    """Prints the page, the progress and the result of each job."""
+
+    def __init__(self, options: RunOptions) -> None:
+        self._options = options
+
+    @override
+    def continuation(self, folder: Path) -> str:
+        return _command(self._options, "--dir", str(folder), "--resume")
+
+    @override
+    @contextmanager
+    def training(self, path: Path, /) -> Iterator[OnChange]:
+        started, folder = time.monotonic(), RunFolder(path)
+        stage = stage_of(folder.load()) if self._options.file.is_dir() else 0
+        url = folder.page_file.read_text(encoding="ascii")
+        say(f"page: {url}")
+        if self._options.opens_page:
+            open_browser(url)
+        with closing(Display(has_bar=not stage)) as display:
+            yield display.update
+        job = folder.load()
+        for line in summary(job, folder, seconds=time.monotonic() - started):
+            say(line)
+        if stage <= 1 and (continuation := _continuation(job, folder, self._options)):
+            folder.continuation_file.write_text(continuation, encoding="utf-8")
+            say(f"continue from round {job.status.rounds.committed} in a new run: {continuation}")
+        answer(job)
+
+
+def load_for_here(
+    file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...] = (), *, substitute: bool = False
+) -> FederatedJob:
+    """Return a job that can run on this machine.
+
+    Args:
+        file: A manifest, or the folder of a Flower app.
+        overrides: Overrides of fields of the manifest.
+        run_config: Overrides of settings of the Flower app.
+        substitute: Leave out what the manifest of the Flower app cannot do.
+
+    Raises:
+        ManifestError: If the job cannot run here, with all problems.
+        FedjobError: If the Flower app cannot be read.
+    """
+    if file.is_dir():
+        job = check_document(app_document(file, run_config, clients_in(overrides), substitute=substitute), overrides)
+    elif substitute:
+        raise UsageError(f"{file} is a manifest; --replace-aggregation is for Flower apps")
+    elif run_config:
+        raise UsageError(f"{file} is a manifest; use --set, as --run-config is for Flower apps")
+    else:
+        job = load_manifest(file, overrides)
+    check_here(job, home_of(file))
+    return job
+
+
+def _continuation(job: FederatedJob, folder: RunFolder, options: RunOptions) -> str | None:
+    """Return the command that trains the remaining rounds of a failed job in a new run, if there is a trained model."""
+    status = job.status
+    if status.phase is not Phase.FAILED or status.rounds.committed <= 0 or not (status.model and status.model.path):
+        return None
+    if is_newton(job.spec):  # its message says what to change
+        return None
+    model = (folder.path / leader_folder(job) / status.model.path).resolve()
+    kept = tuple(item for item in options.overrides if not item.startswith(("spec.model.initFrom", "spec.rounds=")))
+    changes = [] if job.spec.model.init_from is None else ["spec.model.initFrom=null"]
+    changes.append(f"spec.model.initFrom.file={model}")
+    changes.append(f"spec.rounds={max(job.spec.rounds - status.rounds.committed, 1)}")
+    return _command(replace(options, overrides=(*kept, *changes)))
+
+
+def _command(options: RunOptions, *arguments: str) -> str:
+    """Return the command line of a run, with further arguments."""
+    words = [program_name(), "run", str(options.file)]
+    if options.listen:
+        words += ["--listen", f"{options.listen[0]}:{options.listen[1]}"]
+    for option, variable in (("--tls-cert", "FEDJOB_TLS_CERT"), ("--tls-key", "FEDJOB_TLS_KEY")):
+        if file := options.security.environment().get(variable):
+            words += [option, file]
+    if options.events:
+        words += ["--tensorboard", str(options.events)]
+    if options.mlflow is not None:
+        words += ["--mlflow", options.mlflow]
+    if options.substitute:
+        words.append("--replace-aggregation")
+    for setting in options.run_config:
+        words += ["--run-config", setting]
+    for change in options.overrides:
+        words += ["--set", change]
+    return shlex.join([*words, *arguments])

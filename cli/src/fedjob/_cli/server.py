@@ -1,0 +1,26 @@
+"""``fedjob server``."""
+
+from fedjob._cli.output import answer, say
+from fedjob._cli.signals import interruptible
+from fedjob._engine.server import open_server
+from fedjob._engine.sessions import DEFAULT_FOLDER, ServerOptions
+from fedjob_protocol.forkserver import ForkServer
+
+
+def run_server(options: ServerOptions, forks: ForkServer) -> None:
+    """Serve until interrupted, with programs that `forks` starts. The next start resumes an unfinished session."""
+    with open_server(options, forks) as server:
+        urls, folder = server.urls, options.folder or DEFAULT_FOLDER
+
+        async def serve() -> None:
+            answer(
+                {"urls": urls, "folder": str(folder)},
+                f"serving at {urls[0]}, {folder}",
+                f"clients: SERVER_URL={','.join(urls)} fedjob-client --port 8001",
+            )
+            await server.run()
+
+        try:
+            interruptible(serve)
+        except KeyboardInterrupt:
+            say("the server has stopped; start it again with the same --dir to resume")

@@ -1,0 +1,34 @@
+"""Turn signals into interrupts."""
+
+import asyncio
+import gc
+import signal
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+from fedjob._engine.loop import loop_factory
+
+Result = TypeVar("Result")
+
+
+def interruptible(work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+    """Run a coroutine in a new event loop, and cancel it on SIGINT or SIGTERM.
+
+    Raises:
+        KeyboardInterrupt: If it was cancelled.
+    """
+
+    async def main() -> Result:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, signal.raise_signal, signal.SIGINT)
+        return await work()
+
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # shells make background jobs ignore it
+    gc.freeze()  # modules live until the end; to search them for garbage, then as well, takes a quarter of a second
+    with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        return runner.run(main())
+
+
+def interrupt_on_signals() -> None:
+    """Raise `KeyboardInterrupt` on SIGTERM, and on SIGINT even if the shell has made a background job ignore it."""
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)

@@ -1,0 +1,65 @@
+"""The lines after a run: its result, and the next commands."""
+
+import shlex
+import shutil
+import sys
+from pathlib import Path
+
+from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._local.logs import MAX_WARNINGS, logged_warnings
+from fedjob._manifest.flower import FLOWER_TRAINER
+from fedjob._results.loading import loading_lines
+from fedjob_operator.adapters.local import leader_folder, trainer_libraries
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import needs_evaluator
+
+
+def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str]:
+    """Return the result of a finished job, and the next commands."""
+    status, has_failed = job.status, job.status.phase is Phase.FAILED
+    lines = [f"{status.phase}: {status.message} ({seconds:.1f} s)"]
+    warnings = [] if has_failed else logged_warnings(folder.path)
+    lines += [f"warning: {warning}" for warning in warnings[:MAX_WARNINGS]]
+    if has_failed or len(warnings) > MAX_WARNINGS:
+        lines.append(f"logs: {folder.path / 'logs'}")
+    if status.model is None or status.model.path is None or (has_failed and status.rounds.committed <= 0):
+        return lines
+    model = folder.path / leader_folder(job) / status.model.path
+    lines += [f"model: {model}", f"digest: {status.model.digest}"]
+    lines += [f"page: {shlex.join([program_name(), 'open', str(folder.path)])}", "next:", *_next_steps(job, folder)]
+    return lines
+
+
+def _next_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
+    """Return commands that show the rounds and use the model."""
+    commands = [["rounds"], ["model", "show"]]
+    if job.status.survey and job.status.phase is Phase.COMPLETE:
+        commands.insert(0, ["report"])
+    load: list[str] = []
+    trainer = job.spec.client_groups[0].trainer
+    home = Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION])
+    description = next((record.description for record in folder.rounds(job, limit=1)), None) if trainer else None
+    is_module = description is not None and description.loading is not None
+    has_torch = is_module or (trainer is not None and "torch" in trainer_libraries(job, home))
+    has_data = needs_evaluator(job) or job.spec.client_groups[0].external is None
+    if trainer is None and has_data:
+        commands.append(["predict"])
+    elif trainer is None or trainer == FLOWER_TRAINER or not has_torch:
+        commands.append(["model", "pull", *(["--format", "pt"] if has_torch else [])])
+    else:
+        file = f"{job.metadata.name}.pt"
+        file = f"{folder.path.resolve().name}-{job.metadata.uid[:8]}.pt" if Path(file).exists() else file
+        commands.append(["model", "pull", "--format", "pt", "--file", file])
+        load = ["then in PyTorch, with your module as net:"]
+        load += [f"  {line}" for line in loading_lines(job.spec, description, file)]
+    return [*(f"  {shlex.join([program_name(), *command, str(folder.path)])}" for command in commands), *load]
+
+
+def program_name() -> str:
+    """Return the command that runs this program."""
+    called = Path(sys.argv[0])
+    found = shutil.which("fedjob")
+    if called.name != "fedjob" or (found and Path(found).resolve() == called.resolve()):
+        return "fedjob"
+    return str(called)

@@ -1,0 +1,115 @@
+"""Show runs and committed rounds as tables."""
+
+import json
+import sys
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from rich.table import Table
+from rich.text import Text
+
+from fedjob._cli.output import answer, say
+from fedjob._errors import FedjobError
+from fedjob._local.folder import RunFolder
+from fedjob._manifest.fields import fields_of
+from fedjob._results.progress import rounded
+from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.errors import shortened
+
+MAX_NAMED = 10
+"""Limit of the clients that a row names for each verdict."""
+
+
+def table_of(columns: Iterable[str], rows: Iterable[Iterable[str]], *, left: Iterable[str]) -> Table:
+    """Return a table for `answer`.
+
+    Args:
+        columns: Headings.
+        rows: Cells.
+        left: Columns that are aligned to the left; the others have numbers.
+    """
+    table = Table(box=None, pad_edge=False, header_style="bold")
+    for column in columns:
+        table.add_column(column, justify="left" if column in left else "right", overflow="fold")
+    for row in rows:
+        table.add_row(*map(Text, row))
+    return table
+
+
+def show_runs(paths: Sequence[Path]) -> None:
+    """Print runs, the oldest first, and the fields in which those of one job differ."""
+    jobs = {}
+    for path in paths:
+        try:
+            jobs[path] = RunFolder(path).load()
+        except FedjobError as error:
+            say(f"fedjob: {error.message}", stream=sys.stderr)
+    rows = [_run(path, job, jobs.values()) for path, job in sorted(jobs.items(), key=lambda run: _created(run[1]))]
+    columns = ("run", "state", "rounds", "metrics", "differs in")
+    cells = [
+        (
+            row["run"],
+            row["phase"],
+            f"{max(row['committed'], 0)}/{row['rounds']}",
+            " ".join(f"{name} {rounded(value)}" for name, value in row["metrics"].items()) or "-",
+            " ".join(f"{name}={json.dumps(value)}" for name, value in row["differs"].items() if value is not None)
+            or "-",
+        )
+        for row in rows
+    ]
+    answer(rows, table_of(columns, cells, left=columns))
+
+
+def _created(job: FederatedJob) -> datetime:
+    return job.metadata.creation_timestamp or datetime.min.replace(tzinfo=UTC)
+
+
+def _run(path: Path, job: FederatedJob, others: Iterable[FederatedJob]) -> dict[str, Any]:
+    own = dict(fields_of(dump(job)["spec"]))
+    alike = [dict(fields_of(dump(other)["spec"])) for other in others if other.metadata.name == job.metadata.name]
+    names = sorted({name for fields in alike for name in fields.keys() | own if fields.get(name) != own.get(name)})
+    return {
+        "run": str(path),
+        "phase": job.status.phase.value if is_finished(job.status) or RunFolder(path).is_running() else "Interrupted",
+        "committed": job.status.rounds.committed,
+        "rounds": job.spec.rounds,
+        "metrics": {metric.name: metric.value for metric in job.status.metrics},
+        "differs": {name: own.get(name) for name in names},
+    }
+
+
+def show_rounds(records: list[RoundRecord]) -> None:
+    """Print rounds."""
+    names = sorted({name for record in records for name in record.metrics or {}})
+    judged = ["judged"] if any(record.judgements for record in records) else []
+    columns = ("round", "clients", "examples", *names, "seconds", "refused", "failed", *judged, "digest")
+    rows = [_row(record, names, has_judged=bool(judged)) for record in records]
+    answer(records, table_of(columns, rows, left=("clients", "judged", "digest")))
+
+
+def _row(record: RoundRecord, names: list[str], *, has_judged: bool) -> list[str]:
+    metrics = record.metrics or {}
+    return [
+        str(record.round) if record.base is None else f"{record.round} (from {record.base.round})",
+        ",".join(str(client) for client in sorted(item.client for item in record.contributors)),
+        str(record.examples),
+        *(rounded(metrics[name]) if name in metrics else "-" for name in names),
+        f"{record.duration_seconds:.3f}",
+        str(len(record.refused)),
+        str(len(record.failed)),
+        *([_judged(record)] if has_judged else []),
+        record.digest.removeprefix("sha256:")[:12],
+    ]
+
+
+def _judged(record: RoundRecord) -> str:
+    """Name the clients whose updates were rejected or adjusted, by verdict."""
+    verdicts: dict[str, list[int]] = {}
+    for judgement in record.judgements:
+        verdicts.setdefault(judgement.verdict, []).append(judgement.client)
+    return "; ".join(f"{name} {shortened(clients, MAX_NAMED)}" for name, clients in sorted(verdicts.items())) or "-"

@@ -1,0 +1,34 @@
+"""``fedjob watch``."""
+
+from contextlib import closing
+
+from fedjob._cli.output import answer, say
+from fedjob._cli.progress import Display
+from fedjob._cluster.client import Cluster
+from fedjob._errors import EXIT_FAILED, JobStoppedError
+from fedjob._results.source import source_of
+from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.types import Phase
+from fedjob_operator.core.conditions import TERMINAL
+
+
+def watch(target: str, cluster: Cluster | None) -> int:
+    """Show the progress of a run or a job on a cluster, as ``fedjob run`` does; return the exit code.
+
+    Raises:
+        FedjobError: If there is no such job, or it is interrupted or deleted.
+    """
+    source, before = source_of(target, cluster), FederatedJobStatus()
+    job = source.load()
+    with closing(Display()) as display:
+        for job in source.versions():
+            display.update(job, before)
+            answer(job)
+            before = job.status
+            if job.status.phase in TERMINAL:
+                break
+        else:
+            message = f"is not finished, but nothing runs it; see fedjob describe {target}"
+            raise JobStoppedError(f"job {job.metadata.name} {message}")
+    say(f"{job.status.phase}: {job.status.message}")
+    return 0 if job.status.phase is Phase.COMPLETE else EXIT_FAILED

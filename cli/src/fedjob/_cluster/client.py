@@ -1,0 +1,195 @@
+"""Requests to the API server of a cluster."""
+
+import json
+import re
+import weakref
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from functools import cached_property
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+from urllib.parse import quote, urlencode
+
+import urllib3
+from pydantic import ValidationError
+from typing_extensions import override
+
+from fedjob._errors import ClusterError
+from fedjob._local.http import error_detail
+from fedjob._observer import observer, warn
+from fedjob_operator.adapters.kube.documents import JOBS, PODS, Kind
+from fedjob_operator.api.problems import path_of
+from fedjob_operator.api.types import Document
+from fedjob_operator.api.v1alpha1 import (
+    FederatedJob,
+)
+from fedjob_protocol.routes import __version__
+
+if TYPE_CHECKING:
+    from fedjob._cluster.login import Login
+
+UNREACHABLE: Final = "Unreachable"
+"""Reason of an error that may pass."""
+RESOURCE: Final = "federatedjobs.fedjob.dev"
+"""Full name of the resource; other projects use the same kind."""
+ANSWER_SECONDS: Final = 30
+"""Timeout of the API server."""
+
+_FORBIDDEN: Final = re.compile(r'cannot (\w+) resource "([^"]+)" in API group "[^"]*" in the namespace "([^"]+)"')
+
+
+class Cluster:
+    """One namespace of one cluster; ``None`` means the current one. Methods raise `ClusterError`."""
+
+    def __init__(
+        self, *, namespace: str | None = None, context: str | None = None, kubeconfig: str | None = None
+    ) -> None:
+        self.namespace, self.context, self._kubeconfig = namespace, context, kubeconfig
+
+    @override
+    def __getstate__(self) -> dict[str, object]:
+        return {name: value for name, value in vars(self).items() if name != "_login"}
+
+    @cached_property
+    def _login(self) -> "Login":
+        from fedjob._cluster.login import Login  # noqa: PLC0415 - slow, and local runs do not need it
+
+        login = Login(self._kubeconfig, self.context)
+        if login.context:  # a later login must not follow a change of the current context
+            self._kubeconfig, self.context = login.path, login.context
+        weakref.finalize(self, login.pool.clear)
+        return login
+
+    @cached_property
+    def current_namespace(self) -> str:
+        """The namespace of all requests."""
+        return self.namespace or self._login.namespace
+
+    def path(self, kind: Kind, name: str = "", *, everywhere: bool = False) -> str:
+        """Return the path of an object, or of all objects of a kind."""
+        return kind.path(None if everywhere else quote(self.current_namespace, safe=""), quote(name, safe=":"))
+
+    def job(self, name: str) -> FederatedJob:
+        """Read a job."""
+        with self.stream("GET", self.path(JOBS, name)) as response:
+            return parse_job(response.read())
+
+    def job_names(self) -> list[str]:
+        """Return the names of all jobs."""
+        return [item["metadata"]["name"] for item in self.items(self.path(JOBS))]
+
+    def pods(self, selector: str) -> list[Document]:
+        """Return the pods that a label selector matches."""
+        return self.items(self.path(PODS), labelSelector=selector)
+
+    def items(self, path: str, **query: str) -> list[Document]:
+        """Return the objects below a path."""
+        return list(self.request("GET", path, **query).get("items") or ())
+
+    def create(self, kind: Kind, document: Document, *, dry_run: bool = False) -> Document:
+        """Create an object. Fields that the cluster does not know are an error."""
+        query = {"dryRun": "All"} if dry_run else {}
+        return self.request("POST", self.path(kind), document, fieldValidation="Strict", **query)
+
+    def request(self, method: str, path: str, body: Document | None = None, /, **query: str) -> Document:
+        """Send a document, for PATCH as a merge patch, and return the answer."""
+        headers = {"Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"}
+        data = None if body is None else json.dumps(body).encode()
+        url = f"{path}?{urlencode(query)}" if query else path
+        with observer().waiting("waiting for the cluster"), self.stream(method, url, data, headers) as response:
+            return parsed(response.read())
+
+    @contextmanager
+    def stream(
+        self,
+        method: str,
+        url: str,
+        body: bytes | None = None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        seconds: float | None = ANSWER_SECONDS,
+    ) -> Iterator[urllib3.BaseHTTPResponse]:
+        """Yield a successful answer before its body is read; ``seconds`` limits the silence."""
+
+        def send() -> urllib3.BaseHTTPResponse:
+            sent = self._login.headers()
+            sent.update({"User-Agent": f"fedjob/{__version__}", **(headers or {})})
+            return self._login.pool.urlopen(
+                method,
+                self._login.server + url,
+                body=body,
+                headers=sent,
+                redirect=False,
+                preload_content=False,
+                timeout=urllib3.Timeout(connect=ANSWER_SECONDS, read=seconds),
+                retries=urllib3.Retry(3, connect=0, read=1, other=0, raise_on_status=False),
+            )
+
+        try:
+            response = send()
+            if response.status == HTTPStatus.UNAUTHORIZED:  # the credentials may have been renewed
+                response.close()
+                vars(self).pop("_login", None)
+                response = send()
+            with closing(response):
+                if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+                    raise _refusal(url, response.status, response.read(1 << 16))
+                for warning in response.headers.getlist("Warning"):
+                    warn(f"warning: {warning.removeprefix('299 - ')}")
+                yield response
+        except urllib3.exceptions.HTTPError as error:
+            cause = str(getattr(error, "reason", error)).rpartition("): ")[2]
+            message = f"no cluster answers at {self._login.server}: {cause}; check your kubeconfig and the network"
+            raise ClusterError(message, reason=UNREACHABLE) from error
+
+
+def _refusal(url: str, status: int, raw: bytes) -> ClusterError:
+    try:
+        answer = parsed(raw)
+    except ClusterError:
+        answer = {}
+    message = with_permission(str(answer.get("message") or error_detail(raw, status)))
+    if status == HTTPStatus.NOT_FOUND and url.startswith(f"/{JOBS.prefix}") and not answer.get("details"):
+        message = f"the cluster has no {RESOURCE}; install the Helm chart, and check it with `fedjob doctor`"
+        return ClusterError(message, reason="NotInstalled")
+    if status == HTTPStatus.UNAUTHORIZED:
+        message = f"the cluster does not accept your credentials ({message}); log in again"
+    may_pass = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.TOO_MANY_REQUESTS
+    return ClusterError(message, reason=UNREACHABLE if may_pass else str(answer.get("reason", "")))
+
+
+def parsed(text: str | bytes) -> Document:
+    """Parse a JSON object of the API server.
+
+    Raises:
+        FedjobError: If it is something else.
+    """
+    try:
+        document = json.loads(text)
+    except ValueError:
+        document = None
+    if not isinstance(document, dict):
+        shown = text if isinstance(text, str) else text.decode(errors="replace")
+        raise ClusterError(f"expected JSON from the API server, but got {shown[:100]!r}")
+    return document
+
+
+def parse_job(text: str | bytes) -> FederatedJob:
+    """Parse a job in the JSON of the API server.
+
+    Raises:
+        FedjobError: If this version does not understand it.
+    """
+    try:
+        return FederatedJob.from_document(parsed(text))
+    except ValidationError as error:
+        first = error.errors()[0]
+        raise ClusterError(f"this version cannot read the job: {path_of(first['loc'])}: {first['msg']}") from error
+
+
+def with_permission(message: str) -> str:
+    """Return an error message of the API server, or the missing permission if that is the reason."""
+    if not (missing := _FORBIDDEN.search(message)):
+        return message
+    verb, resource, namespace = missing.groups()
+    return f"you need permission to {verb} {resource} in namespace {namespace}"

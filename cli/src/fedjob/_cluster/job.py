@@ -1,0 +1,271 @@
+"""A job on a cluster."""
+
+import json
+import math
+import time
+from base64 import b64decode
+from collections.abc import Iterator, Mapping
+from datetime import timedelta
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlencode
+
+import urllib3
+from pydantic import ValidationError
+from typing_extensions import override
+
+from fedjob._cluster.client import UNREACHABLE, Cluster, parse_job, parsed
+from fedjob._errors import ClusterError, FedjobError
+from fedjob._local.http import ANSWER_SECONDS, BLOCK_BYTES
+from fedjob._observer import OnBytes, observer, warn
+from fedjob_operator.adapters.kube.documents import CLAIMS, EVENTS, JOBS, PODS, SECRETS
+from fedjob_operator.api.types import ConditionType, Document
+from fedjob_operator.api.v1alpha1 import (
+    JOB_UID_LABEL,
+    READER_SECRET_ANNOTATION,
+    ROLE_LABEL,
+    FederatedJob,
+)
+from fedjob_operator.core.conditions import is_finished
+from fedjob_operator.core.finished import SERVE_UNTIL
+from fedjob_operator.core.observed import PodRole
+from fedjob_protocol import routes
+from fedjob_protocol.aggregator_api import LoggedFailure, LoggedFailures, RoundLog, RoundRecord
+from fedjob_protocol.process import utc_now
+from fedjob_protocol.reasons import Reason
+
+SERVED: Final = timedelta(minutes=10)
+"""Time for which a finished job runs its aggregator again."""
+START_SECONDS: Final = 300.0
+"""Timeout for the start of that aggregator."""
+LOOK_SECONDS: Final = 0.5
+PAGE_ROUNDS: Final = 1000
+"""Rounds that are read at a time."""
+WATCH_SECONDS: Final = 20
+"""Length of one watch; shorter than the silence that counts as a lost connection."""
+OUTAGE_SECONDS: Final = 120.0
+"""Time for which a watch waits for an API server that does not answer."""
+MAX_PAGES: Final = 10_000
+
+
+def _is_ready(pod: Document) -> bool:
+    conditions = pod.get("status", {}).get("conditions", [])
+    is_ready = any(item["type"] == "Ready" and item["status"] == "True" for item in conditions)
+    return is_ready and "deletionTimestamp" not in pod["metadata"]
+
+
+class ClusterJob:
+    """A job on a cluster, read like a `RunFolder`. Its rounds and models can be read while it has an aggregator.
+
+    Args:
+        cluster: The cluster.
+        name: The job.
+        proxy: Ignored.
+        starts_aggregator: Start the aggregator of a finished job to read its data.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        name: str,
+        proxy: Path | None = None,  # noqa: ARG002 - released
+        *,
+        starts_aggregator: bool = False,
+    ) -> None:
+        self.target = name if cluster.namespace is None else f"{name} -n {cluster.namespace}"
+        self.cluster, self.name = cluster, name
+        self._starts_aggregator = starts_aggregator
+        self._headers: dict[str, dict[str, str]] = {}
+
+    @override
+    def __getstate__(self) -> dict[str, object]:
+        return {**vars(self), "_headers": {}}  # they hold a credential
+
+    def load(self) -> FederatedJob:
+        """Return the job."""
+        return self.cluster.job(self.name)
+
+    def versions(self, deadline: float = math.inf) -> Iterator[FederatedJob]:
+        """Yield the job now and after each change, while the monotonic clock is before ``deadline``.
+
+        Raises:
+            ClusterError: If it is deleted, or the API server stays away.
+        """
+        known, heard = self.load(), time.monotonic()
+        yield known
+        while (left := deadline - time.monotonic()) > 0:
+            try:
+                for job in self._watch(known.metadata.uid, math.ceil(min(left, WATCH_SECONDS))):
+                    heard = time.monotonic()
+                    if job.metadata.resource_version != known.metadata.resource_version:
+                        yield (known := job)
+            except ClusterError as error:
+                if error.reason != UNREACHABLE or time.monotonic() - heard > OUTAGE_SECONDS:
+                    raise
+            time.sleep(max(min(LOOK_SECONDS, deadline - time.monotonic()), 0))
+
+    def _watch(self, uid: str, seconds: int) -> Iterator[FederatedJob]:
+        """Yield the versions of the job for some time."""
+        deleted = ClusterError(f"job {self.name} was deleted before it had finished", reason="NotFound")
+        if self.load().metadata.uid != uid:  # a watch is silent about a job that is gone already
+            raise deleted
+        query = urlencode({"watch": "true", "fieldSelector": f"metadata.name={self.name}", "timeoutSeconds": seconds})
+        with self.cluster.stream("GET", f"{self.cluster.path(JOBS)}?{query}") as response:
+            for event in map(parsed, response):
+                if event.get("type") == "DELETED":
+                    raise deleted
+                if event.get("type") in {"ADDED", "MODIFIED"}:
+                    yield parse_job(json.dumps(event["object"]))
+
+    def set_suspended(self, *, is_suspended: bool) -> Document:
+        """Suspend or resume the job. A finished one that is suspended stops its aggregator at once."""
+        metadata = {"annotations": {SERVE_UNTIL: None}} if is_suspended else {}
+        return self._patch({"metadata": metadata, "spec": {"suspend": is_suspended}})
+
+    def delete(self) -> list[str]:
+        """Delete the job, and return the volumes that are kept."""
+        cluster, uid = self.cluster, self.load().metadata.uid
+        options = {"preconditions": {"uid": uid}, "propagationPolicy": "Background"}
+        cluster.request("DELETE", cluster.path(JOBS, self.name), options)
+        try:
+            claims = cluster.items(cluster.path(CLAIMS), labelSelector=f"{JOB_UID_LABEL}={uid}")
+        except ClusterError as error:
+            warn(f"warning: job {self.name} is deleted, but its volumes may be kept; to list them, {error}")
+            return []
+        kept = [claim["metadata"] for claim in claims if not claim["metadata"].get("ownerReferences")]
+        return [f"persistentvolumeclaim/{meta['name']}" for meta in kept if "deletionTimestamp" not in meta]
+
+    def _patch(self, changes: Document) -> Document:
+        return self.cluster.request("PATCH", self.cluster.path(JOBS, self.name), changes)
+
+    def is_running(self) -> bool:
+        """Return true: the description shows whether an operator runs the job."""
+        return True
+
+    def continuation(self) -> str:
+        """Return nothing: the message of the job has the command."""
+        return ""
+
+    def events(self, job: FederatedJob) -> list[Document]:
+        """Return the Events about the job."""
+        return self.cluster.items(self.cluster.path(EVENTS), fieldSelector=f"involvedObject.uid={job.metadata.uid}")
+
+    def rounds(self, job: FederatedJob, since: int = 0, limit: int | None = None) -> list[RoundRecord]:
+        """Read the round log, from a round on: all of it, or at most ``limit`` rounds."""
+        records: list[RoundRecord] = []
+        for _ in range(MAX_PAGES):
+            raw = self._read(job, f"{routes.ROUNDS_PATH}?since={since}&limit={limit or PAGE_ROUNDS}")
+            try:
+                page = RoundLog.model_validate_json(raw)
+            except ValidationError as error:
+                raise ClusterError(f"the round log cannot be read: {error.error_count()} problems") from error
+            records += page.rounds
+            if limit or not page.more or not page.rounds:
+                break
+            since = records[-1].round + 1
+        return records
+
+    def failures(self, job: FederatedJob) -> list[LoggedFailure]:
+        """Return the last failures of clients; none without an aggregator."""
+        if not self._starts_aggregator and self._aggregator(job) is None:
+            return []
+        return LoggedFailures.model_validate_json(self._read(job, routes.FAILURES_PATH)).failures
+
+    def model(self, job: FederatedJob, round_number: int) -> tuple[bytes, str]:
+        """Return the model of a round and its path."""
+        path = routes.model_path(round_number)
+        return self._read(job, path), path
+
+    def start_aggregator(self, job: FederatedJob) -> Document:
+        """Return the pod of the aggregator. For a finished job, start it and wait until it is ready.
+
+        Raises:
+            FedjobError: If no aggregator is ready, and none can be started.
+        """
+        refusal = None
+        if is_finished(job.status):
+            if job.status.start_time is None:
+                raise ClusterError(f"job {self.name} never started a round: {job.status.phase}: {job.status.message}")
+            until = f"{utc_now() + SERVED:%Y-%m-%dT%H:%M:%SZ}"
+            try:
+                self._patch({"metadata": {"annotations": {SERVE_UNTIL: until}}})
+            except FedjobError as failure:
+                refusal = failure
+        if found := self._aggregator(job):
+            return found
+        if refusal is not None:
+            message = f"job {self.name} is finished and its aggregator has stopped; to start it again, {refusal}"
+            raise ClusterError(message)
+        if not is_finished(job.status):
+            raise ClusterError(f"job {self.name}: no aggregator is ready; the job is {job.status.phase}")
+        return self._wait_for_aggregator()
+
+    def _wait_for_aggregator(self) -> Document:
+        deadline, shown = time.monotonic() + START_SECONDS, ""
+        while (found := self._aggregator(job := self.load())) is None:
+            condition = job.status.condition(ConditionType.AGGREGATOR_READY)
+            message = condition.message if condition else "the operator does not respond"
+            is_lost = condition is not None and condition.reason == Reason.VOLUME_UNAVAILABLE
+            if is_lost or time.monotonic() > deadline:
+                raise ClusterError(f"job {self.name} does not serve its model: {message}")
+            if message != shown and condition and condition.reason != Reason.AGGREGATOR_RELEASED:
+                observer().notify(f"waiting for {message}")
+                shown = message
+            time.sleep(LOOK_SECONDS)
+        return found
+
+    def _read(self, job: FederatedJob, path: str) -> bytes:
+        """Read a path of the aggregator, and show the progress if that takes long.
+
+        Raises:
+            FedjobError: If there is no aggregator, or you may not read its credential.
+        """
+        pod = self.start_aggregator(job) if self._starts_aggregator else self._aggregator(job)
+        if pod is None and not is_finished(job.status):
+            raise ClusterError(f"no aggregator is ready; the job is {job.status.phase}")
+        if pod is None:
+            raise ClusterError(f"the aggregator has stopped; to start it again, use: fedjob model pull {self.target}")
+        uid = pod["metadata"]["uid"]
+        if uid not in self._headers:
+            secret = pod["metadata"]["annotations"][READER_SECRET_ANNOTATION]
+            token = b64decode(self.cluster.request("GET", self.cluster.path(SECRETS, secret))["data"]["token"]).decode()
+            version = str(routes.PROTOCOL_VERSION)
+            self._headers = {uid: {routes.TOKEN_HEADER: token, routes.PROTOCOL_HEADER: version}}
+        with observer().waiting(f"reading {path} of job {self.name}") as on_bytes:
+            return self.call(pod, routes.AGGREGATOR_PORT, path, headers=self._headers[uid], on_bytes=on_bytes)
+
+    def _aggregator(self, job: FederatedJob) -> Document | None:
+        """Return the leader among the ready aggregators, or any if the leader is not known."""
+        leader = job.status.aggregator.leader if job.status.aggregator else None
+        aggregators = self.ready_pods(job, PodRole.AGGREGATOR)
+        return next((pod for pod in aggregators if leader in (None, pod["metadata"]["name"])), None)
+
+    def ready_pods(self, job: FederatedJob, role: str) -> list[Document]:
+        """Return the ready pods of a role, sorted by name."""
+        pods = self.cluster.pods(f"{JOB_UID_LABEL}={job.metadata.uid},{ROLE_LABEL}={role}")
+        return sorted(filter(_is_ready, pods), key=lambda pod: str(pod["metadata"]["name"]))
+
+    def call(
+        self,
+        pod: Document,
+        port: int,
+        path: str,
+        *,
+        headers: Mapping[str, str] | None = None,
+        body: Any = None,
+        files: Mapping[str, bytes] | None = None,
+        on_bytes: OnBytes = lambda _received, _expected: None,
+    ) -> bytes:
+        """Send a request to a pod: POST with a ``body`` as JSON or ``files`` as a form, otherwise GET."""
+        url = self.cluster.path(PODS, f"{pod['metadata']['name']}:{port}") + f"/proxy{path}"
+        sent, data = {"Accept-Encoding": "identity", **(headers or {})}, None
+        if files:
+            data, sent["Content-Type"] = urllib3.encode_multipart_formdata([("file", item) for item in files.items()])
+        elif body is not None:
+            data, sent["Content-Type"] = json.dumps(body).encode(), "application/json"
+        with self.cluster.stream("GET" if data is None else "POST", url, data, sent, seconds=ANSWER_SECONDS) as answer:
+            received, expected = bytearray(), answer.length_remaining
+            for block in answer.stream(BLOCK_BYTES):
+                received += block
+                on_bytes(len(received), expected)
+        return bytes(received)

@@ -1,0 +1,143 @@
+"""One run on this machine, from its options to its end."""
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager, nullcontext
+from dataclasses import dataclass
+from functools import partial
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from fedjob._engine.listening import join_command, open_listening, public_url
+from fedjob._engine.loop import execute
+from fedjob._engine.preparation import check_resumed, created, resumed
+from fedjob._engine.runner import Runner
+from fedjob._errors import UsageError, file_errors
+from fedjob._local.code import MODULES_FOLDER, Code
+from fedjob._local.downloads import fetch_missing
+from fedjob._local.folder import RUNS, RunFolder, choose
+from fedjob._manifest.checks import check_here, flower_notes
+from fedjob._manifest.flower import FLOWER_TRAINER, left_out
+from fedjob._observer import inform, observer, warn
+from fedjob._page.serve import PageServer
+from fedjob._results.tracking import Tracking, check_trackers, trackers_of
+from fedjob_operator.adapters.local import LocalSettings
+from fedjob_operator.api.rules import local_notes
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import has_external
+from fedjob_operator.reconcile import OnChange
+from fedjob_protocol.forkserver import ForkServer
+
+MAX_CLAIMS: Final = 100
+"""Attempts to get a new folder while other runs of the job start."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """Options of a run. The command line and the API make one, and nothing changes it."""
+
+    home: Path
+    """Start of relative data paths, and working folder of the programs; absolute."""
+    code: Code
+    folder: Path | None = None
+    """Folder of the run. Default: a new one below `runs`."""
+    runs: Path = RUNS
+    resume: bool = False
+    events: Path | None = None
+    """Parent folder of TensorBoard event files."""
+    mlflow: str | None = None
+    listen: tuple[str, int] | None = None
+    """Address of the aggregator. Default: a free port of 127.0.0.1."""
+    environment: Mapping[str, str]
+    """Of the programs."""
+
+
+def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) -> Runner:
+    """Check a job, download its data, and start it."""
+    check_trackers(plan.events, plan.mlflow)
+    check_here(job, plan.home)
+    fetch_missing(job)
+    return Runner(partial(run_job, job, plan), forks)
+
+
+def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
+    """Run a valid job to its end."""
+    listening = open_listening(wanted, plan.listen, plan.environment)
+    with listening or nullcontext(), _claimed(wanted, plan) as folder:
+        code_path = plan.code.write(folder.path / MODULES_FOLDER)
+        with file_errors(folder.job_file):
+            if plan.resume:
+                resumed(wanted, folder)
+            else:
+                created(wanted, folder, plan.home, plan.code.folder)
+        announce(wanted, folder)
+        is_app = wanted.spec.client_groups[0].trainer == FLOWER_TRAINER
+        limits = left_out(wanted.metadata.annotations) if is_app else []
+        caution(limits)
+        if has_external(wanted) and listening is not None:
+            inform(f"clients join with: {join_command(wanted, public_url(listening, plan.environment))}")
+        settings = LocalSettings(
+            folder=folder.path.resolve(),
+            trainer_path=str(plan.home),
+            code_path=code_path,
+            forks=runner.forks,
+            listening=listening,
+            environment=plan.environment,
+        )
+        job = supervise(folder, plan, runner, partial(execute, settings, runs=plan.runs))
+        caution(limits)
+        return job
+
+
+@contextmanager
+def _claimed(wanted: FederatedJob, plan: Plan) -> Iterator[RunFolder]:
+    """Choose and lock the folder of a run."""
+    name = wanted.metadata.name
+    for attempt in count(1):
+        folder = choose(name, plan.folder, resume=plan.resume, parent=plan.runs)
+        is_free = partial(choose, name, folder.path, resume=False)
+        try:
+            lock = folder.prepare(partial(check_resumed, wanted, folder) if plan.resume else is_free)
+            break
+        except UsageError:
+            is_taken = folder.is_running() or folder.job_file.exists()
+            if plan.folder or plan.resume or not is_taken or attempt == MAX_CLAIMS:
+                raise
+    try:
+        yield folder
+    finally:
+        lock.release()
+
+
+def announce(job: FederatedJob, folder: RunFolder) -> None:
+    """Report the settings without an effect, and the folder."""
+    for note in [*local_notes(job), *flower_notes(job)]:
+        inform(f"note: {note}")
+    inform(f"{job.metadata.name}: {folder.path}")
+
+
+def caution(lines: Iterable[str]) -> None:
+    """Report warnings that are part of a run's result."""
+    for line in lines:
+        (inform if observer().has_terminal else warn)(f"warning: {line}")
+
+
+def supervise(
+    folder: RunFolder,
+    plan: Plan,
+    runner: Runner,
+    train: Callable[[OnChange], Awaitable[FederatedJob]],
+    *,
+    suffix: str = "",
+) -> FederatedJob:
+    """Call ``train`` with the page and the trackers beside it; ``suffix`` extends the run's name for these."""
+    trackers = trackers_of(folder.load(), folder.path.name + suffix, plan.events, plan.mlflow)
+    with closing(PageServer([folder], stop=runner.stop)) as page:
+        with file_errors(folder.path):
+            folder.page_file.write_text(page.url, encoding="ascii")
+            folder.continuation_file.write_text(observer().continuation(folder.path), encoding="utf-8")
+        runner.begin(folder)
+        with observer().training(folder.path) as on_change, closing(Tracking(folder, trackers)):
+            job = runner.drive(lambda: train(on_change))
+            folder.continuation_file.unlink(missing_ok=True)
+    return job

@@ -1,0 +1,59 @@
+"""The aggregator at the address of a server: keep one running between sessions, and report to it."""
+
+import asyncio
+from itertools import count
+from typing import NoReturn
+
+from fedjob._errors import FedjobError, ProgramError
+from fedjob._local.folder import RunFolder
+from fedjob._local.http import request
+from fedjob._local.processes import last_line
+from fedjob._observer import warn
+from fedjob_operator.adapters.local import LocalPods
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.actions import CreatePod
+from fedjob_operator.core.observed import PodPhase, PodRole
+from fedjob_protocol import routes
+from fedjob_protocol.credentials import credential, pod_holder
+from fedjob_protocol.registration import SessionInstruction, SessionReport
+
+
+async def keep_aggregator(pods: LocalPods, template: FederatedJob, folder: RunFolder) -> NoReturn:
+    """Run an aggregator, and start it again if it ends.
+
+    Raises:
+        FedjobError: If it ended before it was ready.
+    """
+    changed = asyncio.Event()
+    pods.on_event = changed.set
+    alone = template.spec.aggregator.model_copy(update={"replicas": 1})
+    job = template.model_copy(update={"spec": template.spec.model_copy(update={"aggregator": alone})})
+    for ordinal in count():
+        await pods.create(job, CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=ordinal))
+        was_ready = False
+        while (pod := pods.pods()[-1]).phase is not PodPhase.EXITED:
+            was_ready |= pod.phase is PodPhase.READY
+            changed.clear()
+            await changed.wait()
+        problem = f"the aggregator ended: {pod.exit.message if pod.exit else 'no exit code'}"
+        if not was_ready:
+            raise ProgramError(f"{problem}; {last_line(folder.path / 'logs' / 'aggregator.log')}")
+        warn(f"{problem}; starting another")
+    raise AssertionError
+
+
+async def send_report(
+    root: str, index: int, job_key: str, report: SessionReport, *, wait: float
+) -> SessionInstruction | None:
+    """Return the answer of the aggregator with this URL and index, or ``None`` if there is none."""
+    headers = {
+        routes.TOKEN_HEADER: credential(job_key, pod_holder(PodRole.AGGREGATOR, index)),
+        routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
+    }
+    url = f"{root}{routes.SESSIONS_PATH}?wait={wait:g}"
+    body = report.model_dump(mode="json", by_alias=True)
+    try:
+        answer = await request(url, "the aggregator", method="PUT", headers=headers, body=body)
+        return SessionInstruction.model_validate_json(answer)
+    except (FedjobError, ValueError):
+        return None

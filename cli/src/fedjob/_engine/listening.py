@@ -1,0 +1,127 @@
+"""Open the address at which clients register, if it is safe."""
+
+import os
+import socket
+import ssl
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
+from fedjob._errors import ManifestError, UsageError
+from fedjob._observer import option
+from fedjob_operator.api.problems import Problem
+from fedjob_operator.api.resolve import is_newton
+from fedjob_operator.api.spec import External
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.builtin import DATA_SETS
+from fedjob_protocol.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
+from fedjob_protocol.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
+
+
+def check_registration(host: str, groups: Sequence[External] = (), environment: Mapping[str, str] = os.environ) -> None:
+    """Refuse an address that other machines can reach if clients need no token to register.
+
+    Args:
+        host: The address.
+        groups: Groups of clients that register; those with named members need the tokens of these.
+        environment: Of the aggregator.
+
+    Raises:
+        FedjobError: If it is such an address, or a member has no token of its own.
+    """
+    open_groups = [group for group in groups if not group.members]
+    for group in groups:
+        check_member_tokens(group.members)
+    if os.environ.get(REGISTRATION_TOKEN_VARIABLE) or (groups and not open_groups):
+        return
+    problem = f"anyone may register without {REGISTRATION_TOKEN_VARIABLE}"
+    try:
+        check_reach(host, problem, is_insecure=environment.get(INSECURE_VARIABLE) == "1")
+    except CannotListenError as error:
+        raise UsageError(str(error)) from error
+
+
+def check_member_tokens(members: Sequence[str]) -> None:
+    """Check that each member has a token of its own in the folder in ``FEDJOB_MEMBER_TOKENS``.
+
+    Raises:
+        FedjobError: If one has none, or that of another one.
+    """
+    folder = Path(os.environ.get(MEMBER_TOKENS_VARIABLE, ""))
+    owners: dict[str, str] = {}
+    for name in members:
+        try:
+            token = (folder / name).read_text(encoding="utf-8").strip()
+        except (OSError, UnicodeDecodeError):
+            token = ""
+        if not token:
+            message = f"member {name} has no token: write one to {folder / name}"
+            raise UsageError(f"{message} ({MEMBER_TOKENS_VARIABLE} names the folder)")
+        if other := owners.get(token):
+            raise UsageError(f"the members {other} and {name} have the same token")
+        owners[token] = name
+
+
+def open_address(host: str, port: int, *, option: str, environment: Mapping[str, str] = os.environ) -> socket.socket:
+    """Open a listening socket, and check the certificate for it.
+
+    Raises:
+        FedjobError: If it cannot be opened; the message names the ``option`` of the port.
+    """
+    if certificate := environment.get(TLS_CERT_VARIABLE):
+        try:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, environment.get(TLS_KEY_VARIABLE))
+        except (OSError, ssl.SSLError) as error:
+            is_foreign = any(text in str(error) for text in ("MISMATCH", "NO_CERTIFICATE_ASSIGNED"))
+            reason = "the key does not belong to it" if is_foreign else error
+            raise UsageError(f"--tls-cert {certificate} cannot be used: {reason}") from error
+    try:
+        return listen(host, port, option=option)
+    except CannotListenError as error:
+        raise UsageError(str(error)) from error
+
+
+def public_url(listening: socket.socket, environment: Mapping[str, str] = os.environ) -> str:
+    """Return the URL at which clients on this machine reach a server."""
+    url = base_url(listening)
+    return url.replace("http://", "https://", 1) if environment.get(TLS_CERT_VARIABLE) else url
+
+
+def join_command(job: FederatedJob, url: str) -> str:
+    """Return the command with which an external client joins a job."""
+    token = f"{REGISTRATION_TOKEN_VARIABLE}=… " if _needs_token(job) else ""
+    return f"{token}SERVER_URL={url} fedjob-client{_own_data(job)}"
+
+
+def _own_data(job: FederatedJob) -> str:
+    """Return the options for the data that external clients of a job have to name."""
+    groups = [group for group in job.spec.client_groups if group.external is not None]
+    data = [group.data if group.data is not None and group.data.name else job.spec.data for group in groups]
+    names = {found.name for found in data if found is not None and found.name}
+    if is_newton(job.spec) or "table" in names:  # only a policy can allow statistics
+        return " --site site.yaml"
+    return "".join(f" --data {name}=FILE" for name in sorted(names - {*DATA_SETS}))
+
+
+def _needs_token(job: FederatedJob) -> bool:
+    has_members = any(group.external and group.external.members for group in job.spec.client_groups)
+    return has_members or bool(os.environ.get(REGISTRATION_TOKEN_VARIABLE))
+
+
+def open_listening(
+    job: FederatedJob, address: tuple[str, int] | None, environment: Mapping[str, str]
+) -> socket.socket | None:
+    """Open the address at which clients register themselves, if it is given.
+
+    Raises:
+        FedjobError: If it is missing, not safe or in use.
+    """
+    external = {index: group.external for index, group in enumerate(job.spec.client_groups) if group.external}
+    if address is None:
+        if not external:
+            return None
+        message = f"its clients register at the aggregator; set its address with {option('--listen')} 127.0.0.1:9000"
+        raise ManifestError([Problem(f"spec.clientGroups[{min(external)}].external", message)])
+    if external:
+        check_registration(address[0], [*external.values()], environment)
+    return open_address(*address, option=option("--listen"), environment=environment)

@@ -1,0 +1,91 @@
+"""Run a job on this machine: the operator's loop over local processes and a file."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Protocol
+
+import aiohttp
+
+from fedjob._errors import FedjobError
+from fedjob._local.folder import RUNS, RunFolder
+from fedjob_operator.adapters.http import HttpPrograms
+from fedjob_operator.adapters.local import JobFile, LocalPods, LocalSettings
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.context import LOCAL
+from fedjob_operator.core.observed import Direction, Observed
+from fedjob_operator.reconcile import OnChange, Reconciler
+from fedjob_protocol.concurrency import background
+from fedjob_protocol.process import utc_now
+
+
+class Directing(Protocol):
+    """A program that decides on the participants and metrics of a job's rounds."""
+
+    wake: Callable[[], None]
+    """Set by the engine; to be called when the direction has changed."""
+
+    def direct(self, job: FederatedJob, seen: Observed) -> Direction:
+        """Return the direction for one pass of the loop."""
+        ...
+
+
+def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
+    """Return the fastest event loop of this system."""
+    try:
+        import uvloop  # noqa: PLC0415 - not available on all systems
+    except ImportError:
+        return None
+    return uvloop.new_event_loop
+
+
+async def execute(
+    settings: LocalSettings,
+    on_change: OnChange,
+    *,
+    stopped: asyncio.Event | None = None,
+    director: Directing | None = None,
+    runs: Path = RUNS,
+) -> FederatedJob:
+    """Run the job in a folder until it is finished, and stop its processes.
+
+    Args:
+        settings: Settings of its processes.
+        on_change: Called after each change of the status.
+        stopped: Once it is set, the job ends with its last model.
+        director: Directs the rounds.
+        runs: Parent of the runs that the job may start from.
+
+    Raises:
+        FedjobError: If the file of the job disappears.
+    """
+    folder = RunFolder(settings.folder)
+    pods = LocalPods(settings, clock=utc_now)
+    connector = aiohttp.TCPConnector(limit=0, keepalive_timeout=60)
+    async with aiohttp.ClientSession(connector=connector) as session:
+        reconciler = Reconciler(
+            store=JobFile(folder.job_file, among=[folder.path.parent, runs]),
+            pods=pods,
+            programs=HttpPrograms(session, job_key=settings.job_key),
+            clock=utc_now,
+            on_change=on_change,
+            platform=replace(LOCAL, fails_at_once=True),  # the user is there to correct the mistake
+        )
+        pods.on_event = reconciler.wake
+        if director:
+            reconciler.direct, director.wake = director.direct, reconciler.wake
+
+        async def stop() -> None:
+            if stopped is not None:
+                await stopped.wait()
+                reconciler.stop()
+
+        try:
+            async with background(stop(), "stop"):
+                job = await reconciler.run()
+        finally:
+            await pods.close()
+    if job is None:
+        raise FedjobError(f"{folder.job_file} was removed while the job was running")
+    return job

@@ -1,0 +1,79 @@
+"""Write a job to its folder, as a new run or as the continuation of one."""
+
+from pathlib import Path
+from uuid import uuid4
+
+from fedjob._errors import ManifestError
+from fedjob._local.code import CODE_FOLDER_ANNOTATION
+from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._local.resumable import check_resumable
+from fedjob._observer import observer
+from fedjob_operator.adapters.local import JobFile
+from fedjob_operator.api.problems import Problem
+from fedjob_operator.api.rules import immutable_changes
+from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.process import utc_now
+
+
+def created(wanted: FederatedJob, folder: RunFolder, home: Path, code: Path | None = None) -> FederatedJob:
+    """Write a new job to its folder.
+
+    Args:
+        wanted: The job.
+        folder: The folder.
+        home: Start of relative data paths.
+        code: Start of imports, if it is another folder.
+
+    Raises:
+        OSError: If it cannot be written.
+    """
+    annotations = {**wanted.metadata.annotations, MANIFEST_FOLDER_ANNOTATION: str(home)}
+    annotations.pop(CODE_FOLDER_ANNOTATION, None)
+    if code not in (None, home):
+        annotations[CODE_FOLDER_ANNOTATION] = str(code)
+    metadata = wanted.metadata.model_copy(
+        update={"uid": str(uuid4()), "creation_timestamp": utc_now(), "annotations": annotations}
+    )
+    fresh = wanted.model_copy(update={"metadata": metadata, "status": FederatedJobStatus()})
+    return JobFile(folder.job_file).create(fresh)
+
+
+def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
+    """Check that an existing run can continue with the manifest.
+
+    Raises:
+        ManifestError: If the manifest changes what has to stay the same.
+        FedjobError: If the folder cannot be read.
+    """
+    job = folder.load()
+    status = job.status
+    problems = immutable_changes(
+        job.spec,
+        wanted.spec,
+        committed=status.rounds.committed,
+        complete=status.phase is Phase.COMPLETE,
+        layout=status.layout,
+    )
+    if status.phase is Phase.FAILED and wanted.spec != job.spec:
+        problems.append(Problem("spec", "cannot change after the run has failed; start a new run"))
+    if wanted.metadata.name != job.metadata.name:
+        problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
+    if problems:
+        raise ManifestError(problems)
+    if status.phase is not Phase.FAILED:
+        check_resumable(folder.path, job)
+
+
+def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
+    """Return the job of an existing run, with the changes of the manifest."""
+    job = folder.load()
+    if job.status.phase is Phase.FAILED:
+        observer().notify("note: a failed run is not resumed; this was its result")
+    if wanted.spec == job.spec:
+        return job
+    if wanted.spec.rounds != job.spec.rounds:
+        observer().notify(f"note: spec.rounds: changed from {job.spec.rounds} to {wanted.spec.rounds}")
+    metadata = job.metadata.model_copy(update={"generation": job.metadata.generation + 1})
+    return JobFile(folder.job_file).create(job.model_copy(update={"spec": wanted.spec, "metadata": metadata}))

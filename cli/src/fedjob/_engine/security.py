@@ -1,0 +1,36 @@
+"""Settings for the connections of external clients."""
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from fedjob._errors import UsageError
+
+INSECURE_VARIABLE = "FEDJOB_INSECURE"
+"""As in `fedjob_protocol.process`, whose import would slow down `fedjob --help`."""
+TLS_CERT_VARIABLE: Final = "FEDJOB_TLS_CERT"
+TLS_KEY_VARIABLE: Final = "FEDJOB_TLS_KEY"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Security:
+    """Protection of the address. Each setting defaults to its environment variable."""
+
+    tls_cert: Path | None = None
+    tls_key: Path | None = None
+    insecure: bool | None = None
+
+    def environment(self) -> dict[str, str]:
+        """Return the environment of programs with these settings."""
+        files = {TLS_CERT_VARIABLE: self.tls_cert, TLS_KEY_VARIABLE: self.tls_key}
+        own = {name: str(file.resolve()) for name, file in files.items() if file}
+        return {**os.environ, **own, **({} if self.insecure is None else {INSECURE_VARIABLE: str(int(self.insecure))})}
+
+
+def parse_address(value: str) -> tuple[str, int]:
+    """Return the parts of HOST:PORT."""
+    host, _, port = value.rpartition(":")
+    if not host or not port.isascii() or not port.isdigit() or int(port) > 65535:
+        raise UsageError(f"{value!r} is not HOST:PORT, such as 127.0.0.1:9000")
+    return host.strip("[]"), int(port)

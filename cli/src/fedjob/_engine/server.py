@@ -1,0 +1,305 @@
+"""Training sessions of clients that register themselves.
+
+Each session is a job with a folder of its own, and starts with the last one's model. Between sessions, an aggregator
+without a job accepts clients and requests. All aggregators inherit the same listening socket, so that the server's
+address is always open.
+"""
+
+import asyncio
+import json
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+from typing import Final, NoReturn
+
+from pydantic import ValidationError
+
+from fedjob._engine.front import keep_aggregator, send_report
+from fedjob._engine.listening import check_registration, open_address, public_url
+from fedjob._engine.loop import execute
+from fedjob._engine.preparation import created
+from fedjob._engine.sessions import (
+    DEFAULT_FOLDER,
+    ServerOptions,
+    check_sessions,
+    session_job,
+    session_summary,
+    session_template,
+)
+from fedjob._errors import FedjobError, ManifestError, file_errors
+from fedjob._local.folder import RunFolder
+from fedjob._local.http import request
+from fedjob._local.processes import start_predictor
+from fedjob._observer import inform, observer, warn
+from fedjob_operator.adapters.local import LocalPods, LocalSettings, leader_folder
+from fedjob_operator.api.rules import spec_problems, training_problems
+from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.config import server_config
+from fedjob_protocol import routes
+from fedjob_protocol.concurrency import background, wait_while
+from fedjob_protocol.forkserver import ForkServer
+from fedjob_protocol.process import utc_now
+from fedjob_protocol.reasons import NO_QUORUM
+from fedjob_protocol.registration import (
+    MAX_HISTORY,
+    SessionInstruction,
+    SessionReport,
+    SessionState,
+    SessionSummary,
+    TrainingRequest,
+)
+
+WAIT_SECONDS: Final = 20.0
+"""Longest time that a request for the next session waits."""
+REPORT_SECONDS: Final = 5.0
+"""Longest time between two reports during a session."""
+RETRY_SECONDS: Final = 0.5
+
+
+class SessionServer:
+    """Runs one session at a time.
+
+    Args:
+        template: The job that sessions are made from.
+        folder: Folder of the server, with one subfolder per session.
+        settings: Settings of the local processes.
+        options: Options of the command.
+
+    Raises:
+        FedjobError: If a session in the folder cannot be read.
+    """
+
+    def __init__(
+        self, template: FederatedJob, folder: RunFolder, settings: LocalSettings, options: ServerOptions
+    ) -> None:
+        self._template, self._folder, self._settings, self._options = template, folder, settings, options
+        assert settings.listening is not None
+        self._url = public_url(settings.listening, settings.environment)
+        root, _, port = self._url.rpartition(":")
+        self._others = [f"{root}:{int(port) + index}" for index in range(1, options.replicas)]
+        """URLs of the other aggregators, which only run during a session."""
+        self.urls = [self._url, *self._others]
+        self._history: list[SessionSummary] = []
+        for number in count(1):
+            if not self._session(number).job_file.exists():
+                break
+            self._history.append(session_summary(number, self._session(number).load(), self._last_metric()))
+        self._state = SessionState.IDLE
+        self._message = ""
+        self._refused: str | None = None
+        """Reason why the last request was refused, until it is reported."""
+        self._finished: str | None = None
+        """Line about the last session. It is printed once the next one can be requested."""
+        self._is_waiting = False
+        self._predictor: str | None = None
+        """URL of a program that predicts with the last model."""
+        self._programs = ExitStack()
+        self._changed = asyncio.Event()
+        self._stopped = asyncio.Event()
+
+    def _session(self, number: int) -> RunFolder:
+        return RunFolder(self._folder.path / f"session-{number}")
+
+    def _last_metric(self) -> float | None:
+        return next((summary.after for summary in reversed(self._history) if summary.after is not None), None)
+
+    async def run(self) -> None:
+        """Serve until cancelled."""
+        with self._programs:
+            if self._history and self._history[-1].ended is None:
+                inform(f"resuming session {len(self._history)}")
+                await asyncio.gather(self._train(), self._load_model(self._history[:-1]))
+            while True:
+                await self._wait_for_request()
+                await self._train()
+
+    async def _wait_for_request(self) -> None:
+        """Serve without a job until a session was requested, and create its job."""
+        folder = self._session(len(self._history)) if self._history else self._folder
+        if self._history:
+            folder.prepare().release()  # a copy of the folder may lack its logs
+        pods = LocalPods(replace(self._settings, folder=folder.path.resolve()), clock=utc_now)
+        try:
+            async with (
+                background(keep_aggregator(pods, self._template, self._folder), "aggregator") as keeping,
+                background(self._accept_request(), "requests") as accepting,
+                background(self._request_first(), "first request"),
+            ):
+                done, _ = await asyncio.wait([keeping, accepting], return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.gather(*done)
+        finally:
+            await pods.close()
+
+    async def _request_first(self) -> None:
+        """With ``--start-when-ready``, request the first session once the time to wait for clients is over."""
+        if not self._options.starts_when_ready or self._history:
+            return
+        while True:
+            await asyncio.sleep(1.0)
+            with suppress(FedjobError, ValueError):
+                listed = json.loads(await request(self._url + routes.REGISTER_PATH, "the aggregator"))["clients"]
+                if sum(client["state"] == "connected" for client in listed) >= self._options.min_clients:
+                    await asyncio.sleep(self._template.spec.join_wait_seconds)
+                    await request(self._url + routes.TRAINING_PATH, "the aggregator", body={})
+
+    async def _accept_request(self) -> None:
+        """Wait for a request, and create the job of its session, or report why that is not possible.
+
+        Before that, load the last model, so that an idle server can predict.
+        """
+        await self._report()
+        await self._load_model(self._history)
+        self._state = SessionState.IDLE
+        if self._finished is not None:
+            await self._report()
+            inform(self._finished)
+        while True:
+            instruction = await self._report(wait=WAIT_SECONDS)
+            if instruction is None:
+                await asyncio.sleep(RETRY_SECONDS)
+                continue
+            if instruction.request is None:
+                continue
+            try:
+                self._create(instruction.request, clients=instruction.clients)
+            except ValidationError as error:
+                self._refused = error.errors()[0]["msg"]
+            except FedjobError as error:
+                self._refused = error.message
+            else:
+                self._state, self._message = SessionState.CLIENTS_TRAINING, "the session is starting"
+                await self._report()
+                return
+            warn(f"cannot start session {len(self._history) + 1}: {self._refused}")
+
+    def _create(self, wanted: TrainingRequest, *, clients: int) -> None:
+        number, last = len(self._history) + 1, self._last_model(self._history)
+        model = None if last is None else last[1]
+        places = max(clients, self._options.places, self._options.min_clients)
+        job = session_job(self._template, wanted, places=places, model=None if wanted.new_model else model)
+        if problems := [*spec_problems(job.spec), *training_problems(job.spec)]:
+            raise ManifestError(problems)
+        folder = self._session(number)
+        with folder.prepare(), file_errors(folder.job_file):
+            job = created(job, folder, Path(self._settings.trainer_path))
+        summary = session_summary(number, job, self._last_metric())
+        self._history.append(summary)
+        inform(
+            f"session {number}: {clients} clients, {job.spec.rounds} rounds, learning rate {summary.learning_rate:g}, "
+            f"{summary.epochs} epochs, batches of {summary.batch_size}"
+        )
+
+    def _last_model(self, sessions: list[SessionSummary]) -> tuple[FederatedJob, Path] | None:
+        """Return the newest of these sessions with a model, and the checkpoint that it ended with."""
+        for summary in reversed(sessions):
+            folder = self._session(summary.number)
+            job = folder.load()
+            if job.status.model is not None and job.status.model.path is not None:
+                return job, (folder.path / leader_folder(job) / job.status.model.path).resolve()
+        return None
+
+    async def _load_model(self, finished: list[SessionSummary]) -> None:
+        """Start a program that predicts with the last model of the finished sessions, and stop the previous one."""
+        if (last := self._last_model(finished)) is None:
+            return
+        job, file = last
+        digest, home = job.status.model.digest if job.status.model else "", self._settings.trainer_path
+        config = server_config(job, digest=digest, model_file=str(file), trainer_path=home)
+        try:
+            with ExitStack() as starting:
+                program = start_predictor(config, log=self._folder.path / "logs" / "server.log", folder=Path(home))
+                starting.enter_context(closing(program))
+                self._predictor = await asyncio.to_thread(program.url)
+                await self._report()  # before the previous program ends
+                await asyncio.to_thread(self._programs.close)
+                self._programs.push(starting.pop_all())
+        except (FedjobError, OSError) as error:
+            warn(f"/predict of this server is not available: {error}")
+
+    async def _train(self) -> None:
+        """Run the newest session to its end, and report its progress to its aggregator."""
+        number = len(self._history)
+        folder = self._session(number)
+        before = self._history[-1].before
+        self._state = SessionState.CLIENTS_TRAINING
+        self._stopped.clear()
+        try:
+            with folder.prepare(), observer().training(folder.path) as show:
+                # `fedjob stop` posts to "stop" below this URL.
+                folder.page_file.write_text(f"{self._url}{routes.TRAINING_PATH}/", encoding="ascii")
+
+                def on_change(job: FederatedJob, earlier: FederatedJobStatus) -> None:
+                    self._note(session_summary(number, job, before), job.status)
+                    show(job, earlier)
+
+                settings = replace(self._settings, folder=folder.path.resolve())
+                async with background(self._report_changes(), "reports"):
+                    job = await execute(settings, on_change, stopped=self._stopped)
+            self._note(session_summary(number, job, before), job.status)
+        except FedjobError as error:
+            self._message = str(error)
+        self._finished = f"session {number} has finished: {self._message}"
+
+    def _note(self, summary: SessionSummary, status: FederatedJobStatus) -> None:
+        self._history[-1] = summary
+        self._message = f"session {summary.number}: {status.phase}: {status.message or ''}"
+        self._is_waiting = status.reason in NO_QUORUM
+        self._changed.set()
+
+    async def _report_changes(self) -> NoReturn:
+        """Report to the aggregator when something changes, and at least every `REPORT_SECONDS`."""
+        while True:
+            self._changed.clear()
+            for index in range(self._options.replicas):
+                if (instruction := await self._report(index=index)) and instruction.stops:
+                    self._stopped.set()
+            await wait_while(lambda: not self._changed.is_set(), self._changed, REPORT_SECONDS)
+            await asyncio.sleep(RETRY_SECONDS)  # limits the rate
+
+    async def _report(self, *, wait: float = 0, index: int = 0) -> SessionInstruction | None:
+        """Report to an aggregator, by default the first; return its instruction, or ``None`` if there is none."""
+        report = SessionReport(
+            state=self._state,
+            session=len(self._history),
+            message=self._message[:1024],
+            refused=None if self._refused is None else self._refused[:1024],
+            is_waiting=self._is_waiting,
+            predictor=self._predictor,
+            history=tuple(self._history[-MAX_HISTORY:]),
+        )
+        instruction = await send_report(self.urls[index], index, self._settings.job_key, report, wait=wait)
+        if instruction is not None:
+            self._refused = None
+        return instruction
+
+
+@contextmanager
+def open_server(options: ServerOptions, forks: ForkServer) -> Iterator[SessionServer]:
+    """Lock the folder and open the address of a server.
+
+    Raises:
+        FedjobError: If the manifest, the folder or the address cannot be used.
+    """
+    environment = options.security.environment()
+    check_registration(options.host, (), environment)
+    template = session_template(options)
+    folder = RunFolder(options.folder or DEFAULT_FOLDER)
+    home = options.file.resolve().parent if options.file else Path.cwd()
+    with (
+        folder.prepare(lambda: check_sessions(template, folder)),
+        open_address(options.host, options.port, option="--port", environment=environment) as listening,
+    ):
+        least = 0 if options.places else options.min_clients
+        settings = LocalSettings(
+            folder=folder.path.resolve(),
+            trainer_path=str(home),
+            forks=forks,
+            environment=environment,
+            listening=listening,
+            sessions=("--sessions", f"--session-clients={least}", f"--session-places={options.places}"),
+            members_folder=folder.path.resolve(),
+        )
+        yield SessionServer(template, folder, settings, options)

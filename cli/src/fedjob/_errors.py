@@ -1,0 +1,132 @@
+"""The errors of the library."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from typing_extensions import override
+
+if TYPE_CHECKING:
+    from fedjob._api.run import Run
+    from fedjob_operator.api.problems import Problem
+
+EXIT_FAILED: Final = 1
+EXIT_USAGE: Final = 2
+
+
+class FedjobError(Exception):
+    """Base class of all errors. Its text has the message, the remedy if that adds anything, and the traceback."""
+
+    message: str
+    """The thing that failed, what was found, and usually the next step."""
+    reason: str = "Error"
+    """One word for programs: for a job one of the [reasons](reasons.md), otherwise the kind of error."""
+    remedy: str = "Do what the message says, and try again."
+    """The next step."""
+    traceback: str = ""
+    """Traceback of your trainer, if it raised an exception."""
+    exit_code: int = EXIT_FAILED
+    """Exit code of a command that ends with this error."""
+
+    def __init__(
+        self, message: str, *, reason: str = "", remedy: str = "", traceback: str = "", exit_code: int | None = None
+    ) -> None:
+        super().__init__("\n".join(filter(None, (message, remedy, traceback))))
+        self.message, self.traceback = message, traceback
+        self.reason, self.remedy = reason or self.reason, remedy or self.remedy
+        self.exit_code = self.exit_code if exit_code is None else exit_code
+
+    def format_message(self) -> str:
+        """Return the text that the command line prints."""
+        text = str(self).removesuffix(self.traceback).rstrip()
+        return f"{self.traceback.rstrip()}\nfedjob: {text}".lstrip()
+
+
+class UsageError(FedjobError):
+    """An argument is wrong, or names something that does not exist. Nothing was started or changed."""
+
+    reason, remedy, exit_code = "InvalidArgument", "Correct the argument.", EXIT_USAGE
+
+
+class ManifestError(UsageError):
+    """A job is not valid, or cannot run in the chosen place."""
+
+    reason, remedy = "InvalidSpec", "Correct the fields that the message names."
+    problems: "tuple[Problem, ...]"
+    """All problems in the order of the manifest, each with `path` and `message`."""
+
+    def __init__(self, problems: "Iterable[Problem]") -> None:
+        self.problems = tuple(problems)
+        super().__init__("\n".join(map(str, self.problems)))
+
+    @override
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.problems,)
+
+    @override
+    def format_message(self) -> str:
+        return self.message
+
+
+class DataError(FedjobError):
+    """Data cannot be read, downloaded or used together."""
+
+    reason, remedy = "DataError", "Correct the file, or the parameters of the data set."
+
+
+class StorageError(FedjobError):
+    """A file or an object cannot be read or written."""
+
+    reason, remedy = "StorageError", "Check the path, your permissions and the free space."
+
+
+class ResultError(FedjobError):
+    """A model, report or log does not exist, or is damaged."""
+
+    reason, remedy = "NoResult", "See the state of the job with `describe`, and check its files with `verify`."
+
+
+class ProgramError(FedjobError):
+    """Your trainer, your Flower app or a program of fedjob failed outside a round."""
+
+    reason, remedy = "ProgramError", "Correct the code or the input that the message names."
+
+
+class ClusterError(FedjobError):
+    """The cluster cannot be reached, or refused a request. Then `reason` is the API server's, such as `NotFound`."""
+
+    reason, remedy = "ClusterError", "Check the cluster and your permissions with `doctor`."
+
+
+class JobFailedError(FedjobError):
+    """The job has failed. Its committed rounds are kept."""
+
+    reason = "Failed"
+    run: "Run | None" = None
+    """The run, for its logs, rounds and last model."""
+
+
+class JobStoppedError(FedjobError):
+    """The job was stopped before its last round."""
+
+    reason, remedy = "Stopped", "Continue it with `resume`."
+
+
+class WaitTimeoutError(FedjobError):
+    """The job did not finish in time. It goes on."""
+
+    reason, remedy = "Timeout", "Wait again, or find the cause with `describe`."
+
+
+class FedjobWarning(UserWarning):
+    """A problem that does not stop the job."""
+
+
+@contextmanager
+def file_errors(path: Path, *, exit_code: int = EXIT_FAILED) -> Iterator[None]:
+    """Convert an `OSError` in the block to a `StorageError` that names its file, or otherwise ``path``."""
+    try:
+        yield
+    except OSError as error:
+        raise StorageError(f"{error.filename or path}: {error.strerror or error}", exit_code=exit_code) from error

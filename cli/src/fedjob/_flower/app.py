@@ -1,0 +1,221 @@
+"""Run a Flower app, with one job for each start of a strategy."""
+
+from collections.abc import Mapping
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import IO, Any
+
+from fedjob._engine.execution import Plan, announce, caution, run_job, start_job, supervise
+from fedjob._engine.listening import open_listening
+from fedjob._engine.preparation import check_resumed, created, resumed
+from fedjob._engine.runner import Runner
+from fedjob._errors import FedjobError, ManifestError, ProgramError, UsageError, file_errors
+from fedjob._flower.director import CHANGED, Director, replay
+from fedjob._flower.overrides import clients_in, overridden, replacing_server
+from fedjob._flower.process import AppError, Request, ServerProcess
+from fedjob._flower.stages import SHARED, earlier, set_aside, stage_of
+from fedjob._local.folder import RunFolder, choose
+from fedjob._local.logs import MAX_WARNINGS
+from fedjob._manifest.checks import problems_here
+from fedjob._manifest.flower import app_document, app_error, check_app, document_of
+from fedjob._manifest.overrides import apply_overrides
+from fedjob._manifest.reading import check_document
+from fedjob._observer import inform, observer, warn
+from fedjob._results.progress import rounded
+from fedjob._results.tracking import check_trackers
+from fedjob_operator.adapters.local import LocalSettings, trainer_libraries
+from fedjob_operator.api.problems import Problem
+from fedjob_operator.api.resolve import num_clients
+from fedjob_operator.api.rules import immutable_changes
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.selection import init_seed
+from fedjob_protocol.forkserver import ForkServer
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AppOptions:
+    """A Flower app with the user's changes."""
+
+    folder: Path
+    overrides: tuple[str, ...] = ()
+    run_config: tuple[str, ...] = ()
+    substitute: bool = False
+    """Aggregate with the nearest strategy of fedjob instead of the app's own."""
+    output: IO[str] | None = None
+    """Standard output of the `ServerApp`. Default: that of this process."""
+
+    def document(self) -> dict[str, Any]:
+        """Return the manifest with which the app runs without its `ServerApp`."""
+        found = app_document(self.folder, self.run_config, clients_in(self.overrides), substitute=self.substitute)
+        return apply_overrides(found, self.overrides)
+
+
+def start_app(options: AppOptions, plan: Plan, forks: ForkServer | None = None) -> Runner:
+    """Check a Flower app, and start it."""
+    check_trackers(plan.events, plan.mlflow)
+    check_app(options.folder)
+    if (fields := replacing_server(options.overrides)) and not plan.resume:
+        warn(f"warning: with --set {', '.join(fields)} the app runs as a manifest")
+        return start_job(check_document(options.document()), plan, forks)
+    return Runner(partial(_run_app, options, plan), forks)
+
+
+def _run_app(options: AppOptions, plan: Plan, runner: Runner) -> FederatedJob:
+    """Return the job of the last stage that ran."""
+    try:
+        with (
+            closing(ServerProcess(options.folder, options.run_config, options.output, _show_initial)) as app,
+            runner.stoppable(app.interrupt),
+        ):
+            project = app.receive()
+            # Other overrides may need fields that only the whole spec has.
+            named = [each for each in options.overrides if each.startswith("metadata.")]
+            outline = check_document(document_of(project["name"], project["spec"]), named)
+            folder = choose(outline.metadata.name, plan.folder, resume=plan.resume, parent=plan.runs)
+            if not plan.resume or stage_of(folder.load()):
+                with ExitStack() as held:
+                    return _AppRun(app, folder, options, plan=plan, runner=runner, project=project, held=held).serve()
+    except AppError as error:
+        raise _explained(error, options.folder, runner.folder) from None
+    return run_job(_stored(folder.load(), outline, options), plan, runner)
+
+
+def _explained(error: AppError, app: Path, folder: RunFolder | None) -> FedjobError:
+    """Return the error for the user, and keep its traceback in the folder of a run that has begun."""
+    if folder is None:
+        return UsageError(app_error(app, error.message).message, traceback=error.traceback)
+    with file_errors(folder.path), (folder.path / "logs" / "serverapp.log").open("a", encoding="utf-8") as log:
+        log.write(error.traceback or f"{error.message}\n")
+    remedy = f"after a correction, resume with: {observer().continuation(folder.path)}"
+    return ProgramError(f"Flower app {app}: {error.message}", remedy=remedy, traceback=error.traceback)
+
+
+def _stored(job: FederatedJob, outline: FederatedJob, options: AppOptions) -> FederatedJob:
+    """Return the job of a run without a `ServerApp`. It keeps its spec, which a newer fedjob may write differently."""
+    spec = job.spec.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+    spec["model"]["parameters"] |= outline.spec.model.parameters
+    return check_document(document_of(outline.metadata.name, spec), options.overrides)
+
+
+class _AppRun:
+    def __init__(
+        self,
+        app: ServerProcess,
+        folder: RunFolder,
+        options: AppOptions,
+        *,
+        plan: Plan,
+        runner: Runner,
+        project: Request,
+        held: ExitStack,
+    ) -> None:
+        self._app, self._folder, self._options, self._project = app, folder, options, project
+        self._plan, self._runner, self._held = plan, runner, held
+        self._home, self._shared = plan.home, folder.path.resolve() / SHARED
+        self._has_begun = False
+
+    def serve(self) -> FederatedJob:
+        outline, options = self._job(self._project["spec"], self._options.overrides), self._options
+        clients = num_clients(outline.spec)
+        if not self._project["names_clients"] and overridden(options.overrides, "clientGroups") == [{}]:
+            inform(f"note: the app names no number of clients; using --set 'spec.clientGroups[0].replicas={clients}'")
+        if not self._plan.resume and self._shared.exists():
+            raise UsageError(f"{self._shared} exists; remove it, or use --dir for another folder")
+        libraries = trainer_libraries(outline, self._home)
+        self._app.answer(
+            folder=str(self._shared),
+            clients=clients,
+            seed=outline.spec.seed,
+            init_seed=init_seed(seed=outline.spec.seed),
+            rounds=overridden(options.overrides, "rounds") and outline.spec.rounds,
+            substitute=options.substitute,
+            libraries=libraries,
+        )
+        while (request := self._app.receive())["kind"] != "end":
+            if request["kind"] == "stage" and self._stage(request).status.phase is Phase.FAILED:
+                return self._folder.load()
+            self._app.answer()
+        self._app.answer()
+        self._app.wait()
+        if not self._has_begun:
+            raise AppError(
+                "the ServerApp ended without a round; it has to start a strategy with num_rounds of at least 1"
+            )
+        return self._folder.load()
+
+    def _stage(self, request: Request) -> FederatedJob:
+        folder, options = self._folder, self._options
+        # The app has derived the seed of this stage from the given one.
+        wanted = self._job(request["spec"], (*options.overrides, f"spec.seed={request['spec']['seed']}"))
+        stage = stage_of(wanted)
+        if self._has_begun:
+            self._check(wanted)
+        else:
+            self._held.callback(folder.prepare(lambda: self._check(wanted)).release)
+        self._has_begun = True
+        if earlier(folder, stage).job_file.exists():
+            inform(f"stage {stage} is finished: {earlier(folder, stage).path}")
+            self._app.answer()
+            self._runner.begin(folder)
+            replay(self._app)
+            return earlier(folder, stage).load()
+        listening = open_listening(wanted, self._plan.listen, self._plan.environment)
+        self._write(wanted)
+        announce(wanted, folder)
+        caution(request["warnings"])
+        self._app.answer()
+        director = Director(self._app, folder, needs_all=request["needs_all"])
+        settings = LocalSettings(
+            folder=folder.path.resolve(),
+            trainer_path=str(self._home),
+            forks=self._runner.forks,
+            listening=listening,
+            environment={**self._plan.environment, "FEDJOB_FLOWER_DIR": str(self._shared)},
+        )
+        with listening or ExitStack():
+            train, suffix = partial(director.execute, settings), f"-stage-{stage}" if stage > 1 else ""
+            job = supervise(folder, self._plan, self._runner, train, suffix=suffix)
+        failures = director.failures
+        counted = [f"the strategy went on without {len(failures)} of its replies"] if failures else []
+        caution([*request["warnings"], *counted, *failures[:MAX_WARNINGS]])
+        return job
+
+    def _job(self, spec: Request, overrides: tuple[str, ...]) -> FederatedJob:
+        job = check_document(document_of(self._project["name"], spec), overrides)
+        problems = [Problem(field, "the ServerApp of this run decides that") for field in replacing_server(overrides)]
+        if problems := problems + problems_here(job):
+            raise ManifestError(problems)
+        return job
+
+    def _check(self, wanted: FederatedJob) -> None:
+        """Check that the stored job of a stage, if there is one, is the same."""
+        folder, finished = self._folder, earlier(self._folder, stage_of(wanted))
+        if not self._plan.resume:
+            if not self._has_begun:  # another run may have taken the folder while the app started
+                choose(wanted.metadata.name, folder.path, resume=False)
+        elif finished.job_file.exists():
+            if problems := immutable_changes(finished.load().spec, wanted.spec, complete=True):
+                raise ManifestError(problems)
+        elif stage_of(folder.load()) == stage_of(wanted):
+            check_resumed(wanted, folder)
+        elif stage_of(folder.load()) > stage_of(wanted):
+            raise AppError(CHANGED)
+
+    def _write(self, wanted: FederatedJob) -> None:
+        folder = self._folder
+        before = stage_of(folder.load()) if folder.job_file.exists() else 0
+        with file_errors(folder.job_file):
+            if before == stage_of(wanted):
+                resumed(wanted, folder)
+                return
+            if before:
+                inform(f"stage {stage_of(wanted)} begins; stage {before} is now in {set_aside(folder).path}")
+            created(wanted, folder, self._home)
+
+
+def _show_initial(metrics: Mapping[str, float]) -> None:
+    if metrics:
+        inform("  ".join(["initial model", *(f"{name} {rounded(value)}" for name, value in sorted(metrics.items()))]))

@@ -1,0 +1,1 @@
+"""The folders and processes of this machine."""

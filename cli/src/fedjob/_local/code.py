@@ -1,0 +1,50 @@
+"""The places from which a job's trainers are imported."""
+
+import os
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, Self
+
+from fedjob._errors import file_errors
+from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+
+CODE_FOLDER_ANNOTATION: Final = "fedjob.dev/code-folder"
+"""On a local run: `Code.folder`."""
+MODULES_FOLDER: Final = "fedjob-code"
+"""Subfolder of a run with `Code.modules`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Code:
+    """The user's code."""
+
+    folder: Path
+    """Start of imports; absolute."""
+    modules: Mapping[str, str] = field(default_factory=dict)
+    """Source of the modules that were made from notebook cells, by file name."""
+
+    @classmethod
+    def of_run(cls, run: RunFolder, folder: Path | None = None) -> Self:
+        """Return the code that a run was started with; ``folder`` replaces the recorded one."""
+        notes = run.load().metadata.annotations
+        recorded = notes.get(CODE_FOLDER_ANNOTATION) or notes.get(MANIFEST_FOLDER_ANNOTATION, ".")
+        with file_errors(run.path):
+            modules = {file.name: file.read_text(encoding="utf-8") for file in run.path.glob(f"{MODULES_FOLDER}/*.py")}
+        return cls((folder or Path(recorded)).resolve(), modules)
+
+    def write(self, folder: Path) -> str:
+        """Write the modules to a folder, and return the import path of all the code."""
+        with file_errors(folder):
+            for name, source in self.modules.items():
+                folder.mkdir(exist_ok=True)
+                (folder / name).write_text(source, encoding="utf-8")
+        return f"{folder.resolve()}{os.pathsep}{self.folder}" if self.modules else str(self.folder)
+
+    @contextmanager
+    def import_path(self) -> Iterator[str]:
+        """Yield the import path of all the code."""
+        with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
+            yield self.write(Path(scratch))

@@ -1,0 +1,47 @@
+"""Download published data sets."""
+
+import subprocess
+from pathlib import Path
+from typing import Final
+
+from fedjob._errors import DataError
+from fedjob._local.processes import module_command
+from fedjob._observer import observer
+from fedjob_operator.api.v1alpha1 import FederatedJob
+
+PUBLISHED: Final = ("cifar10", "mnist")
+"""Data sets that the client's program can download."""
+
+
+def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None, is_quiet: bool = False) -> Path:
+    """Download the files of a data set that are missing.
+
+    Args:
+        name: Name of the data set.
+        folder: Folder for the files. Default: the one that jobs without ``data.path`` use.
+        base: URL of a mirror's folder.
+        is_quiet: Print nothing if all files are there.
+
+    Returns:
+        The folder.
+    """
+    given = {"--dir": folder, "--from": base, "--quiet": is_quiet or None}
+    options = [f"{option}={value}" for option, value in given.items() if value is not None]
+    done = subprocess.run(  # noqa: S603 - our own program
+        module_command("fedjob_client.data.published", name, *options),
+        stdout=subprocess.PIPE,
+        stderr=None if observer().has_terminal else subprocess.DEVNULL,
+        text=True,
+        check=False,
+    )
+    if done.returncode:
+        raise DataError(done.stdout or f"the download of {name} ended with exit code {done.returncode}")
+    return Path(done.stdout)
+
+
+def fetch_missing(job: FederatedJob) -> None:
+    """Download the data that the job reads, so that its clients find them."""
+    sources = (job.spec.data, job.spec.evaluation.data, *(group.data for group in job.spec.client_groups))
+    for name in sorted({source.name for source in sources if source and source.name and source.path is None}):
+        if name in PUBLISHED:
+            fetch_data(name, is_quiet=True)

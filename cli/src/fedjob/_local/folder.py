@@ -1,0 +1,319 @@
+"""The folder of a local run: its files, its lock, and the choice among several runs."""
+
+import math
+import re
+import shlex
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any, TypeVar
+
+from filelock import FileLock, Timeout
+from pydantic import BaseModel, ValidationError
+
+from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, ResultError, UsageError, file_errors
+from fedjob._local.http import call
+from fedjob._observer import option
+from fedjob_operator.adapters.local import JOB_FILE, JobFile, leader_folder
+from fedjob_operator.api.problems import path_of
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.aggregator_api import (
+    FAILURE_LOG_NAME,
+    ROUND_LOG_NAME,
+    LoggedFailure,
+    RoundRecord,
+    checkpoint_name,
+)
+from fedjob_protocol.stored import MANIFEST_FILE, FolderError, check_format
+
+RUNS = Path("runs")
+"""Parent of all runs without ``--dir``, below the current folder."""
+SESSIONS = f"session-*/{JOB_FILE}"
+"""Jobs in the folder of a server."""
+MANIFEST_FOLDER_ANNOTATION = "fedjob.dev/manifest-folder"
+"""Folder of the manifest, which `fedjob predict` needs for relative data paths."""
+STOP_SECONDS = 30.0
+"""Timeout for the end of a job and its programs."""
+POLL_SECONDS = 0.2
+LOCK_SECONDS = 0.2
+"""Timeout of the lock; `fedjob list` holds it for a moment to see whether a job runs."""
+LOOK_SECONDS = 0.02
+_OWN = re.compile(r"job\.json(\.new)?|lock|logs|run|clients|fedjob-code|aggregator(-\d+)?")
+"""Names of the files and folders of a run."""
+Line = TypeVar("Line", bound=BaseModel)
+
+
+class RunFolder:
+    """The folder of one run.
+
+    Args:
+        path: The folder.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.target = shlex.quote(str(path))
+        """Name of the run in commands."""
+        self.job_file = path / JOB_FILE
+        """The resource with its status, as JSON."""
+        self.page_file = path / "run" / "page"
+        """The URL of the page while `fedjob run` runs the job."""
+        self.continuation_file = path / "run" / "continue"
+        """The command that continues the job, once it is interrupted or has failed."""
+        self._ends: dict[Path, tuple[int, int]] = {}
+        """Lines and bytes of each log that were read, so that only new ones are read again."""
+        self._has_known_format = False
+
+    def check_format(self) -> None:
+        """Refuse a folder that another version of fedjob wrote in a format that this one does not read.
+
+        Raises:
+            FedjobError: With both formats.
+        """
+        try:
+            for file in (self.job_file, *sorted(self.path.glob(f"aggregator*/{MANIFEST_FILE}"))):
+                check_format(file)
+        except FolderError as error:
+            raise UsageError(str(error)) from error
+        self._has_known_format = True
+
+    def prepare(self, check: Callable[[], object] = lambda: None) -> FileLock:
+        """Create the folder and its subfolders, lock it, and remove the run-time files of an earlier run.
+
+        Args:
+            check: Called before anything is written; it raises to leave the folder as it is.
+
+        Returns:
+            The lock. The operating system releases it when this process ends.
+
+        Raises:
+            FedjobError: If it has another format, another process holds the lock, or the operating system refuses.
+        """
+        lock = FileLock(self.path / "lock")
+        with file_errors(self.path, exit_code=EXIT_USAGE), ExitStack() as failing:
+            self.check_format()
+            if not (self.path / "lock").exists():  # taking the lock would create it
+                check()
+            self.path.mkdir(mode=0o700, parents=True, exist_ok=True)  # models may reveal their training data
+            try:
+                lock.acquire(timeout=LOCK_SECONDS)
+            except Timeout:
+                message = f"is in use by another `fedjob run` or `server`; wait for it, or use {option('--dir')}"
+                raise UsageError(f"{self.path} {message} for another folder") from None
+            failing.callback(lock.release)
+            check()
+            for name in ("logs", "run", "aggregator"):
+                (self.path / name).mkdir(exist_ok=True)
+            for stale in (self.path / "run").iterdir():
+                stale.unlink()
+            failing.pop_all()
+        return lock
+
+    def is_running(self) -> bool:
+        """Return whether a process runs the job; false if that cannot be determined."""
+        if not (self.path / "lock").exists():  # taking the lock would create it
+            return False
+        lock = FileLock(self.path / "lock")
+        try:
+            lock.acquire(timeout=LOOK_SECONDS)
+        except Timeout:
+            return True
+        except OSError:
+            return False
+        lock.release()
+        return False
+
+    def versions(self, deadline: float = math.inf) -> Iterator[FederatedJob]:
+        """Yield the job now and after each change, while it runs and the monotonic clock is before ``deadline``."""
+        version = None
+        while True:
+            is_running = self.is_running()  # read first: the last change comes before the end
+            job = self.load()
+            if job.metadata.resource_version != version:
+                version = job.metadata.resource_version
+                yield job
+            if not is_running or time.monotonic() >= deadline:
+                return
+            time.sleep(POLL_SECONDS)
+
+    def stop(self) -> None:
+        """Ask the process that runs the job to stop, through its page, and wait until it has.
+
+        Raises:
+            FedjobError: If nothing runs the job, or it does not stop.
+        """
+        if not self.is_running():
+            raise UsageError(f"{self.path}: nothing runs this job")
+        try:
+            url = self.page_file.read_text(encoding="ascii")
+            call(f"{url}stop", "the process that runs this job", body={})
+        except (FedjobError, OSError, ValueError) as error:
+            raise ProgramError(f"{self.path}: {error}; press Ctrl-C where it runs") from error
+        deadline = time.monotonic() + STOP_SECONDS
+        while self.is_running():
+            if time.monotonic() > deadline:
+                raise ProgramError(f"{self.path}: the job is still running after {STOP_SECONDS:g} s")
+            time.sleep(POLL_SECONDS)
+
+    def continuation(self) -> str:
+        """Return the command that continues the job; empty if there is none."""
+        try:
+            return self.continuation_file.read_text(encoding="utf-8")
+        except OSError:
+            return ""
+
+    def check_deletable(self) -> None:
+        """Check that the run can be deleted.
+
+        Raises:
+            FedjobError: If there is no run, or the job is running.
+        """
+        if not self.job_file.is_file():
+            raise UsageError(f"{self.path} has no run")
+        if self.is_running():
+            raise FedjobError(f"{self.path}: the job is running; stop it first: fedjob stop {self.path}")
+
+    def delete(self) -> None:
+        """Delete the files of the run, and the folder if it has no others.
+
+        Raises:
+            FedjobError: As `check_deletable`, or if the operating system refuses.
+        """
+        self.check_deletable()
+        own = [path for path in self.path.iterdir() if _OWN.fullmatch(path.name)]
+        if any(self.path.glob("flower/stage-[0-9]*")):
+            own += [self.path / "flower", *(file.parent for file in self.path.glob(f"stage-[0-9]*/{JOB_FILE}"))]
+        with file_errors(self.path):
+            for path in own:
+                if path.is_dir() and not path.is_symlink():
+                    shutil.rmtree(path)
+                else:
+                    path.unlink()
+            if not any(self.path.iterdir()) and not self.path.is_symlink():
+                self.path.rmdir()
+
+    def load(self) -> FederatedJob:
+        """Read the job.
+
+        Raises:
+            FedjobError: If there is none, or it cannot be read.
+        """
+        if not self._has_known_format:
+            self.check_format()
+        try:
+            return JobFile(self.job_file).load()
+        except FileNotFoundError:
+            message = f"has no run; use the folder of a run, or the name of a job with {option('--namespace')}"
+            if sessions := sorted(self.path.glob(SESSIONS), key=lambda file: len(file.parts[-2])):
+                message = f"is the folder of a server; use that of a session, such as {sessions[-1].parent}"
+            raise UsageError(f"{self.path} {message}") from None
+        except ValidationError as error:
+            first = error.errors()[0]
+            found = f"{path_of(first['loc'])}: {first['msg']}"
+            remedy = "if a newer fedjob wrote it, upgrade; otherwise restore it"
+            raise UsageError(f"{self.job_file} cannot be read: {found}; {remedy}") from error
+        except (OSError, RecursionError, ValueError) as error:
+            reason = str(error).splitlines()[0]
+            raise UsageError(f"{self.job_file} cannot be read: {reason}") from error
+
+    def rounds(self, job: FederatedJob, since: int = 0, limit: int | None = None) -> list[RoundRecord]:
+        """Read the round log, from a round on: all complete lines, or at most ``limit``.
+
+        Raises:
+            FedjobError: If it cannot be read.
+        """
+        return self._log(job, ROUND_LOG_NAME, RoundRecord, since, limit)
+
+    def failures(self, job: FederatedJob) -> list[LoggedFailure]:
+        """Read the last failures of clients.
+
+        Raises:
+            FedjobError: If they cannot be read.
+        """
+        return self._log(job, FAILURE_LOG_NAME, LoggedFailure)
+
+    def _log(
+        self, job: FederatedJob, name: str, kind: type[Line], skipped: int = 0, limit: int | None = None
+    ) -> list[Line]:
+        path = self.path / leader_folder(job) / name
+        number, end = self._ends.get(path, (0, 0))
+        if number != skipped:
+            number, end = 0, 0
+        found: list[Line] = []
+        try:
+            with file_errors(path), suppress(FileNotFoundError), path.open("rb") as file:
+                file.seek(end)
+                for line in iter(file.readline, b""):
+                    if not line.endswith(b"\n") or len(found) == limit:
+                        break
+                    if number >= skipped:
+                        found.append(kind.model_validate_json(line))
+                    number, end = number + 1, end + len(line)
+        except ValidationError as error:
+            raise ResultError(f"{path} is damaged: line {number + 1} is not a record; restore the file") from error
+        self._ends[path] = number, end
+        return found
+
+    def events(self, _job: FederatedJob) -> list[dict[str, Any]]:
+        """Return nothing: there are no Kubernetes Events without a cluster."""
+        return []
+
+    def model(self, job: FederatedJob, round_number: int) -> tuple[bytes, str]:
+        """Return the model of a round and its path.
+
+        Raises:
+            FedjobError: If it is not kept, or cannot be read.
+        """
+        file = self.checkpoint(job, round_number)
+        with file_errors(file):
+            return file.read_bytes(), str(file)
+
+    def checkpoint(self, job: FederatedJob, round_number: int) -> Path:
+        """Return the file of a round's model.
+
+        Raises:
+            FedjobError: If it is not kept.
+        """
+        file = self.path / leader_folder(job) / checkpoint_name(round_number)
+        if not file.is_file():
+            raise ResultError(f"{self.path} keeps the best and the newest model, not that of round {round_number}")
+        return file
+
+
+def all_runs(parent: Path = RUNS) -> list[Path]:
+    """Return the folders of the runs below ``parent``, with those of a server's sessions."""
+    return [file.parent for file in sorted([*parent.glob(f"*/{JOB_FILE}"), *parent.glob(f"*/{SESSIONS}")])]
+
+
+def choose(name: str, given: Path | None, *, resume: bool, parent: Path = RUNS) -> RunFolder:
+    """Return the folder of a run.
+
+    Args:
+        name: The job's name.
+        given: ``--dir``; ``None`` means a folder below ``parent``: ``name``, ``name-2`` and so on.
+        resume: Return an existing run.
+        parent: Parent of the runs.
+
+    Raises:
+        FedjobError: If there is nothing to resume, or a new run would overwrite another one.
+    """
+    flag = option("--resume", "True")
+    if given is not None:
+        folder = RunFolder(given)
+        exists = folder.job_file.exists()
+        if resume and not exists:
+            raise UsageError(f"{given} has no run to resume; to start one, omit {flag}")
+        if exists and not resume:
+            message = f"already has a run; use {flag} to continue it, or {option('--dir')} for another folder"
+            raise UsageError(f"{given} {message}")
+        return folder
+    pattern = re.compile(rf"{re.escape(name)}(?:-([2-9]|[1-9][0-9]+))?")
+    runs = (file.parent.name for file in parent.glob(f"*/{JOB_FILE}"))
+    newest = max((int(found[1] or 1) for run in runs if (found := pattern.fullmatch(run))), default=0)
+    if resume and not newest:
+        message = f"there is no run of {name} in {parent}/ to resume; to start one, omit {flag}"
+        raise UsageError(message)
+    number = newest if resume else newest + 1
+    return RunFolder(parent / (name if number == 1 else f"{name}-{number}"))

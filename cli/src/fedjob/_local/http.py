@@ -1,0 +1,91 @@
+"""Call programs on this machine."""
+
+import asyncio
+import json
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from fedjob._errors import ProgramError
+from fedjob._local.processes import HOST
+from fedjob._observer import OnBytes
+
+ANSWER_SECONDS = 120.0
+"""Read timeout of a request to a program."""
+BLOCK_BYTES = 1 << 20
+
+
+async def request(
+    url: str,
+    program: str,
+    *,
+    socket: Path | None = None,
+    method: str = "POST",
+    headers: dict[str, str] | None = None,
+    body: Any = None,
+    files: Mapping[str, bytes] | None = None,
+    on_bytes: OnBytes = lambda _received, _expected: None,
+) -> bytes:
+    """Send a request, and return the answer.
+
+    Certificates of programs on this machine are not verified, since they are for other names.
+
+    Args:
+        url: The URL.
+        program: Name of the program, for error messages.
+        socket: Unix socket to connect to, instead of the host of the URL.
+        method: Method of a request with a body or files; without them it is GET.
+        headers: Further headers.
+        body: The body, which is sent as JSON.
+        files: Files by name, which are sent as a form instead of a body.
+        on_bytes: Called while the answer arrives.
+
+    Raises:
+        FedjobError: If there is no answer, or it is an error.
+    """
+    import aiohttp  # noqa: PLC0415 - large, and most commands do not need it
+
+    connector = aiohttp.UnixConnector(str(socket)) if socket else None
+    timeout = aiohttp.ClientTimeout(total=None, sock_connect=ANSWER_SECONDS, sock_read=ANSWER_SECONDS)
+    headers = {"Accept-Encoding": "identity", **(headers or {})}
+    method = "GET" if body is None and files is None else method
+    form = aiohttp.FormData()
+    for name, content in (files or {}).items():
+        form.add_field("file", content, filename=name)
+    is_verified = not url.startswith(f"https://{HOST}:")
+    try:
+        async with (
+            aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
+            session.request(
+                method, url, headers=headers, json=body, data=form if files else None, ssl=is_verified
+            ) as response,
+        ):
+            received = bytearray()
+            async for block in response.content.iter_chunked(BLOCK_BYTES):
+                received += block
+                on_bytes(len(received), response.content_length)
+    except (aiohttp.ClientError, OSError) as error:
+        raise ProgramError(f"{program} does not answer: {type(error).__name__}: {error}") from error
+    if response.status >= 400:
+        raise ProgramError(f"{program}: {error_detail(bytes(received), response.status)}")
+    return bytes(received)
+
+
+def error_detail(raw: bytes, status: int) -> str:
+    """Return the message of an error answer of our programs or of the API server."""
+    try:
+        value = json.loads(raw)
+    except ValueError:
+        return f"status {status}: {raw[:200].decode(errors='replace')}"
+    found = value.get("detail") or value.get("message") if isinstance(value, dict) else None
+    return str(found or f"status {status}")[:500]
+
+
+def call(url: str, program: str, **options: Any) -> bytes:
+    """Send a `request` and wait for it, also if this thread runs an event loop."""
+    pool = ThreadPoolExecutor(1)
+    try:
+        return pool.submit(asyncio.run, request(url, program, **options)).result()
+    finally:
+        pool.shutdown(wait=False)

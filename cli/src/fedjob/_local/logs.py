@@ -1,0 +1,89 @@
+"""Read the logs of a run's programs."""
+
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from typing_extensions import override
+
+from fedjob._errors import ResultError
+from fedjob._local.folder import RunFolder
+from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_LABEL, ROLE_LABEL
+from fedjob_operator.core.conditions import is_finished
+
+MAX_WARNINGS = 3
+"""Limit of the warnings printed after a run; the logs have all."""
+
+
+LOOK_SECONDS: Final = 2.0
+"""Interval between checks for new lines and pods."""
+
+
+class LogLine(NamedTuple):
+    """One line of a log."""
+
+    program: str
+    """The process or pod that wrote it."""
+    line: str
+    """Its text."""
+
+    @override
+    def __str__(self) -> str:
+        return f"[{self.program}] {self.line}"
+
+
+def logged_warnings(path: Path) -> list[str]:
+    """Return the warnings in the clients' logs, each once, with the first client that logged it."""
+    found: dict[str, str] = {}
+    for file in sorted([*path.glob("logs/client-*.log"), *path.glob("logs/evaluator*.log")]):
+        for line in file.read_text(encoding="utf-8", errors="replace").splitlines():
+            _, is_warning, warning = line.partition(" WARNING ")
+            if is_warning:
+                found.setdefault(warning.partition(": ")[2], file.stem)
+    return [f"{client}: {warning}" for warning, client in found.items()]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProgramFilter:
+    """The programs of a job whose logs to read; ``None`` means all."""
+
+    job: str
+    role: str | None = None
+    index: int | None = None
+
+    def selector(self) -> str:
+        """Return the label selector of their pods."""
+        labels = {JOB_LABEL: self.job, ROLE_LABEL: self.role, INDEX_LABEL: self.index}
+        return ",".join(f"{name}={value}" for name, value in labels.items() if value is not None)
+
+
+def run_logs(folder: RunFolder, which: ProgramFilter, *, follow: bool, tail: int) -> Iterator[LogLine]:
+    """Yield the last lines of each log; with ``follow`` also new ones, while the job runs."""
+    offsets: dict[Path, int] = {}
+    while True:
+        is_over = is_finished(folder.load().status) or not folder.is_running()
+        yield from _new_lines(folder.path, which, offsets, tail)
+        if is_over or not follow:
+            break
+        time.sleep(LOOK_SECONDS)
+    if not offsets and which.role:
+        index = "" if which.index is None else f" {which.index}"
+        raise ResultError(f"{folder.path} has no log of {which.role}{index}; external clients keep their own logs")
+
+
+def _new_lines(path: Path, which: ProgramFilter, offsets: dict[Path, int], tail: int) -> Iterator[LogLine]:
+    """Yield the complete lines after the offset of each log, of a new log the last ones; update the offsets."""
+    for file in sorted(path.glob("logs/*.log")):
+        role, _, index = file.stem.partition("-")
+        if which.role not in (None, role) or which.index not in (None, int(index or 0)):
+            continue
+        is_new = file not in offsets
+        with file.open("rb") as log:
+            log.seek(offsets.setdefault(file, 0))
+            complete, end, _ = log.read().rpartition(b"\n")
+        offsets[file] += len(complete + end)
+        lines = complete.decode(errors="replace").split("\n") if end else []
+        for line in lines[max(len(lines) - tail, 0) :] if is_new and tail >= 0 else lines:
+            yield LogLine(file.stem, line)

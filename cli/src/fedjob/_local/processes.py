@@ -1,0 +1,119 @@
+"""Start programs on this machine."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedjob._errors import ProgramError
+from fedjob._observer import observer
+from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
+from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE
+from fedjob_protocol.process import Announcement
+
+HOST = "127.0.0.1"
+STOP_SECONDS = 3.0
+TASK_SECONDS = 600.0
+
+
+def module_command(module: str, *arguments: str) -> list[str]:
+    """Return a command that runs a module, and ends if this process does."""
+    return [sys.executable, "-P", "-m", "fedjob_protocol.lifeline", module, *arguments]
+
+
+def run_module(
+    module: str, *arguments: str, folder: Path, task: str, text: str = ""
+) -> subprocess.CompletedProcess[str]:
+    """Run a module of the client program to its end.
+
+    Args:
+        module: Name of the module.
+        arguments: Its arguments.
+        folder: Its working directory.
+        task: What it does, for error messages, such as ``reading the data``.
+        text: Its standard input.
+
+    Returns:
+        Exit code and output. ``stderr`` is only the last line, which has the error.
+
+    Raises:
+        FedjobError: If it takes longer than `TASK_SECONDS`.
+    """
+    command = module_command(module, *arguments)
+    try:
+        with observer().waiting(task):
+            done = subprocess.run(  # noqa: S603 - our own program
+                command, cwd=folder, input=text, capture_output=True, text=True, timeout=TASK_SECONDS, check=False
+            )
+    except subprocess.TimeoutExpired:
+        raise ProgramError(f"{task} took longer than {TASK_SECONDS:g} s") from None
+    done.stderr = (done.stderr.strip().splitlines() or [f"{task} ended with exit code {done.returncode}"])[-1]
+    return done
+
+
+class Program:
+    """A client or aggregator that runs until `close`.
+
+    It starts at once, so that several start in parallel.
+
+    Args:
+        module: ``fedjob_client`` or ``fedjob_aggregator``.
+        arguments: Its arguments.
+        environment: Its whole environment.
+        log: File for its standard error.
+        folder: Its working directory.
+    """
+
+    def __init__(
+        self, module: str, *arguments: str, environment: Mapping[str, str], log: Path, folder: Path | None = None
+    ) -> None:
+        self._module = module
+        self._log = log
+        with log.open("ab") as errors:
+            self.process = subprocess.Popen(  # noqa: S603 - our own program
+                [sys.executable, "-P", "-m", module, *arguments],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                env={**environment, LIFELINE_VARIABLE: LIFELINE_ON_STDIN},
+                cwd=folder,
+                start_new_session=True,
+            )
+
+    def close(self) -> None:
+        """Terminate it, and kill it after `STOP_SECONDS`."""
+        with self.process:  # closes its streams
+            self.process.terminate()
+            try:
+                self.process.wait(STOP_SECONDS)
+            except subprocess.TimeoutExpired:
+                self.process.kill()
+
+    def url(self) -> str:
+        """Wait until it listens, and return its URL.
+
+        Raises:
+            FedjobError: If it ends before, with the last line of its log.
+        """
+        for line in self.process.stdout or ():
+            try:
+                return Announcement.model_validate_json(line).url
+            except ValidationError:
+                continue  # output of the user's trainer
+        code = self.process.wait()
+        raise ProgramError(f"{self._module} ended with exit code {code}: {last_line(self._log)}")
+
+
+def start_predictor(config: ClientConfig, *, log: Path, folder: Path) -> Program:
+    """Start a client that answers ``/predict`` with a committed model, on a free port."""
+    environment = {**os.environ, CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True)}
+    return Program("fedjob_client", "--host", HOST, "--port", "0", environment=environment, log=log, folder=folder)
+
+
+def last_line(log: Path) -> str:
+    """Return the last line of a program's log, which has the error."""
+    text = log.read_text(encoding="utf-8", errors="replace") if log.exists() else ""
+    return (text.strip().splitlines() or ["its log is empty"])[-1]

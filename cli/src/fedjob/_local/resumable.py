@@ -1,0 +1,61 @@
+"""Check that a run's folder has all that its job needs to continue, before anything in it is written."""
+
+from contextlib import nullcontext
+from pathlib import Path
+
+from filelock import FileLock, Timeout
+
+from fedjob._errors import ResultError, file_errors
+from fedjob_operator.adapters.local import aggregator_folders
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.aggregator_api import CheckpointInfo
+from fedjob_protocol.errors import Refusal
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.stored import LOCK_FILE, LOCK_SECONDS, FolderError, inspect_folder
+from fedjob_protocol.tensors import read_header
+
+
+def check_resumable(path: Path, job: FederatedJob) -> None:
+    """Refuse a folder on which the job would fail: a failed run stays failed, even after its files are restored.
+
+    Raises:
+        FedjobError: If no aggregator has the job's last round intact, or the layers of a client cannot be read.
+    """
+    folders = [path / name for name in aggregator_folders(job)]
+    with file_errors(path):
+        errors = [error for folder in folders if (error := _error(folder, job))]
+        if len(errors) < len(folders):  # standbys copy what they have lost
+            errors = [error for error in errors if error.reason is not Reason.CHECKPOINT_LOST]
+        problems = [f"{error.reason}: {error}" for error in errors]
+        for file in sorted(path.glob("clients/*/client-*/*.safetensors")):
+            try:
+                read_header(file.read_bytes())
+            except Refusal as refusal:
+                problems.append(f"{file} is damaged: {refusal}; restore it, or delete it to reset these layers")
+    if problems:
+        raise ResultError(f"{path} cannot be resumed, and was not changed: {'; '.join(problems)}")
+
+
+def _error(folder: Path, job: FederatedJob) -> FolderError | None:
+    lock = folder / LOCK_FILE
+    try:
+        # The aggregator of a killed run may still be finishing a commit.
+        with FileLock(lock, timeout=LOCK_SECONDS) if lock.exists() else nullcontext():
+            held = inspect_folder(folder, job.metadata.uid, is_replica=job.spec.aggregator.replicas > 1).committed
+    except Timeout:
+        return FolderError(Reason.FOLDER_IN_USE, f"{folder} is used by another aggregator; stop it")
+    except FolderError as error:
+        return error
+    if _continues(held, job):
+        return None
+    found = "no model" if held is None else f"a model of round {held.round}"
+    wanted = f"the job's model of round {job.status.rounds.committed}"
+    return FolderError(Reason.CHECKPOINT_LOST, f"{folder} has {found}, not {wanted}; restore the folder")
+
+
+def _continues(held: CheckpointInfo | None, job: FederatedJob) -> bool:
+    """Return whether a checkpoint is the one in the status, or that of the round in progress."""
+    known, current = job.status.model.digest if job.status.model else None, job.status.current_round
+    if held is None:
+        return known is None
+    return held.digest == known or (current is not None and (held.round, held.parent) == (current.number, known))

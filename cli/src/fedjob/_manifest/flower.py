@@ -1,0 +1,113 @@
+"""The manifest and the Dockerfile of a Flower app."""
+
+import json
+import re
+import shlex
+import tomllib
+from collections.abc import Mapping, Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+
+from fedjob._errors import FedjobError, UsageError
+from fedjob._local.processes import run_module
+from fedjob._observer import observer
+from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_protocol.routes import __version__
+
+FLOWER_TRAINER: Final = "fedjob_client.flower:App"
+"""Trainer of every Flower app; it has no method predict."""
+LEFT_OUT_ANNOTATION: Final = "fedjob.dev/left-out"
+"""Parts of a Flower app that its manifest does not have, one per line."""
+WITHOUT_SERVER: Final = (
+    "with a manifest, the ServerApp's code after start does not run, and evaluate_fn runs in the evaluator, from round "
+    "1 on; fedjob model pull saves the model, and fedjob rounds shows the metrics"
+)
+_FLOWER_COMMENT: Final = """\
+# A Flower app. Run it on this machine with: fedjob run FILE. For a cluster: build the image with the Dockerfile in
+# this folder, push it to your registry, replace {image} below with its name, then run kubectl apply -f FILE.
+# training.parameters is what the ServerApp sends to clients, model.parameters.config is context.run_config.
+# The ServerApp's code after start does not run: `fedjob model pull` saves the model, `fedjob rounds` shows the metrics.
+"""
+_DOCKERFILE: Final = """\
+# The client image with this Flower app and its dependencies: docker build --tag {image} .
+# `make images` in a clone of fedjob builds the base; --build-arg BASE=… selects another one.
+ARG BASE=fedjob.invalid/client:{version}
+FROM ${{BASE}}
+USER root
+RUN pip install --no-cache-dir {needs}
+USER 10001:10001
+"""
+
+
+def app_document(
+    folder: Path, run_config: Sequence[str] = (), clients: int | None = None, *, substitute: bool = False
+) -> dict[str, Any]:
+    """Return the manifest of a Flower app.
+
+    Args:
+        folder: Folder with the app's ``pyproject.toml``.
+        run_config: Overrides of its settings, as for `flwr run --run-config`.
+        clients: Number of clients, instead of the app's.
+        substitute: Leave out what a manifest cannot do.
+
+    Raises:
+        FedjobError: If there is no app, or it cannot be run.
+    """
+    check_app(folder)
+    observer().notify(f"reading the Flower app in {folder}")
+    options = [*([f"--clients={clients}"] if clients else []), *(["--replace-aggregation"] if substitute else [])]
+    done = run_module("fedjob_client.flower", *options, *run_config, folder=folder, task="starting the ServerApp")
+    if done.returncode != 0:
+        raise app_error(folder, done.stderr)
+    found = json.loads(done.stdout)
+    document = document_of(found["name"], found["spec"])
+    if found["notes"]:
+        document["metadata"]["annotations"] = {LEFT_OUT_ANNOTATION: "\n".join(found["notes"])}
+    return document
+
+
+def check_app(folder: Path) -> None:
+    """Raise `FedjobError` if a folder has no app, or Flower is not installed."""
+    if not (folder / "pyproject.toml").is_file():
+        message = "has no pyproject.toml; use a manifest, or the folder of a Flower app"
+        raise UsageError(f"{folder} {message}")
+    if find_spec("flwr") is None:
+        raise app_error(folder, "No module named 'flwr'")
+
+
+def app_error(folder: Path, message: str) -> FedjobError:
+    """Return the error for a Flower app that cannot start."""
+    missing = re.search(r"No module named '(\w+)", message)
+    is_here = missing and ((folder / missing[1]).is_dir() or (folder / f"{missing[1]}.py").is_file())
+    hint = f"; install the app with fedjob: pip install -e {folder}" if missing and not is_here else ""
+    return UsageError(f"Flower app {folder}: {message}{hint}")
+
+
+def document_of(project: str, spec: dict[str, Any]) -> dict[str, Any]:
+    """Return a manifest that is named after a Python project."""
+    name = re.sub(r"[^a-z0-9]+", "-", project.lower()).strip("-")[:40].strip("-")
+    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}
+
+
+def app_files(folder: Path, document: dict[str, Any]) -> tuple[str, str]:
+    """Return the texts of a Flower app's manifest and Dockerfile."""
+    image = f"registry.example.org/{document['metadata']['name']}:1"
+    image = document["spec"]["clientGroups"][0].setdefault("image", image)
+    project = tomllib.loads((folder / "pyproject.toml").read_text(encoding="utf-8"))
+    needs = [re.sub(r"^flwr\[[^]]*\]", "flwr", need) for need in project["project"].get("dependencies", ["flwr"])]
+    apps = project["tool"]["flwr"]["app"]["components"].values()
+    copies = "".join(
+        f"COPY {name}/ /opt/trainer/{name}/\n" if (folder / name).is_dir() else f"COPY {name}.py /opt/trainer/\n"
+        for name in sorted({re.split("[.:]", reference)[0] for reference in apps})
+    )
+    manifest = yaml.safe_dump(document, default_flow_style=None, sort_keys=False, width=120)
+    dockerfile = _DOCKERFILE.format(image=image, needs=shlex.join(needs), version=__version__)
+    return _FLOWER_COMMENT.format(image=image) + manifest, dockerfile + copies
+
+
+def left_out(annotations: Mapping[str, str]) -> list[str]:
+    """Return the parts of a Flower app that its manifest does not run."""
+    return [WITHOUT_SERVER, *annotations.get(LEFT_OUT_ANNOTATION, "").splitlines()]

@@ -1,0 +1,87 @@
+"""Reports of the library while it works. The command line prints them; by default they go to logging and warnings."""
+
+import logging
+import warnings
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar, copy_context
+from pathlib import Path
+from threading import Thread
+from typing import TYPE_CHECKING, Final
+
+from fedjob._errors import FedjobWarning
+
+if TYPE_CHECKING:
+    from fedjob_operator.reconcile import OnChange
+
+OnBytes = Callable[[int, int | None], None]
+"""Called with the number of bytes received so far, and the expected number if it is known."""
+
+
+class Observer:
+    """Receives reports, from any thread."""
+
+    has_terminal = False
+    """True if child processes may show their own progress."""
+
+    def inform(self, text: str) -> None:
+        """Take a line about a step."""
+        logging.getLogger("fedjob").info("%s", text)
+
+    def notify(self, text: str) -> None:
+        """Take a line that is no part of a result, such as the cause of a delay."""
+        self.inform(text)
+
+    def warn(self, text: str) -> None:
+        """Take a problem that stops nothing."""
+        warnings.warn(text.removeprefix("warning: ").removeprefix("fedjob: "), FedjobWarning, stacklevel=1)
+
+    def waiting(self, _task: str, /) -> AbstractContextManager[OnBytes]:
+        """Return a context for the time that a task takes."""
+        return nullcontext(lambda _received, _expected: None)
+
+    def training(self, _folder: Path, /) -> "AbstractContextManager[OnChange]":
+        """Return a context for the time that a job runs here. It yields the function that gets each new status."""
+        return nullcontext(lambda _job, _before: None)
+
+    def continuation(self, folder: Path) -> str:
+        """Return the words with which the user resumes a run."""
+        return f"fedjob.open({str(folder)!r}).resume()"
+
+    def option(self, flag: str, value: str = "", /) -> str:
+        """Return an option of the command line as the user writes it."""
+        return f"{flag.removeprefix('--').replace('-', '_')}={value}"
+
+
+_current: Final = ContextVar("observer", default=Observer())  # noqa: B039 - it has no state
+observer: Final = _current.get
+
+
+@contextmanager
+def observed_by(other: Observer) -> Iterator[None]:
+    """Send the reports of the block to another observer."""
+    token = _current.set(other)
+    try:
+        yield
+    finally:
+        _current.reset(token)
+
+
+def inform(text: str) -> None:
+    """Report a step."""
+    observer().inform(text)
+
+
+def warn(text: str) -> None:
+    """Report a problem that stops nothing."""
+    observer().warn(text)
+
+
+def option(flag: str, value: str = "") -> str:
+    """Return an option for a message: ``--force`` for commands, ``force=True`` for Python."""
+    return observer().option(flag, value)
+
+
+def observed_thread(target: Callable[[], object]) -> Thread:
+    """Return a daemon thread that reports to the current observer."""
+    return Thread(target=copy_context().run, args=(target,), daemon=True)

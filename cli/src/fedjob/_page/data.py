@@ -1,0 +1,198 @@
+"""The data of a job on the page: its state, a row for each round, and the last report of each client."""
+
+import time
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict
+from threading import Lock
+from typing import Any, Final
+
+from fedjob._errors import FedjobError
+from fedjob._manifest.fields import fields_of
+from fedjob._results.description import description, timeline
+from fedjob._results.models import choose_round
+from fedjob._results.report.assembly import read_study, report_of
+from fedjob._results.report.webpage import as_html
+from fedjob._results.source import Source
+from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import client_indices, client_name
+from fedjob_protocol.aggregator_api import LoggedFailure, RoundRecord
+from fedjob_protocol.process import utc_now
+
+Row = dict[str, Any]
+MAX_NAMED: Final = 20
+"""Maximum number of clients that a row names."""
+MAX_MOMENTS: Final = 100
+ROUNDS_AT_ONCE: Final = 10
+READ_SECONDS: Final = 0.2
+"""Time for reading rounds in one request. The next one continues, so that a long job is shown at once."""
+
+
+class JobPage:
+    """The data of one job on the page.
+
+    Args:
+        source: Where to read the job.
+    """
+
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self._uid = ""
+        self._rounds = Rounds()
+        self._lock = Lock()
+
+    def data(self, uid: str, since: int) -> dict[str, Any]:
+        """Return the job, with its rounds from number ``since`` on, or with all if its id is not ``uid``.
+
+        Raises:
+            FedjobError: If the job cannot be read.
+        """
+        with self._lock:
+            source, problem = self._source, None
+            is_running = source.is_running()  # read first: the last change comes before the end
+            job = source.load()
+            if job.metadata.uid != self._uid:  # the job was deleted and created again
+                self._uid, self._rounds = job.metadata.uid, Rounds()
+            failures = []
+            try:
+                deadline = time.monotonic() + READ_SECONDS
+                while job.status.rounds.committed >= (known := len(self._rounds.rows)):
+                    self._rounds.add(source.rounds(job, known, ROUNDS_AT_ONCE))
+                    if len(self._rounds.rows) == known:
+                        problem = f"only {known} of {job.status.rounds.committed + 1} rounds can be read"
+                    if problem or time.monotonic() > deadline:
+                        break
+                failures = source.failures(job)
+            except FedjobError as error:
+                problem = error.message
+            events = source.events(job)
+            status = job.status
+            found = description(
+                job, source.target, utc_now(), is_running=is_running, continuation=source.continuation()
+            )
+            return {
+                "name": job.metadata.name,
+                "uid": self._uid,
+                "target": source.target,
+                **asdict(found),
+                "total": job.spec.rounds,
+                "committed": max(status.rounds.committed, 0),
+                "objective": dump(job.spec.objective) if job.spec.objective else None,
+                "summary": dump(status.summary) if status.summary else {},
+                "lost": status.clients.lost_indices,
+                "rounds": self._rounds.rows[since if uid == self._uid else 0 :],
+                "clients": client_rows(job, self._rounds.clients, failures),
+                "more": problem is None and status.rounds.committed >= len(self._rounds.rows),
+                "problem": problem,
+                "failures": [failure.model_dump(mode="json") for failure in failures],
+                "timeline": [
+                    {"at": item.at.timestamp(), "text": item.text, "warning": item.is_warning}
+                    for item in timeline(job, failures, events)[-MAX_MOMENTS:]
+                ],
+                "settings": dict(fields_of(dump(job)["spec"])),
+                "models": {
+                    name: model.round for name, model in (("best", status.best), ("newest", status.model)) if model
+                },
+            }
+
+    def report(self) -> str:
+        """Return the report as HTML.
+
+        Raises:
+            FedjobError: If the job is not complete, or cannot be read.
+        """
+        with self._lock:
+            return as_html(report_of(read_study(self._source)))
+
+    def model(self, which: str) -> tuple[str, bytes]:
+        """Return file name and content of the ``best`` or ``final`` model.
+
+        Raises:
+            FedjobError: If there is none, or it cannot be read.
+        """
+        job = self._source.load()
+        number = choose_round(job, which)
+        return f"{job.metadata.name}-round-{number}.safetensors", self._source.model(job, number)[0]
+
+
+class Rounds:
+    """The rounds of a job, which only grow."""
+
+    def __init__(self) -> None:
+        self.rows: list[Row] = []
+        """By round."""
+        self.clients: dict[int, Row] = {}
+        """By index."""
+
+    def add(self, records: Iterable[RoundRecord]) -> None:
+        """Add the rounds that are not known yet."""
+        for record in records:
+            if record.round == len(self.rows):
+                self.rows.append(_row(record))
+                self._add_clients(record)
+
+    def _add_clients(self, record: RoundRecord) -> None:
+        evaluated = {item.client: item.metrics for item in record.client_evaluations}
+        for item in record.contributors:
+            before = self.clients.get(item.client, {"reports": 0, "bytes": 0})
+            self.clients[item.client] = {
+                "client": item.client,
+                "name": item.name,
+                "reports": before["reports"] + (record.round > 0),
+                "bytes": before["bytes"] + item.bytes,
+                "round": record.round,
+                "at": record.started_at.timestamp() + item.received_seconds,
+                "seconds": item.train_seconds,
+                "examples": item.examples,
+                "metrics": {**item.metrics, **evaluated.get(item.client, {})},
+                "problem": None,
+            }
+        problems = [(item.client, f"{item.reason}: {item.message}") for item in record.failed]
+        problems += [(item.client, f"refused: {item.detail}") for item in record.refused]
+        for client, problem in problems:
+            known = self.clients.setdefault(client, {"client": client, "name": str(client), "reports": 0, "bytes": 0})
+            known["problem"] = f"round {record.round}: {problem}"
+
+
+def client_rows(job: FederatedJob, known: Mapping[int, Row], failures: Iterable[LoggedFailure]) -> list[Row]:
+    """Return a row for each client of a job, with its last problem, also if it has not reported yet."""
+    rows = {
+        index: known.get(index) or {"client": index, "name": client_name(job, index), "reports": 0, "bytes": 0}
+        for index in client_indices(job.status.layout)
+    }
+    for failure in failures:
+        row = rows.get(failure.client, {})
+        if failure.round > row.get("round", -1):
+            problem = f"round {failure.round}: {failure.reason}: {failure.message}"
+            rows[failure.client] = {**row, "problem": problem}
+    return [rows[index] for index in sorted(rows)]
+
+
+def _row(record: RoundRecord) -> Row:
+    missing = sorted(set(record.participants) - {item.client for item in record.contributors})
+    return {
+        "round": record.round,
+        "at": record.committed_at.timestamp(),
+        "seconds": record.duration_seconds,
+        "examples": record.examples,
+        "updates": len(record.contributors),
+        "participants": len(record.participants),
+        "missing": missing[:MAX_NAMED],
+        "refused": len(record.refused),
+        "judged": [f"{item.client} {item.verdict}" for item in record.judgements[:MAX_NAMED]],
+        "bytes": sum(item.bytes for item in record.contributors),
+        "metrics": record.metrics or {},
+        "range": _ranges(record),
+        "best": record.best,
+    }
+
+
+def _ranges(record: RoundRecord) -> dict[str, tuple[float, float]]:
+    """Return the lowest and highest value of each metric among the clients: held out, or else in training."""
+    if record.spread:
+        return {name: (spread.lowest, spread.highest) for name, spread in record.spread.items()}
+    values: dict[str, list[float]] = {}
+    for item in record.contributors:
+        for name, value in item.metrics.items():
+            values.setdefault(name, []).append(value)
+    return {name: (min(found), max(found)) for name, found in values.items()}

@@ -1,0 +1,56 @@
+"""The card of a model."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.csv_columns import hashed
+from fedjob_protocol.tables.preparation import preparation_of
+from fedjob_protocol.tensors import Header
+
+
+def model_card(
+    job: FederatedJob, round_number: int, digest: str, arrays: Mapping[str, Any], records: Sequence[RoundRecord]
+) -> dict[str, Any]:
+    """Return the origin and content of a model, with the chain of digests that leads to it."""
+    status = job.status
+    record = next((item for item in records if item.round == round_number), None)
+    chain = [
+        {"round": item.round, "digest": item.digest, "parent": item.parent}
+        | ({"base": item.base.digest} if item.base else {})
+        for item in records
+        if item.round <= round_number
+    ]
+    return {
+        "job": job.metadata.name,
+        "uid": job.metadata.uid,
+        "seed": job.spec.seed,
+        "model": dump(job.spec.model),
+        "strategy": job.spec.strategy.name,
+        "round": round_number,
+        "rounds": {"committed": max(status.rounds.committed, 0), "total": status.rounds.total},
+        "phase": status.phase,
+        "digest": digest,
+        "isBest": status.best is not None and status.best.round == round_number,
+        "metrics": dict(record.metrics or {}) if record else {},
+        "examples": record.examples if record else None,
+        "tensors": {name: {"dtype": str(array.dtype), "shape": list(array.shape)} for name, array in arrays.items()},
+        "chain": chain,
+    }
+
+
+def card_inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord]) -> dict[str, Any]:
+    """Return the part of a model card that says how the columns of a table become inputs."""
+    preparation = preparation_of(header.metadata)
+    if preparation is None:
+        columns = job.status.columns.model.names if job.status.columns else ()
+        return {"columns": list(columns)} if any(hashed(name) != name for name in columns) else {}
+    survey = records[0].survey if records else None
+    names = {column.key: column.name for column in survey.sites[0].summary.columns} if survey else {}
+    return {
+        "columns": [names.get(feature.key, feature.key) for feature in preparation.features],
+        "inputs": [term.name for term in preparation.terms],
+        "preparation": preparation.model_dump(mode="json", by_alias=True, exclude_none=True),
+    }

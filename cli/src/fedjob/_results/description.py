@@ -1,0 +1,188 @@
+"""Explain the state of a job: its cause, the next step and the timeline."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Final
+
+from fedjob._errors import FedjobError
+from fedjob._local.folder import RunFolder
+from fedjob._observer import warn
+from fedjob._results.progress import rounded, seconds_left, slow_round
+from fedjob._results.source import Source
+from fedjob_operator.api.status import Summary
+from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol.aggregator_api import LoggedFailure
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.process import utc_now
+from fedjob_protocol.reasons import Reason
+
+UNSEEN_AFTER: Final = timedelta(seconds=20)
+"""Time for the operator to react to a new job."""
+_WAITING: Final = re.compile(r"waiting for client (\d+)\b(?!,)")
+"""The one client that a round waits for."""
+WITH_CLIENTS: Final = frozenset({Phase.STARTING, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
+_NEXT: Final = {
+    Phase.COMPLETE: "Download the model: `fedjob model pull NAME`.",
+    Phase.SUSPENDED: "Continue: `fedjob resume NAME`.",
+    Phase.SUSPENDING: "Continue: `fedjob resume NAME`.",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Moment:
+    """One line of a job's timeline."""
+
+    at: datetime
+    text: str
+    is_warning: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Description:
+    """State, cause and next step of a job."""
+
+    state: str
+    """The phase, or `Interrupted`."""
+    reason: str | None
+    """One of the [reasons](reasons.md)."""
+    cause: str
+    """The cause in words."""
+    remedy: str
+    """Next step, with its commands; may be empty."""
+    seconds_left: float | None
+    """Estimated time until the last round is committed."""
+    warnings: tuple[str, ...] = ()
+    """Differences between the tables of the sites, and warnings about the result."""
+
+
+def description(
+    job: FederatedJob, target: str, now: datetime, *, is_running: bool = True, continuation: str = ""
+) -> Description:
+    """Explain a job.
+
+    Args:
+        job: The job.
+        target: How commands name it, with the option for its namespace if it needs one.
+        now: The time.
+        is_running: False for a run on this machine that no process is running.
+        continuation: Command that continues the run, if it is interrupted or has failed.
+    """
+    status = job.status
+    state, reason, cause = str(status.phase), status.reason, status.message or ""
+    remedy = Reason(reason).remedy if reason in set(Reason) else ""
+    if not is_finished(status) and not is_running:
+        state, reason, cause = (
+            "Interrupted",
+            None,
+            f"nothing runs this job; {max(status.rounds.committed, 0)} rounds are kept",
+        )
+        remedy = ""
+    elif status.observed_generation is None and _age(job, now) > UNSEEN_AFTER:
+        cause, remedy = "no operator has read this job", "Find out why: `fedjob doctor`."
+    elif slow := slow_round(status, now):
+        cause = f"{cause}; {slow}"
+        waiting = _WAITING.search(cause)
+        index = f" --index {waiting[1]}" if waiting else ""
+        remedy = f"See what the client does: `fedjob logs NAME --role client{index}`."
+    elif not remedy:
+        remedy = _NEXT.get(status.phase, "")
+    if status.survey and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
+        remedy = f"Write the report: `fedjob report NAME`. {remedy}"
+    remedy = remedy.replace("NAME", target)
+    if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
+        remedy = f"{remedy} Continue: `{continuation}`.".strip()
+    tables = status.survey or status.columns
+    return Description(
+        state=state,
+        reason=reason,
+        cause=cause,
+        remedy=remedy,
+        seconds_left=seconds_left(job) if is_running and not slow_round(status, now) else None,
+        warnings=(*(tables.warnings if tables else ()), *(item.message for item in status.warnings or ())),
+    )
+
+
+def describe_source(source: Source, job: FederatedJob) -> Description:
+    """Explain a job as it is now."""
+    return description(
+        job, source.target, utc_now(), is_running=source.is_running(), continuation=source.continuation()
+    )
+
+
+def read_timeline(source: Source, job: FederatedJob) -> list[Moment]:
+    """Return the timeline of a job, without starting an aggregator for it."""
+    failures: list[LoggedFailure] = []
+    if isinstance(source, RunFolder):
+        try:
+            failures = source.failures(job)
+        except FedjobError as error:
+            warn(f"fedjob: {error.message}")
+    return timeline(job, failures, source.events(job))
+
+
+def _age(job: FederatedJob, now: datetime) -> timedelta:
+    created = job.metadata.creation_timestamp
+    return timedelta(0) if created is None else now - created
+
+
+def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Iterable[Document]) -> list[Moment]:
+    """Return the timeline of a job, oldest first.
+
+    Args:
+        job: The job.
+        failures: Failures of its clients.
+        events: Kubernetes Events about it.
+    """
+    status = job.status
+    found = []
+    if job.metadata.creation_timestamp:
+        found.append(Moment(at=job.metadata.creation_timestamp, text="created"))
+    found += [
+        Moment(at=item.last_transition_time, text=f"{item.type}{': ' if item.message else ''}{item.message}")
+        for item in status.conditions
+        if item.status is ConditionStatus.TRUE and item.type != ConditionType.PROGRESSING  # shown as the cause
+    ]
+    for row in status.recent_rounds:
+        if row.committed_at:
+            metrics = "".join(f", {metric.name} {rounded(metric.value)}" for metric in row.metrics)
+            found.append(Moment(at=row.committed_at, text=f"round {row.number} committed{metrics}"))
+    for failure in failures:
+        text = f"client {failure.client} failed in round {failure.round}: {failure.reason}: {failure.message}"
+        found.append(Moment(at=failure.at, text=text, is_warning=True))
+    found += [moment for event in events if (moment := _moment(event))]
+    return sorted(found, key=lambda moment: moment.at)
+
+
+def _moment(event: Document) -> Moment | None:
+    """Return an Event; ``None`` if its time cannot be read."""
+    try:
+        at = datetime.fromisoformat(event.get("lastTimestamp") or event["eventTime"])
+    except (KeyError, TypeError, ValueError):
+        return None
+    text = f"{event.get('reason')}: {event.get('message')}"
+    return Moment(at=at, text=text, is_warning=event.get("type") != "Normal")
+
+
+def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
+    """Return the lines of a description, each with its title; some are empty."""
+    status = job.status
+    summary = status.summary or Summary()
+    best = f" (best: {rounded(status.best.value)} in round {status.best.round})" if status.best else ""
+    left = "" if found.seconds_left is None else f", about {timedelta(seconds=round(found.seconds_left))} left"
+    lost = f"; lost: {shortened(status.clients.lost_indices, 10)}" if status.clients.lost_indices else ""
+    return [
+        ("job", job.metadata.name),
+        ("state", found.state if found.reason in {None, found.state} else f"{found.state} ({found.reason})"),
+        ("cause", found.cause),
+        ("next", found.remedy),
+        ("rounds", f"{summary.rounds or f'0/{job.spec.rounds}'}{left}"),
+        ("metric", summary.metric and f"{summary.metric}{best}"),
+        ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),
+        ("GPUs", summary.gpus),
+        ("model", f"round {status.model.round}, {status.model.digest}" if status.model else ""),
+        *(("warning", warning) for warning in found.warnings),
+    ]

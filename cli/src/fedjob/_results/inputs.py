@@ -1,0 +1,136 @@
+"""Read the inputs of a prediction."""
+
+import io
+import json
+import sys
+import tempfile
+import zipfile
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlencode
+
+import numpy as np
+
+from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._local.processes import run_module
+from fedjob_protocol.routes import MAX_TABLE_BYTES, PREDICT_PATH
+
+MAX_INPUT_BYTES: Final = 64 << 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Inputs:
+    """Inputs to predict: a file, images, or held-out examples of the job."""
+
+    inputs: Path | None
+    """File for `read_inputs`."""
+    images: tuple[Path, ...]
+    image_size: str | None
+    is_inverted: bool
+    samples: int
+    """Number of held-out examples if there is neither a file nor an image."""
+
+    def content(self, *, takes_files: bool = False) -> dict[str, Any]:
+        """Return the ``body`` or ``files`` of a `request` to ``/predict``.
+
+        With ``takes_files`` the model knows its columns, and gets a table as it is.
+
+        Raises:
+            FedjobError: If a file cannot be read.
+        """
+        if self.inputs is not None and self.images:
+            raise UsageError("use --inputs or --image, not both")
+        if self.images:
+            return {"files": {str(path): _read(path) for path in self.images}}
+        if self.inputs is None:
+            return {"body": {"samples": self.samples}}
+        raw = _read(self.inputs, MAX_TABLE_BYTES if takes_files else MAX_INPUT_BYTES)
+        if takes_files and _parser(self.inputs, raw) is _parse_table:
+            return {"files": {self.inputs.name: raw}}
+        return {"body": {"inputs": _rows(self.inputs, raw)}}
+
+    @property
+    def path(self) -> str:
+        """Path of the request, with the options for images."""
+        options = {"size": self.image_size, "invert": "1" if self.is_inverted else None}
+        query = urlencode({name: value for name, value in options.items() if value and self.images})
+        return f"{PREDICT_PATH}?{query}" if query else PREDICT_PATH
+
+
+def read_inputs(path: Path) -> list[Any]:
+    """Read inputs from a file.
+
+    Args:
+        path: JSON with a list (``-`` for standard input), npz with the array ``x`` or a single one, or a table of
+            numbers.
+
+    Raises:
+        FedjobError: If it cannot be read, has another format, or has values that are not finite.
+    """
+    return _rows(path, _read(path))
+
+
+def _parser(path: Path, raw: bytes) -> Callable[[Path, bytes], list[Any]]:
+    by_suffix = {".npz": _parse_npz, ".json": _parse_json, ".csv": _parse_table, ".tsv": _parse_table}
+    start = raw[:1024].decode(json.detect_encoding(raw), errors="ignore").lstrip()
+    return by_suffix.get(path.suffix.lower(), _parse_json if start[:1] in "[{" else _parse_table)
+
+
+def _rows(path: Path, raw: bytes) -> list[Any]:
+    rows = _parser(path, raw)(path, raw)
+    try:
+        is_finite = bool(np.isfinite(np.array(rows, dtype=np.float64)).all())
+    except (ValueError, TypeError, OverflowError):
+        return rows  # not a table of numbers; the client checks whether the model accepts it
+    if not is_finite:
+        raise _unusable(path, "has a value that is not finite (NaN or infinity); replace it, or remove its row")
+    return rows
+
+
+def _read(path: Path, most: int = MAX_INPUT_BYTES) -> bytes:
+    with file_errors(path, exit_code=EXIT_USAGE), sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
+        raw = file.read(most + 1)
+    if len(raw) > most:
+        raise _unusable(path, f"has more than {most} bytes; divide it")
+    return raw
+
+
+def _parse_json(path: Path, raw: bytes) -> list[Any]:
+    try:
+        value = json.loads(raw)
+    except ValueError as error:
+        raise _unusable(path, f"is not valid JSON: {error}") from error
+    if not isinstance(value, list):
+        raise _unusable(path, f"has a {type(value).__name__}, expected a list of inputs")
+    return value
+
+
+def _parse_npz(path: Path, raw: bytes) -> list[Any]:
+    try:
+        with np.load(io.BytesIO(raw), allow_pickle=False) as arrays:
+            names = list(arrays)
+            if "x" not in names and len(names) != 1:
+                raise _unusable(path, f"has the arrays {', '.join(sorted(names)) or 'none'}, expected one named x")
+            array = arrays["x" if "x" in names else names[0]]
+    except (ValueError, OSError, EOFError, zipfile.BadZipFile) as error:
+        raise _unusable(path, f"is not an npz file with numbers: {str(error)[:200]}") from error
+    if array.dtype.kind not in "biuf" or array.ndim < 1:
+        raise _unusable(path, f"has {array.dtype} of shape {array.shape}, expected rows of numbers")
+    rows: list[Any] = array.astype(np.float64).tolist()
+    return rows
+
+
+def _parse_table(path: Path, raw: bytes) -> list[Any]:
+    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
+        copy = Path(scratch) / "inputs"  # the path may be a pipe
+        copy.write_bytes(raw)
+        done = run_module("fedjob_client.data.csv_inputs", str(copy), folder=Path(), task="reading the inputs")
+    if done.returncode:
+        raise _unusable(path, done.stderr)
+    return list(json.loads(done.stdout))
+
+
+def _unusable(path: Path, problem: str) -> FedjobError:
+    return UsageError(f"{path}: {problem}")

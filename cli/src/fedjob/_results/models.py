@@ -1,0 +1,93 @@
+"""Read, convert and write the models of a job."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fedjob._errors import ResultError, UsageError
+from fedjob._observer import option
+from fedjob._results.source import Source
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.description import ModelDescription
+from fedjob_protocol.errors import Refusal
+from fedjob_protocol.state_dict import as_type, unpacked
+from fedjob_protocol.tensors import Header, read_header, sha256_of
+
+
+def choose_round(job: FederatedJob, which: str) -> int:
+    """Return the round of the model that ``best``, ``final`` or a number selects.
+
+    Raises:
+        FedjobError: If there is no such model.
+    """
+    status = job.status
+    name = job.metadata.name
+    if status.model is None:
+        raise ResultError(f"job {name} has no model yet: it is {status.phase}")
+    if which == "final":
+        return status.model.round
+    if which == "best":
+        if status.best is None:
+            raise ResultError(f"job {name} has no best model: no objective was evaluated; use final")
+        return status.best.round
+    if not (which.isascii() and which.isdigit() and len(which) < 10):
+        raise UsageError(f"{which!r} is neither best nor final nor the number of a round")
+    return int(which)
+
+
+def read_model(source: Source, job: FederatedJob, number: int, digest: str | None) -> tuple[bytes, str, Header]:
+    """Return content, path and header of a round's model; ``digest`` is the committed one, if it is known.
+
+    Raises:
+        FedjobError: If it cannot be read, or has another digest.
+    """
+    data, path = source.model(job, number)
+    if digest is not None and (found := sha256_of(data)) != digest:
+        raise ResultError(f"{path} is damaged: its digest is {found}, but {digest} was committed")
+    try:
+        return data, path, read_header(data)
+    except Refusal as error:
+        raise ResultError(f"{path}: {error}") from error
+
+
+def restored(arrays: Mapping[str, Any], description: ModelDescription, *, with_constants: bool) -> dict[str, Any]:
+    """Return tensors in the types of the trainer's module."""
+    try:
+        constants = unpacked(description.constants) if with_constants else {}
+        return constants | {name: as_type(array, description.dtypes.get(name)) for name, array in arrays.items()}
+    except ValueError as error:
+        raise ResultError(f"the model's description in round 0 is wrong: {error}; use --format safetensors") from error
+
+
+def write_model(path: Path, kind: str, data: bytes, arrays: Mapping[str, Any]) -> None:
+    """Write a model atomically."""
+    fresh = path.with_name(f"{path.name}.new")
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if kind == "safetensors":
+            fresh.write_bytes(data)
+        elif kind == "npz":
+            with fresh.open("wb") as file:
+                np.savez(file, allow_pickle=False, **arrays)
+        else:
+            import_torch().save(as_tensors(arrays), fresh)
+        fresh.replace(path)
+    finally:
+        fresh.unlink(missing_ok=True)
+
+
+def import_torch() -> Any:
+    """Return PyTorch, which is large and optional."""
+    try:
+        import torch  # noqa: PLC0415
+    except ImportError:
+        message = "needs PyTorch, which is not installed here: install torch, or use safetensors or npz"
+        raise UsageError(f"{option('--format')} pt {message}") from None
+    return torch
+
+
+def as_tensors(arrays: Mapping[str, Any]) -> dict[str, Any]:
+    """Return copies of arrays as PyTorch's tensors."""
+    return {name: import_torch().from_numpy(np.array(array)) for name, array in arrays.items()}

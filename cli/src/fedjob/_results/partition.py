@@ -1,0 +1,119 @@
+"""Count and draw the examples of a job's clients, before anything is trained."""
+
+from collections.abc import Sequence
+from itertools import cycle
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+from pydantic import ValidationError
+
+from fedjob._errors import EXIT_USAGE, DataError, UsageError, file_errors
+from fedjob._local.processes import run_module
+from fedjob._manifest.reading import with_layout
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.config import client_config
+from fedjob_operator.core.observed import PodRole
+from fedjob_protocol.client_api import ClientShare, Survey, SurveyedClient, SurveyRequest
+
+MAX_COLUMNS: Final = 20
+"""Limit of the classes with a column in the table, and with an entry in the legend of the chart."""
+MAX_BARS: Final = 1000
+ROW_INCHES: Final = 0.22
+"""Height of a client's row in the chart."""
+
+
+def count_examples(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
+    """Return the examples of each client, and the groups whose data are not known.
+
+    Raises:
+        DataError: If the data cannot be read or divided.
+    """
+    request, own = survey_request(job)
+    if not request.clients:
+        raise DataError(f"{job.metadata.name}: all groups have their own trainer, which reads its own data")
+    # The client program reads the data. Relative paths start at the folder of the manifest.
+    text = request.model_dump_json(by_alias=True)
+    done = run_module("fedjob_client.checks.shares", folder=home, task="reading the data", text=text)
+    if done.returncode != 0:
+        raise DataError(done.stderr)
+    try:
+        survey = Survey.model_validate_json(done.stdout)
+    except ValidationError as error:
+        raise DataError(f"unexpected output while reading the data: {done.stdout[:200]!r}") from error
+    return survey, own
+
+
+def survey_request(job: FederatedJob) -> tuple[SurveyRequest, list[str]]:
+    """Return the request for a job's data, and the groups with their own trainer, whose data are not known."""
+    accepted = with_layout(job)
+    own = {group.name for group in job.spec.client_groups if group.trainer is not None}
+    clients = []
+    for entry in accepted.status.layout:
+        for index in range(entry.first, entry.first + entry.count) if entry.group not in own else ():
+            config = client_config(accepted, role=PodRole.CLIENT, index=index)
+            clients.append(SurveyedClient(index=index, name=config.name, data=config.data))
+    return SurveyRequest(
+        model=None if job.spec.client_groups[0].trainer else job.spec.model.name,
+        seed=job.spec.seed,
+        clients=tuple(clients),
+    ), sorted(own)
+
+
+def class_count(shares: Sequence[ClientShare]) -> int:
+    """Return the number of classes."""
+    return max(len(share.labels or ()) for share in shares)
+
+
+def padded(share: ClientShare, classes: int) -> list[int]:
+    """Return a client's examples of every class."""
+    labels = share.labels or ()
+    return [*labels, *(0,) * (classes - len(labels))]
+
+
+def label_distance(shares: Sequence[ClientShare]) -> float | None:
+    """Return the mean total variation distance between the labels of a client and all labels, weighted by examples.
+
+    This is half the sum of the absolute differences of the shares of each class: 0 if all clients are alike.
+    """
+    if any(share.labels is None for share in shares):
+        return None
+    rows = [padded(share, class_count(shares)) for share in shares]
+    totals = [sum(column) for column in zip(*rows, strict=True)]
+    everything = sum(totals)
+    apart = sum(
+        abs(count - total * sum(row) / everything) for row in rows for count, total in zip(row, totals, strict=True)
+    )
+    return apart / 2 / everything if everything else None
+
+
+def draw(survey: Survey, file: Path, *, title: str) -> None:
+    """Write a bar chart as PNG: a bar for each client, divided into its classes.
+
+    Raises:
+        FedjobError: If Matplotlib is not installed, there are too many clients, or the file cannot be written.
+    """
+    try:
+        from matplotlib import color_sequences  # noqa: PLC0415 - optional
+        from matplotlib.figure import Figure  # noqa: PLC0415 - optional
+    except ImportError:
+        message = "--plot needs Matplotlib, from the extra [plot]: pip install matplotlib"
+        raise UsageError(message) from None
+    shares = survey.clients
+    if len(shares) > MAX_BARS:
+        raise UsageError(f"--plot shows at most {MAX_BARS} clients, the job has {len(shares)}")
+    classes = class_count(shares)
+    counts = np.array([padded(share, classes) for share in shares])
+    sizes, names = [share.examples for share in shares], [share.name for share in shares]
+    figure = Figure(figsize=(10, 1.8 + ROW_INCHES * len(shares)), layout="constrained")
+    axes = figure.add_subplot(title=f"{title}: {len(shares)} clients, {sum(sizes)} examples", xlabel="examples")
+    axes.bar_label(axes.barh(names, sizes, color="none" if classes else "grey"), fmt="%d", padding=4)
+    colours = cycle(color_sequences["tab10" if classes <= 10 else "tab20"])
+    for label, (widths, ends) in enumerate(zip(counts.T, counts.cumsum(axis=1).T, strict=True)):
+        # Thick lines, because Matplotlib draws thousands of bars slowly.
+        axes.hlines(names, ends - widths, ends, next(colours), linewidth=13, label=str(label) if widths.any() else "")
+    axes.set(xlim=(0, 1.08 * max(sizes)), ylim=(len(shares) - 0.5, -0.5))
+    if 0 < classes <= MAX_COLUMNS:
+        figure.legend(title="class", loc="outside lower center", ncols=10)
+    with file_errors(file, exit_code=EXIT_USAGE):
+        figure.savefig(file, format="png")

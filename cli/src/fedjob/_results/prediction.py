@@ -1,0 +1,136 @@
+"""Predict with a committed model."""
+
+import json
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from fedjob._cluster.job import ClusterJob
+from fedjob._errors import ClusterError, FedjobError, ResultError, UsageError, file_errors
+from fedjob._local.code import MODULES_FOLDER, Code
+from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._local.http import call
+from fedjob._local.processes import start_predictor
+from fedjob._observer import observer, option, warn
+from fedjob._results.inputs import Inputs
+from fedjob._results.models import choose_round
+from fedjob._results.source import Source
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.config import server_config
+from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.config import Device
+from fedjob_protocol.routes import CLIENT_PORT, MAX_JSON_BODY_BYTES
+
+Predicted: TypeAlias = tuple[dict[str, Any], dict[str, str]]
+"""The answer of ``/predict``, and the classes as the sites spell them."""
+
+
+def prediction(source: Source, inputs: Inputs, *, which: str | None, code: Code | None) -> Predicted:
+    """Predict on this machine, or on the servers of a job that has some.
+
+    Args:
+        source: The job.
+        inputs: The inputs.
+        which: ``final``, ``best`` or the number of a round; ``None`` for the served model, or else the final one.
+        code: The job's own trainer. It is never read from the job, because it is executed here.
+    """
+    job = source.load()
+    if isinstance(source, ClusterJob):
+        if inputs.inputs is None and not inputs.images:
+            raise UsageError(f"use {option('--inputs')} or {option('--image')}; only local runs have held-out examples")
+        if job.spec.serve.replicas and which is None:
+            return _served(ClusterJob(source.cluster, source.name), job, inputs)
+    return _here(source, job, inputs, choose_round(job, which or "final"), code)
+
+
+def _here(source: Source, job: FederatedJob, inputs: Inputs, number: int, code: Code | None) -> Predicted:
+    with ExitStack() as stack:
+        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="fedjob-")))
+        if isinstance(source, RunFolder):
+            file = source.checkpoint(job, number).resolve()
+        else:
+            with file_errors(file := scratch / "model.safetensors"):
+                file.write_bytes(source.model(job, number)[0])
+        if exclude := job.spec.model.exclude:
+            message = f"{', '.join(exclude)} were kept on the clients and are untrained here"
+            warn(f"note: spec.model.exclude: {message}; /predict of a client has its own")
+        content, records = inputs.content(takes_files=_takes_files(job)), source.rounds(job)
+        digest = next((record.digest for record in records if record.round == number), None)
+        if digest is None:
+            raise ResultError(f"the round log of {source.target} has no round {number}")
+        config = server_config(
+            job, digest=digest, model_file=str(file), trainer_path=code.write(scratch) if code else None
+        )
+        if config.trainer is not None and code is None:
+            message = f"needs the code of {config.trainer}; set its folder with {option('--trainer-path')}"
+            cells = source.path / MODULES_FOLDER if isinstance(source, RunFolder) else None
+            raise UsageError(
+                f"{source.target} {message}" + (f" (it is in {cells})" if cells and cells.exists() else "")
+            )
+        if isinstance(source, ClusterJob):  # this machine may lack the cluster's GPUs
+            config = config.model_copy(update={"device": Device.AUTO})
+        home = Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, "."))
+        home = home if home.is_dir() else Path()  # the run may come from another machine
+        client = stack.enter_context(closing(start_predictor(config, log=scratch / "client.log", folder=home)))
+        with observer().waiting("loading the model"):
+            url = client.url() + inputs.path
+            return _ask(lambda part: call(url, "the client", **part), content), _class_names(job, records)
+
+
+def _served(source: ClusterJob, job: FederatedJob, inputs: Inputs) -> Predicted:
+    servers = source.ready_pods(job, "server")
+    if not servers:
+        hint = "wait for it, or download the model with `fedjob model pull`"
+        raise ClusterError(f"job {source.name} has no server that is ready; {hint}")
+    content = inputs.content(takes_files=_takes_files(job))
+    found = _ask(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part), content)
+    records: list[RoundRecord] = []
+    if job.status.survey is not None:
+        with suppress(FedjobError):  # the aggregator of a finished job may be gone; then labels show as keys
+            records = source.rounds(job, limit=1)
+    return found, _class_names(job, records)
+
+
+def _takes_files(job: FederatedJob) -> bool:
+    return job.status.survey is not None or job.status.columns is not None
+
+
+def _ask(send: Callable[[dict[str, Any]], bytes], content: dict[str, Any]) -> dict[str, Any]:
+    """Return the answer of ``/predict``, from several requests if the inputs are too many for one."""
+    rows = content.get("body", {}).get("inputs")
+    parts = ({"body": {"inputs": batch}} for batch in _batches(rows)) if rows else iter([content])
+    found = _parsed(send(next(parts)))
+    for part in parts:
+        more = _parsed(send(part))
+        for name in more.keys() & {"outputs", "probabilities", "notes"}:
+            found.setdefault(name, []).extend(more[name])
+    return found
+
+
+def _batches(rows: list[Any]) -> Iterator[list[Any]]:
+    start = size = 0
+    for number, row in enumerate(rows):
+        length = len(json.dumps(row)) + len(", ")
+        if size and size + length > MAX_JSON_BODY_BYTES - len('{"inputs": }'):
+            yield rows[start:number]
+            start, size = number, 0
+        size += length
+    yield rows[start:]
+
+
+def _parsed(raw: bytes) -> dict[str, Any]:
+    try:
+        return dict(json.loads(raw))
+    except (ValueError, TypeError) as error:
+        raise FedjobError(f"the answer is not a JSON object: {raw[:200]!r}") from error
+
+
+def _class_names(job: FederatedJob, records: list[RoundRecord]) -> dict[str, str]:
+    """Return the classes as the sites spell them, by the model's output."""
+    if survey := next((record.survey for record in records if record.survey), None):
+        return {level.key: level.name for site in reversed(survey.sites) for level in site.summary.outcome.levels}
+    classes = job.spec.data.parameters.get("classes") if job.spec.data and job.status.columns else None
+    names = enumerate(classes if isinstance(classes, list) else ())
+    return {str(number): ("no", "yes")[name] if isinstance(name, bool) else str(name) for number, name in names}

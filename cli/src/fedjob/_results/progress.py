@@ -1,0 +1,123 @@
+"""Describe the progress of a job in words and figures. Pure."""
+
+import statistics
+from datetime import datetime
+from typing import Final
+
+from fedjob_operator.api.status import FederatedJobStatus, RecentRound
+from fedjob_operator.api.types import IntentState, Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.conditions import TERMINAL
+from fedjob_operator.core.inventory import NOT_LISTED, ORDINARY
+from fedjob_protocol.reasons import ROUTINE
+
+LARGE: Final = 1e6
+"""Metrics from this value on are shown with an exponent."""
+SLOW: Final = 3.0
+"""A round is slow from this multiple of the usual time, and `SLOW_SECONDS`."""
+SLOW_SECONDS: Final = 10.0
+MAX_NAMED_MEMBERS: Final = 20
+SLOW_WITHOUT_HISTORY: Final = 30.0
+"""Time after which the first round is slow."""
+
+
+def round_line(job: FederatedJob, row: RecentRound) -> str:
+    """Format a committed round."""
+    total = job.spec.rounds
+    parts = [f"round {row.number:>{len(str(total))}}/{total}"]
+    parts += [f"{metric.name} {rounded(metric.value)}" for metric in row.metrics]
+    parts.append(f"{row.reported} updates")
+    if row.refused or row.failed:
+        parts.append(f"{row.refused} refused, {row.failed} failed")
+    if row.duration_seconds is not None:
+        parts.append(f"{row.duration_seconds:.2f} s")
+    return "  ".join(parts)
+
+
+def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
+    """Return the other changes: the phase, the reason for waiting, lost clients, failed evaluations, a new leader."""
+    status = job.status
+    known = _findings(before)
+    lines = [line for line in _findings(status) if line not in known]
+    changed = (status.phase, status.reason) != (before.phase, before.reason)
+    changed |= not _client_problems(status).issubset(_client_problems(before))
+    if status.phase is Phase.STARTING and _has_few_members(job):
+        changed |= status.message != before.message and NOT_LISTED not in (status.message or "")
+    elif NOT_LISTED in (status.message or ""):
+        changed = False
+    if changed and status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE:
+        lines.append(f"{status.phase}: {status.message}")
+    lines += [
+        f"client {index} is lost"
+        for index in sorted(set(status.clients.lost_indices) - set(before.clients.lost_indices))
+    ]
+    lines += [
+        f"round {row.number} has no complete evaluation: {row.evaluation_problem}"
+        for row in committed_rows(job, before)
+        if row.evaluation_problem
+    ]
+    leader, previous = status.aggregator, before.aggregator
+    is_new = leader is not None and leader.boot_id is not None and (not previous or previous.boot_id != leader.boot_id)
+    if leader and is_new and status.start_time is not None:
+        lines.append(f"{leader.leader} is the leader now")
+    now, then = status.current_round, before.current_round
+    if now and then and now.number == then.number and now.attempt > then.attempt:
+        lines.append(f"retrying round {now.number}: attempt {now.attempt}")
+    return lines
+
+
+def _findings(status: FederatedJobStatus) -> list[str]:
+    """Return the notes and warnings about the clients' tables, and the warnings about the result."""
+    survey = status.survey or status.columns
+    warnings = [*(survey.warnings if survey else ()), *(item.message for item in status.warnings or ())]
+    return [*(f"note: {note}" for note in (survey.notes if survey else ())), *(f"warning: {text}" for text in warnings)]
+
+
+def _has_few_members(job: FederatedJob) -> bool:
+    """Return whether the job has few enough external clients to print a line for each one that joins."""
+    outside = [group.external.min_clients for group in job.spec.client_groups if group.external]
+    return 0 < sum(outside) <= MAX_NAMED_MEMBERS
+
+
+def _client_problems(status: FederatedJobStatus) -> set[str]:
+    """Return the parts of a status message about clients that are not merely starting."""
+    parts = (status.message or "").split("; ")
+    return {part for part in parts if part.startswith("client ") and part.partition(": ")[2] not in ORDINARY}
+
+
+def committed_rows(job: FederatedJob, before: FederatedJobStatus) -> list[RecentRound]:
+    """Return the rounds that were committed since the previous status."""
+    return [row for row in job.status.recent_rounds if row.number > before.rounds.committed]
+
+
+def usual_seconds(status: FederatedJobStatus) -> float | None:
+    """Return the median duration of the last rounds, without the first one, in which programs warm up."""
+    known = [row.duration_seconds for row in status.recent_rounds if row.number > 0 and row.duration_seconds]
+    return statistics.median(known[1:] or known) if known else None
+
+
+def slow_round(status: FederatedJobStatus, now: datetime) -> str | None:
+    """Compare the current round with the last ones, if it takes much longer."""
+    current, usual = status.current_round, usual_seconds(status)
+    if current is None or current.state is not IntentState.OPEN or current.started_at is None:
+        return None
+    spent = (now - current.started_at).total_seconds()
+    if spent < (SLOW_WITHOUT_HISTORY if usual is None else max(SLOW_SECONDS, SLOW * usual)):
+        return None
+    compared = "" if usual is None else f", where the last rounds took {usual:.3g} s"
+    deadline = f"; its deadline is {current.deadline:%H:%M:%S} UTC" if current.deadline else ""
+    return f"{spent:.0f} s so far{compared}{deadline}"
+
+
+def seconds_left(job: FederatedJob) -> float | None:
+    """Estimate the time until the last round from the time between the last commits."""
+    status = job.status
+    times = [row.committed_at for row in status.recent_rounds if row.committed_at]
+    if status.phase is not Phase.RUNNING or len(times) < 2:
+        return None
+    return (times[-1] - times[0]).total_seconds() / (len(times) - 1) * (job.spec.rounds - status.rounds.committed)
+
+
+def rounded(value: float) -> str:
+    """Format a metric."""
+    return f"{value:.4f}" if abs(value) < LARGE else f"{value:.4g}"

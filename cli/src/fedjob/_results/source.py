@@ -1,0 +1,21 @@
+"""The two places that a job can be in."""
+
+from pathlib import Path
+from typing import TypeAlias
+
+from fedjob._cluster.client import Cluster
+from fedjob._cluster.job import ClusterJob
+from fedjob._local.folder import RunFolder
+
+Source: TypeAlias = RunFolder | ClusterJob
+"""A run on this machine or a job on a cluster, to read from."""
+
+
+def source_of(target: str, cluster: Cluster | None) -> Source:
+    """Return the job with a name on a cluster, or without a cluster the run in a folder."""
+    return RunFolder(Path(target)) if cluster is None else ClusterJob(cluster, target, starts_aggregator=True)
+
+
+def passive(source: Source) -> Source:
+    """Return a source that starts no aggregator to read from it."""
+    return ClusterJob(source.cluster, source.name) if isinstance(source, ClusterJob) else source

@@ -1,0 +1,53 @@
+"""Describe a survey of tables."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from fedjob._results.report.characteristics import has_levels, name_of, spelling
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol.tables.summary import TableSurvey
+
+
+def findings(survey: TableSurvey) -> list[str]:
+    """Return the notes, warnings and errors."""
+    kinds = {"note": survey.notes, "warning": survey.warnings, "error": survey.errors}
+    return [f"{kind}: {line}" for kind, lines in kinds.items() for line in lines]
+
+
+def contents(survey: TableSurvey) -> Iterator[str]:
+    """Yield a line for each site and column."""
+    for site in survey.sites:
+        yield f"site {site.name}: {site.summary.rows} training rows, {site.summary.held_out} held out"
+    yield f"label {_column({site.name: site.summary.label for site in survey.sites})}"
+    yield from (f"column {_column(column)}" for column in by_column(survey.sites).values() if not is_left_out(column))
+
+
+def survey_rows(survey: TableSurvey) -> list[dict[str, Any]]:
+    """Return a row for each column of the files, with a cell for each site."""
+    rows: list[dict[str, Any]] = []
+    for title, field in (("training rows", "rows"), ("held out", "held_out")):
+        counts = {site.name: getattr(site.summary, field) for site in survey.sites}
+        rows.append({"column name": f"({title})", **counts, "all sites": sum(counts.values())})
+    for column in ({site.name: site.summary.label for site in survey.sites}, *by_column(survey.sites).values()):
+        if not is_left_out(column):
+            cells = {site: _content({site: part}) for site, part in column.items()}
+            rows.append({"column name": name_of(column), **cells, "all sites": _content(column)})
+    return rows
+
+
+def _column(column: BySite) -> str:
+    return f"{name_of(column)!r}: {_content(column)}"
+
+
+def _content(column: BySite) -> str:
+    parts = column.values()
+    if has_levels(column):
+        values = [spelling(column, key) for key in in_order(level_rows(parts))]
+        content = shortened([*values, *["rare values"] * any(part.has_unknown for part in parts)], 8)
+    elif any(part.counted for part in parts):
+        mean, deviation = spread(parts, is_sample=True)
+        content = f"mean {mean:.4g}, standard deviation {deviation:.3g}"
+    else:
+        content = "too few numbers to describe"
+    return f"{content}{'; has gaps' * any(part.missing for part in parts)}"

@@ -1,0 +1,267 @@
+"""Experiment tracking: pass the rounds of a job on to TensorBoard and MLflow."""
+
+import json
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from importlib.util import find_spec
+from pathlib import Path
+from threading import Event as Flag
+from typing import Any, Final, TypeAlias
+
+from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._local.folder import RunFolder
+from fedjob._manifest.fields import fields_of
+from fedjob._observer import observed_thread, warn
+from fedjob_operator.api.types import Phase, dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.aggregator_api import RoundRecord
+
+MAX_CLIENTS: Final = 50
+"""Limit of the clients with curves of their own, the first by index."""
+LOOK_SECONDS: Final = 1.0
+"""Polling interval for new rounds."""
+MAX_PARAMETER: Final = 500
+"""Longest value of a parameter, in characters."""
+MAX_PARAMETERS: Final = 100
+MAX_METRICS: Final = 1000
+"""Maximum number of metrics in a request; these are MLflow's own limits."""
+LAST_SECONDS: Final = 30.0
+"""Timeout for the last rounds and the model, after the job has ended."""
+
+
+class EventFile:
+    """A new event file for TensorBoard, in a folder. Its methods raise `FedjobError` if it cannot be written."""
+
+    def __init__(self, folder: Path) -> None:
+        from tensorboardX import SummaryWriter, record_writer  # noqa: PLC0415 - optional
+
+        self._storage = _Storage()
+        record_writer.register_writer_factory("fedjob", self._storage)
+        with file_errors(Path("/dev/shm"), exit_code=EXIT_USAGE):  # noqa: S108 - the semaphores of the writer's queue
+            self._writer = SummaryWriter(f"fedjob:{folder}", max_queue=1000, filename_suffix=f".{os.getpid()}")
+
+    def add(self, records: Sequence[RoundRecord]) -> None:
+        """Write the curves at some rounds."""
+        for record in records:
+            for tag, value in scalars(record):
+                self._writer.add_scalar(tag, value, record.round, record.committed_at.timestamp())
+        if self._storage.problem:
+            self.finish()
+
+    def finish(self, _job: FederatedJob | None = None, _model: Path | None = None) -> None:
+        """Write the remaining events, and close the file."""
+        self._writer.close()
+        if self._storage.problem:
+            raise FedjobError(f"{self._storage.problem}; free space or use another folder")
+
+
+class _Storage:
+    """The file of a `SummaryWriter`. An error is kept: raised, it would end the writer's thread and block its queue."""
+
+    problem: str | None = None
+
+    def directory_check(self, url: str) -> None:
+        Path(url.partition(":")[2]).mkdir(parents=True, exist_ok=True)
+
+    def open(self, url: str) -> "_Storage":
+        self._file = Path(url.partition(":")[2]).absolute().open("wb", buffering=0)
+        return self
+
+    def write(self, data: bytes) -> None:
+        try:
+            while data and not self.problem:
+                data = data[self._file.write(data) :]
+        except OSError as error:
+            self.problem = f"{self._file.name} cannot be written: {error.strerror or error}"
+
+    def flush(self) -> None:
+        """Do nothing: the file has no buffer."""
+
+    def close(self) -> None:
+        with file_errors(Path(self._file.name)):
+            self._file.close()
+
+
+class MlflowRun:
+    """A run on an MLflow tracking server, with the spec and the digest of the job; created with the first round.
+
+    Args:
+        uri: The tracking server; empty means the variable ``MLFLOW_TRACKING_URI``.
+        job: The job, whose name is that of the experiment.
+        name: Name of the run.
+    """
+
+    def __init__(self, uri: str, job: FederatedJob, name: str) -> None:
+        os.environ.setdefault("MLFLOW_HTTP_REQUEST_MAX_RETRIES", "2")  # by default it tries for minutes
+        os.environ.setdefault("MLFLOW_HTTP_REQUEST_TIMEOUT", "10")
+        self._uri, self._job, self._name = uri, job, name
+        self._client: Any = None
+        self._run = ""
+
+    def _start(self) -> None:
+        from mlflow import MlflowClient  # noqa: PLC0415 - optional
+        from mlflow.entities import Param  # noqa: PLC0415 - optional
+
+        client, job = MlflowClient(self._uri or None), self._job
+        found = client.get_experiment_by_name(job.metadata.name)
+        experiment = found.experiment_id if found else client.create_experiment(job.metadata.name)
+        self._run = client.create_run(experiment, run_name=self._name).info.run_id
+        settings = [
+            Param(_allowed(path), json.dumps(value)[:MAX_PARAMETER]) for path, value in fields_of(dump(job)["spec"])
+        ]
+        for first in range(0, len(settings), MAX_PARAMETERS):
+            client.log_batch(self._run, params=settings[first : first + MAX_PARAMETERS])
+        client.log_dict(self._run, {**dump(job), "status": {}}, "job.json")
+        self._client = client
+
+    def add(self, records: Sequence[RoundRecord]) -> None:
+        """Record the curves at some rounds."""
+        from mlflow.entities import Metric  # noqa: PLC0415 - optional
+
+        values = [
+            Metric(_allowed(name), value, int(record.committed_at.timestamp() * 1000), record.round)
+            for record in records
+            for name, value in scalars(record)
+        ]
+        with self._named():
+            for first in range(0, len(values), MAX_METRICS):
+                self._client.log_batch(self._run, metrics=values[first : first + MAX_METRICS])
+
+    def finish(self, job: FederatedJob, model: Path | None) -> None:
+        """Record the result and the digest, store the best model, and end the run."""
+        status = job.status
+        with self._named():
+            if status.model:
+                self._client.set_tag(self._run, "digest", status.model.digest)
+            if model:
+                self._client.log_artifact(self._run, str(model), "model")
+            ended = {Phase.COMPLETE: "FINISHED", Phase.FAILED: "FAILED"}.get(status.phase, "KILLED")
+            self._client.set_terminated(self._run, ended)
+
+    @contextmanager
+    def _named(self) -> Iterator[None]:
+        """Create the run if there is none, and convert any error of the library, which has no common class for them."""
+        try:
+            if self._client is None:
+                self._start()
+            yield
+        except Exception as error:
+            reason = "it does not answer" if "Max retries exceeded" in str(error) else str(error).partition("\n")[0]
+            raise FedjobError(f"{self._uri or 'MLflow'} cannot record the job: {reason}") from error
+
+
+Tracker: TypeAlias = EventFile | MlflowRun
+"""Receives the rounds of one job, each once."""
+
+
+def check_trackers(events: Path | None, mlflow: str | None) -> None:
+    """Check that the trackers of the options can be used.
+
+    Raises:
+        FedjobError: If a library is not installed, or the folder cannot be created.
+    """
+    for value, module, problem in (
+        (events, "tensorboardX", "--tensorboard needs tensorboardX, from the extra [tensorboard]"),
+        (mlflow, "mlflow", "--mlflow needs mlflow"),
+    ):
+        if value is not None and find_spec(module) is None:
+            raise UsageError(f"{problem}: pip install {module}")
+    if events is not None:
+        with file_errors(events, exit_code=EXIT_USAGE):
+            events.mkdir(parents=True, exist_ok=True)
+
+
+def trackers_of(job: FederatedJob, name: str, events: Path | None, mlflow: str | None) -> list[Tracker]:
+    """Return the trackers that the options ask for.
+
+    Args:
+        job: The job.
+        name: Name of the run.
+        events: ``--tensorboard``: parent folder of event files.
+        mlflow: ``--mlflow``: the tracking server.
+
+    Raises:
+        FedjobError: If one cannot be used.
+    """
+    check_trackers(events, mlflow)
+    found: list[Tracker] = []
+    if events is not None:
+        found.append(EventFile(events / name))
+    if mlflow is not None:
+        found.append(MlflowRun(mlflow, job, name))
+    return found
+
+
+class Tracking:
+    """Passes the rounds of a run to trackers until `close`, in a thread, so that they never delay the job.
+
+    If a tracker fails, it gets no more rounds, and the job continues.
+
+    Args:
+        folder: The run.
+        trackers: The trackers.
+    """
+
+    def __init__(self, folder: RunFolder, trackers: Iterable[Tracker]) -> None:
+        self._folder, self._trackers = folder, list(trackers)
+        self._known = 1  # the initial model has no metrics
+        self._has_ended = Flag()
+        self._thread = observed_thread(self._run)
+        if self._trackers:
+            self._thread.start()
+
+    def close(self) -> None:
+        """Pass on the last rounds and the result."""
+        self._has_ended.set()
+        if self._thread.is_alive():
+            self._thread.join(LAST_SECONDS)
+
+    def _run(self) -> None:
+        while not self._has_ended.wait(LOOK_SECONDS):
+            self._pass_on()
+        self._pass_on()
+        job, model = self._folder.load(), None
+        if kept := job.status.best or job.status.model:
+            with suppress(FedjobError):  # it was deleted
+                model = self._folder.checkpoint(job, kept.round)
+        self._each(lambda tracker: tracker.finish(job, model))
+
+    def _pass_on(self) -> None:
+        with suppress(FedjobError):  # the folder is read again
+            if records := self._folder.rounds(self._folder.load(), self._known):
+                self._known += len(records)
+                self._each(lambda tracker: tracker.add(records))
+
+    def _each(self, call: Callable[[Tracker], None]) -> None:
+        for tracker in list(self._trackers):
+            try:
+                call(tracker)
+            except FedjobError as failure:
+                self._trackers.remove(tracker)
+                hint = "the job continues without it; `fedjob rounds` can record the rounds afterwards"
+                warn(f"fedjob: {failure}; {hint}")
+
+
+def _allowed(name: str) -> str:
+    """Return a name with the characters that MLflow allows: ``a[0].b`` becomes ``a.0.b``."""
+    return re.sub(r"[^\w\-. :/]", "_", re.sub(r"\[(\d+)\]", r".\1", name), flags=re.ASCII)
+
+
+def scalars(record: RoundRecord) -> Iterator[tuple[str, float]]:
+    """Yield name and value of each curve at a round: metrics, their spread, the round itself, and its clients."""
+    for name, value in sorted((record.metrics or {}).items()):
+        yield f"metrics/{name}", value
+    for name, spread in sorted(record.spread.items()):
+        yield f"spread/{name}/lowest", spread.lowest
+        yield f"spread/{name}/highest", spread.highest
+        yield f"spread/{name}/deviation", spread.deviation
+    yield "round/seconds", record.duration_seconds
+    yield "round/examples", float(record.examples)
+    yield "round/updates", float(len(record.contributors))
+    yield "round/refused", float(len(record.refused))
+    yield "round/failed", float(len(record.failed))
+    for item in sorted(record.contributors, key=lambda item: item.client)[:MAX_CLIENTS]:
+        for name, value in sorted(item.metrics.items()):
+            yield f"clients/{item.name}/{name}", value
