@@ -147,7 +147,7 @@ requirements: ## Recompile requirements/*.txt (needs uv; ARGS=--upgrade updates 
 	requirements/compile $(ARGS)
 
 bench: $(VENV)/.dev ## Measure rounds, uploads, memory, standbys and regression side by side (docs/performance.md)
-	$(BIN)/python bench/bench.py $(ARGS)
+	$(BIN)/python -m bench $(ARGS)
 
 clean: ## Remove the virtual environments and caches
 	rm -rf $(VENV) $(ADAPTERS) .cache .pytest_cache .mypy_cache .ruff_cache .hypothesis
