@@ -17,7 +17,6 @@ from fedjob_client.models.mlp import Mlp, MlpParameters
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.config import Device
 from fedjob_protocol.training import Optimizer
-from tests.support.repository import ROOT
 from tests.unit.client.builders import a_context, some_images
 
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
@@ -180,9 +179,9 @@ def test_a_pytorch_that_finds_no_gpu_is_reported(monkeypatch):
         BuiltinTrainer.from_context(on_a_gpu())
 
 
-def test_the_benchmarked_implementations_agree(monkeypatch):
-    monkeypatch.syspath_prepend(str(ROOT / "bench"))
-    gpu, compared = importlib.import_module("gpu"), importlib.import_module("gpu_networks")
+def test_the_benchmarked_implementations_agree():
+    gpu = importlib.import_module("bench.training.gpu")
+    compared = importlib.import_module("bench.training.gpu_networks")
     ways = {"fedjob": compared.ours(120, 50, DEVICE), "plain": compared.plain(120, 50, DEVICE)}
     rates, losses = gpu.alternate(ways, 120)
     gpu.compare_losses(losses)

@@ -1,0 +1,1 @@
+"""Child processes, the machine's description and the output that benchmarks share."""

@@ -1,0 +1,1 @@
+"""The duration of a round, beside a bare loop."""

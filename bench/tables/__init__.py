@@ -1,0 +1,1 @@
+"""Tables and studies, beside pandas and scikit-learn."""
