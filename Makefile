@@ -9,8 +9,11 @@ PYTEST := $(BIN)/python -m pytest --numprocesses auto --maxprocesses 4 --dist wo
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
-SUITES := test test-slow test-install test-adapters test-api test-chart e2e test-faults e2e-faults
+SUITES := test test-slow test-install test-stores test-adapters test-api test-chart e2e test-faults e2e-faults
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
+SEAWEEDFS := .cache/seaweedfs
+WEED ?= $(SEAWEEDFS)/bin/weed
+MAMBA ?= $(shell command -v micromamba || command -v mamba || command -v conda)
 DOCKER ?= docker
 # A registry name that cannot exist, so that a missing image is never pulled from a third party.
 REGISTRY ?= fedjob.invalid
@@ -34,7 +37,7 @@ INSTALL = $(if $(UV),$(UV) pip install --python $(1)/bin/python,$(1)/bin/python 
 CREATE = $(if $(UV),$(UV) venv --quiet --seed --allow-existing --python $(or $(PYTHON),3.14),$(PYTHON) -m venv)
 
 ##@ Use it
-.PHONY: help demo lab images image-cuda run
+.PHONY: help demo lab images image-cuda image-torch run
 help: ## Show this help
 	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
@@ -44,7 +47,7 @@ demo: $(VENV)/.run ## Set everything up and run a federated job: 5 clients, 20 r
 lab: $(VENV)/.run ## Start three clients (8001-8003) and an aggregator (9000) to talk to with curl
 	@$(BIN)/fedjob lab $(ARGS)
 
-images: ## Build the images of operator, client, aggregator and server; REGISTRY=registry.example.org/me names yours (needs docker)
+images: $(if $(filter 1,$(TORCH)),image-torch) ## Build the images of operator, client, aggregator and server; TORCH=1 adds client-torch; REGISTRY=registry.example.org/me names yours (needs docker)
 	@for program in operator images/client images/aggregator images/server; do \
 	  $(DOCKER_BUILD) $(call PUSH_FLAGS,$${program#images/}) \
 	    --file $$program/Dockerfile $$(test $$program != images/client || echo --target client) \
@@ -53,11 +56,14 @@ images: ## Build the images of operator, client, aggregator and server; REGISTRY
 image-cuda: ## Build the client's image for NVIDIA GPUs: client-cuda (needs docker)
 	$(DOCKER_BUILD) $(call PUSH_FLAGS,client-cuda) --file images/client/Dockerfile --target client-cuda --tag $(REGISTRY)/client-cuda:$(TAG) .
 
+image-torch: ## Build the client's image with PyTorch: client-torch (needs docker)
+	$(DOCKER_BUILD) $(call PUSH_FLAGS,client-torch) --file images/client/Dockerfile --target client-torch --tag $(REGISTRY)/client-torch:$(TAG) .
+
 run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconfig
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-crd e2e-smoke test-unit test-integration test-simulator test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -84,6 +90,9 @@ test-all: ## Run every suite, also after one has failed; ARGS=--subset samples t
 
 test-install: $(VENV)/.dev ## Install the wheel in an empty environment and run a job (all ways to install: QUICK=)
 	$(BIN)/python -m pytest $(QUICK) tests/install $(ARGS)
+
+test-stores: $(VENV)/.dev $(WEED) ## Run the tests of object stores on SeaweedFS (needs micromamba or conda, or WEED=PATH)
+	WEED="$(abspath $(WEED))" $(BIN)/python -m pytest tests/stores $(ARGS)
 
 test-unit: $(VENV)/.dev ## Run the unit tests (seconds, no network)
 	$(PYTEST) -m "not slow" tests/unit $(ARGS)
@@ -168,7 +177,7 @@ release-record: $(VENV)/.dev $(ADAPTERS)/.dev ## Record a release in tests/relea
 
 release-images: ## Build and push all images, with SBOM and provenance; REGISTRY=… (needs docker buildx)
 	mkdir -p build
-	$(MAKE) --no-print-directory images image-cuda PUSH=1
+	$(MAKE) --no-print-directory images image-cuda image-torch PUSH=1
 
 release-chart: ## Package and render the chart with the digests of the images that release-images pushed (needs helm)
 	rm -rf build/fedjob
@@ -209,6 +218,10 @@ $(ADAPTERS)/.dev: requirements/adapters.txt $(PROJECTS)
 	$(call INSTALL,$(ADAPTERS)) --no-compile --require-hashes -r requirements/adapters.txt
 	$(call INSTALL,$(ADAPTERS)) --no-build-isolation $(DISTRIBUTIONS:%=-e ./%)
 	@touch $@
+
+$(SEAWEEDFS)/bin/weed:
+	@test -n "$(MAMBA)" || { echo "SeaweedFS comes from conda-forge; install micromamba, or call make with WEED=/path/to/weed"; exit 1; }
+	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/$(SEAWEEDFS)" --override-channels --channel conda-forge seaweedfs=4.18
 
 $(VENV)/.cuda: $(VENV)/.dev requirements/image-client-cuda.txt
 	$(call INSTALL,$(VENV)) --require-hashes -r requirements/image-client-cuda.txt

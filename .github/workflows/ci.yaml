@@ -39,6 +39,7 @@ jobs:
       - run: make verify
       - run: make demo
       - run: make test-install
+      - run: make test-stores
 
   cluster:
     name: ${{ matrix.target }}

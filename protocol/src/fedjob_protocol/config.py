@@ -104,7 +104,8 @@ class DataOverride(Message):
     name: Identifier | None = None
     """Another data set. Default: that of `spec.data`."""
     path: Path | None = None
-    """File or folder of the data in the client's file system. Default: depends on the data set."""
+    """File or folder of the data in the client's file system, or its URL: `s3://`, `gs://` or `az://`. Default:
+    depends on the data set."""
     partition: Partition | None = None
     """Partition of the data among the clients. Default: each client trains on all the data it
     finds."""

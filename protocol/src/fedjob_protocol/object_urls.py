@@ -4,6 +4,8 @@ import re
 from typing import Final
 
 SCHEMES: Final = ("s3", "gs", "az")
+TEST_PATHS: Final = ("testPath", "test_path")
+"""Spellings of the parameter of a data set that may be a URL too."""
 # A scheme of one letter is a drive of Windows.
 _URL: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]{1,31})://([^/]*)/?(.*)", re.DOTALL)
 

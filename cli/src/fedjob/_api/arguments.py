@@ -11,6 +11,8 @@ from fedjob._engine.security import Security, parse_address
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._local.folder import RUNS
+from fedjob._local.locations import local_path as local_path  # noqa: PLC0414 - exported
+from fedjob._local.locations import location as location  # noqa: PLC0414 - exported
 
 StrPath: TypeAlias = str | os.PathLike[str]
 OnRound: TypeAlias = Callable[[dict[str, Any]], object]
@@ -68,11 +70,6 @@ def cluster_of(given: ClusterArguments) -> Cluster:
     return Cluster(
         namespace=given.get("namespace"), context=given.get("context"), kubeconfig=str(file) if file else None
     )
-
-
-def local_path(path: StrPath) -> Path:
-    """Return a path on this machine, with ``~`` expanded."""
-    return Path(path).expanduser()
 
 
 def absolute(path: StrPath | None) -> Path | None:

@@ -10,9 +10,10 @@ import numpy as np
 from numpy.typing import NDArray
 from typing_extensions import override
 
-from fedjob._api.arguments import StrPath, local_path
+from fedjob._api.arguments import StrPath
 from fedjob._api.display import heading, table
-from fedjob._errors import UsageError, file_errors
+from fedjob._errors import UsageError
+from fedjob._local.locations import exists, location, written
 from fedjob._observer import option
 from fedjob._results.card import card_inputs, model_card
 from fedjob._results.models import as_tensors, choose_round, read_model, restored, write_model
@@ -64,20 +65,21 @@ class Model(Mapping[str, NDArray[Any]]):
         """Write the model as it was committed, and its card to `FILE.json`; return the file.
 
         Args:
-            file: Default: `JOB-round-N.FORMAT`.
+            file: A path, or the URL of an [object](../object-stores.md). Default: `JOB-round-N.FORMAT`.
             format: `safetensors` (the checkpoint itself), `npz` or `pt`. Default: by the ending, or safetensors.
             force: Replace an existing file.
         """
         kind = format or FORMATS.get(Path(file or "").suffix.lower(), "safetensors")
         if kind not in FORMATS.values():
             raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt")
-        path = local_path(file or f"{self._job.metadata.name}-round-{self.round}.{kind}")
-        if path.exists() and not force:
+        path = location(file or f"{self._job.metadata.name}-round-{self.round}.{kind}")
+        if exists(path) and not force:
             raise UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
         arrays = self._as(kind)
-        with file_errors(path):
-            write_model(path, kind, self._data, arrays)
-            Path(f"{path}.json").write_text(json.dumps(self._card(arrays), indent=1) + "\n", encoding="utf-8")
+        with written(path) as model:
+            write_model(model, kind, self._data, arrays)
+        with written(location(f"{path}.json")) as card:
+            card.write_text(json.dumps(self._card(arrays), indent=1) + "\n", encoding="utf-8")
         return str(path)
 
     @override

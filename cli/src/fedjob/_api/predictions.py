@@ -8,15 +8,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from fedjob._api.arguments import local_path
 from fedjob._errors import UsageError
+from fedjob._local.locations import Location, location
 
 
 @contextmanager
-def input_file(inputs: Any) -> Iterator[Path | None]:
+def input_file(inputs: Any) -> Iterator[Location | None]:
     """Yield a file with the inputs, so that they pass the same checks as those of the command."""
     if inputs is None or isinstance(inputs, str | os.PathLike):
-        yield None if inputs is None else local_path(inputs)
+        yield None if inputs is None else location(inputs)
         return
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         try:

@@ -7,10 +7,11 @@ from typing import Any
 import numpy as np
 from typing_extensions import override
 
-from fedjob._api.arguments import StrPath, local_path
+from fedjob._api.arguments import StrPath
 from fedjob._api.display import framed
 from fedjob._api.records import Records
-from fedjob._errors import UsageError, file_errors
+from fedjob._errors import UsageError
+from fedjob._local.locations import location, written
 from fedjob._results.report import document
 from fedjob._results.report.spreadsheet import as_csv
 from fedjob._results.report.webpage import as_html
@@ -58,13 +59,14 @@ class Report:
                 raise UsageError(f"a report has no format {format!r}; use html, json or csv")
 
     def save(self, file: StrPath, *, format: str | None = None) -> str:
-        """Write or replace a file, by default in the format of its ending; return the file."""
+        """Write or replace a file or an object, by default in the format of its ending; return the file."""
+        target = location(file)
         kind = format or Path(file).suffix.lower().removeprefix(".") or "html"
         # Without a byte-order mark, Excel does not take the file for UTF-8.
         data = f"{self.to_text(kind)}\n".encode("utf-8-sig" if kind == "csv" else "utf-8")
-        with file_errors(path := local_path(file)):
+        with written(target) as path:
             path.write_bytes(data)
-        return str(path)
+        return str(target)
 
     @override
     def __repr__(self) -> str:

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from fedjob._api.run import Run
 from fedjob._cli.output import answer, wants_json
+from fedjob._local.locations import Location
 from fedjob._results.models import choose_round, read_model
 from fedjob._results.source import Source
 from fedjob._results.verification import verification
@@ -35,7 +36,7 @@ def show_model(source: Source) -> None:
     answer({"round": number, "digest": digest, "path": path, "metadata": metadata, "tensors": shapes}, *lines)
 
 
-def pull(source: Source, *, which: str, kind: str, file: Path | None, force: bool) -> None:
+def pull(source: Source, *, which: str, kind: str, file: Location | None, force: bool) -> None:
     """Write a model and its card; see `Model.save`."""
     model = Run(source).model(which)
     path, number = model.save(file, format=kind, force=force), model.round

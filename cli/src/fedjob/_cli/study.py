@@ -11,6 +11,7 @@ from fedjob._api.run import Run
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_FAILED, EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._local.locations import Location
 from fedjob._manifest.tables import Request, draft
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.source import source_of
@@ -18,7 +19,13 @@ from fedjob._results.survey import contents, findings
 
 
 def init_study(
-    file: Path, *, tables: Sequence[Path], model: str | None, clients: int | None, overrides: Sequence[str], **data: Any
+    file: Path,
+    *,
+    tables: Sequence[Location],
+    model: str | None,
+    clients: int | None,
+    overrides: Sequence[str],
+    **data: Any,
 ) -> None:
     """Write the manifest of a study; ``data`` are the options that are parameters of the data set.
 
@@ -82,7 +89,7 @@ def show_survey(file: Path, overrides: tuple[str, ...]) -> int:
     return EXIT_FAILED if survey.errors else 0
 
 
-def write_report(target: str, cluster: Cluster | None, *, kind: str, file: Path | None) -> None:
+def write_report(target: str, cluster: Cluster | None, *, kind: str, file: Location | None) -> None:
     """Write the report of a job: HTML to a file; JSON and CSV to standard output, unless there is a ``file``."""
     report = Run(source_of(target, cluster)).report()
     if file is None and kind != "html":

@@ -1,11 +1,13 @@
 """Check whether a job can run on this machine."""
 
+from collections.abc import Iterable
 from importlib.metadata import entry_points
 from pathlib import Path
 
 from pydantic.alias_generators import to_camel
 
-from fedjob._errors import ManifestError
+from fedjob._errors import EXIT_USAGE, ManifestError, StorageError
+from fedjob._local.locations import remote
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.rules import local_problems
@@ -13,12 +15,21 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_protocol.builtin import DATA_SETS_WITH_PATH, STRATEGIES
 from fedjob_protocol.declaration import ENTRY_POINTS
+from fedjob_protocol.object_urls import TEST_PATHS, is_object_url
 
 
 def check_here(job: FederatedJob, home: Path) -> None:
     """Raise `ManifestError` if a job, whose relative paths start at ``home``, cannot run on this machine."""
-    if problems := problems_here(job) + missing_paths(job, home):
+    if problems := problems_here(job) + _missing_files(job, home):
         raise ManifestError(problems)
+    check_objects(filter(is_object_url, _locations(job).values()))
+
+
+def check_objects(urls: Iterable[str]) -> None:
+    """Raise `StorageError` unless there is an object or a folder at each URL. Nothing is downloaded."""
+    for url in dict.fromkeys(urls):
+        with remote(url, exit_code=EXIT_USAGE) as stored:
+            stored.files()
 
 
 def problems_here(job: FederatedJob) -> list[Problem]:
@@ -29,21 +40,41 @@ def problems_here(job: FederatedJob) -> list[Problem]:
 
 
 def missing_paths(job: FederatedJob, folder: Path) -> list[Problem]:
-    """Return the paths of data and models that do not exist.
+    """Return the paths of data and models that do not exist, and the objects that cannot be read.
 
     Args:
         job: A valid job.
         folder: Start of relative paths.
     """
+    problems = _missing_files(job, folder)
+    for field, path in _locations(job).items():
+        try:
+            check_objects([path] if is_object_url(path) else [])
+        except StorageError as error:
+            problems.append(Problem(field, error.message))
+    return problems
+
+
+def _locations(job: FederatedJob) -> dict[str, str]:
+    """Return the paths and URLs of a job by field."""
     spec = job.spec
     data = {"spec.data": spec.data, "spec.evaluation.data": spec.evaluation.data}
     data |= {f"spec.clientGroups[{index}].data": group.data for index, group in enumerate(spec.client_groups)}
     paths = {f"{field}.path": source.path for field, source in data.items() if source}
     paths["spec.model.initFrom.file"] = spec.model.init_from.file if spec.model.init_from else None
+    for field, source in data.items():
+        for key, value in (source.parameters or {}).items() if source else ():
+            if key in TEST_PATHS and isinstance(value, str) and is_object_url(value):
+                paths[f"{field}.parameters.{key}"] = value
+    return {field: path for field, path in paths.items() if path is not None}
+
+
+def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
+    spec = job.spec
     problems = [
         Problem(field, f"there is no {folder / path}")
-        for field, path in paths.items()
-        if path is not None and not (folder / path).exists()
+        for field, path in _locations(job).items()
+        if not is_object_url(path) and not (folder / path).exists()
     ]
     readers = [group.data for group in spec.client_groups] + ([spec.evaluation.data] if needs_evaluator(job) else [])
     needs_path = any(own is None or (own.name is None and own.path is None) for own in readers)

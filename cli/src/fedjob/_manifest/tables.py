@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from fedjob._errors import FedjobError, UsageError
+from fedjob._local.locations import Location
+from fedjob._manifest.checks import check_objects
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.rehearsal import Rehearsal, rehearse
@@ -34,7 +36,7 @@ _OBSTACLES: Final = {
 class Request:
     """The user's options for a study."""
 
-    tables: Sequence[Path]
+    tables: Sequence[Location]
     parameters: Mapping[str, Any]
     """Of the data set."""
     folder: Path
@@ -62,6 +64,7 @@ def draft(request: Request) -> Draft:
         FedjobError: If the request is incomplete, or a table cannot be read.
     """
     _check(request)
+    check_objects(table for table in request.tables if isinstance(table, str))
     model, reason, found = _chosen(request)
     choices = [f"the model is {model}, as {reason}; {option('--model')} sets another"] if reason else []
     strategy = _strategy(model)
@@ -98,7 +101,7 @@ def _check(request: Request) -> None:
         problem = f"name the outcome either with {label} COLUMN, or with {time} COLUMN and {event} COLUMN"
     elif request.clients and len(tables) > 1:
         problem = f"{clients} divides one table, but there are {len(tables)}; omit it to get a client for each"
-    elif len({path.resolve() for path in tables}) < len(tables):
+    elif len({path if isinstance(path, str) else path.resolve() for path in tables}) < len(tables):
         problem = "--table names a file twice, so its rows would count twice; to divide one file, use --clients"
     if problem:
         raise UsageError(problem)
@@ -146,11 +149,14 @@ def _strategy(model: str) -> dict[str, Any]:
 
 
 def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[str, Any]:
-    paths = [os.path.relpath(path.parent.resolve() / path.name, request.folder) for path in request.tables]
+    paths = [
+        path if isinstance(path, str) else os.path.relpath(path.parent.resolve() / path.name, request.folder)
+        for path in request.tables
+    ]
     data: dict[str, Any] = {"name": TABLE}
     groups: list[dict[str, Any]] = [
         {"name": name, "replicas": 1, "data": {"path": path}}
-        for name, path in zip(group_names(request.tables), paths, strict=True)
+        for name, path in zip(group_names([*map(Path, request.tables)]), paths, strict=True)
     ]
     if request.clients:
         data |= {"path": paths[0], "partition": {"scheme": "IID"}}

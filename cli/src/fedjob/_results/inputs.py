@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 import numpy as np
 
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._local.locations import Location, remote
 from fedjob._local.processes import run_module
 from fedjob_protocol.routes import MAX_TABLE_BYTES, PREDICT_PATH
 
@@ -24,9 +25,9 @@ MAX_INPUT_BYTES: Final = 64 << 20
 class Inputs:
     """Inputs to predict: a file, images, or held-out examples of the job."""
 
-    inputs: Path | None
+    inputs: Location | None
     """File for `read_inputs`."""
-    images: tuple[Path, ...]
+    images: tuple[Location, ...]
     image_size: str | None
     is_inverted: bool
     samples: int
@@ -48,7 +49,7 @@ class Inputs:
             return {"body": {"samples": self.samples}}
         raw = _read(self.inputs, MAX_TABLE_BYTES if takes_files else MAX_INPUT_BYTES)
         if takes_files and _parser(self.inputs, raw) is _parse_table:
-            return {"files": {self.inputs.name: raw}}
+            return {"files": {Path(self.inputs).name: raw}}
         return {"body": {"inputs": _rows(self.inputs, raw)}}
 
     @property
@@ -59,7 +60,7 @@ class Inputs:
         return f"{PREDICT_PATH}?{query}" if query else PREDICT_PATH
 
 
-def read_inputs(path: Path) -> list[Any]:
+def read_inputs(path: Location) -> list[Any]:
     """Read inputs from a file.
 
     Args:
@@ -72,13 +73,13 @@ def read_inputs(path: Path) -> list[Any]:
     return _rows(path, _read(path))
 
 
-def _parser(path: Path, raw: bytes) -> Callable[[Path, bytes], list[Any]]:
+def _parser(path: Location, raw: bytes) -> Callable[[Location, bytes], list[Any]]:
     by_suffix = {".npz": _parse_npz, ".json": _parse_json, ".csv": _parse_table, ".tsv": _parse_table}
     start = raw[:1024].decode(json.detect_encoding(raw), errors="ignore").lstrip()
-    return by_suffix.get(path.suffix.lower(), _parse_json if start[:1] in "[{" else _parse_table)
+    return by_suffix.get(Path(path).suffix.lower(), _parse_json if start[:1] in "[{" else _parse_table)
 
 
-def _rows(path: Path, raw: bytes) -> list[Any]:
+def _rows(path: Location, raw: bytes) -> list[Any]:
     rows = _parser(path, raw)(path, raw)
     try:
         is_finite = bool(np.isfinite(np.array(rows, dtype=np.float64)).all())
@@ -89,15 +90,28 @@ def _rows(path: Path, raw: bytes) -> list[Any]:
     return rows
 
 
-def _read(path: Path, most: int = MAX_INPUT_BYTES) -> bytes:
-    with file_errors(path, exit_code=EXIT_USAGE), sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
-        raw = file.read(most + 1)
+def _read(path: Location, most: int = MAX_INPUT_BYTES) -> bytes:
+    if isinstance(path, str):
+        raw = _read_object(path, most)
+    else:
+        with file_errors(path, exit_code=EXIT_USAGE), sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
+            raw = file.read(most + 1)
     if len(raw) > most:
         raise _unusable(path, f"has more than {most} bytes; divide it")
     return raw
 
 
-def _parse_json(path: Path, raw: bytes) -> list[Any]:
+def _read_object(url: str, most: int) -> bytes:
+    raw = bytearray()
+    with remote(url, exit_code=EXIT_USAGE) as stored:
+        for chunk in stored.chunks():
+            raw += chunk
+            if len(raw) > most:
+                break
+    return bytes(raw)
+
+
+def _parse_json(path: Location, raw: bytes) -> list[Any]:
     try:
         value = json.loads(raw)
     except ValueError as error:
@@ -107,7 +121,7 @@ def _parse_json(path: Path, raw: bytes) -> list[Any]:
     return value
 
 
-def _parse_npz(path: Path, raw: bytes) -> list[Any]:
+def _parse_npz(path: Location, raw: bytes) -> list[Any]:
     try:
         with np.load(io.BytesIO(raw), allow_pickle=False) as arrays:
             names = list(arrays)
@@ -122,7 +136,7 @@ def _parse_npz(path: Path, raw: bytes) -> list[Any]:
     return rows
 
 
-def _parse_table(path: Path, raw: bytes) -> list[Any]:
+def _parse_table(path: Location, raw: bytes) -> list[Any]:
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         copy = Path(scratch) / "inputs"  # the path may be a pipe
         copy.write_bytes(raw)
@@ -132,5 +146,5 @@ def _parse_table(path: Path, raw: bytes) -> list[Any]:
     return list(json.loads(done.stdout))
 
 
-def _unusable(path: Path, problem: str) -> FedjobError:
+def _unusable(path: Location, problem: str) -> FedjobError:
     return UsageError(f"{path}: {problem}")

@@ -5,15 +5,27 @@ import traceback
 from pathlib import Path
 from typing import ClassVar, Final
 
+from typing_extensions import override
+
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.reasons import Reason
+
+DOWNLOAD_ORIGINS: Final[dict[str, str]] = {}
+"""URL for each folder of downloads. Messages show it, since the user never named the folder."""
 
 
 class ClientError(FedJobError):
     """Base of the errors that a job's status shows: a one-line message and a reason."""
 
     reason: ClassVar[Reason] = Reason.CRASHED
+
+    @override
+    def __str__(self) -> str:
+        text = super().__str__()
+        for folder, url in tuple(DOWNLOAD_ORIGINS.items()):
+            text = text.replace(folder, url)
+        return text
 
 
 class DataError(ClientError):
@@ -44,6 +56,12 @@ class ArchitectureError(ClientError):
 
 class ModelError(ClientError):
     """The model to serve cannot be fetched."""
+
+    reason = Reason.TRANSFER_FAILED
+
+
+class StoreUnreachableError(ClientError):
+    """An object store does not answer. The client is started again, or asked again if it is a member."""
 
     reason = Reason.TRANSFER_FAILED
 

@@ -7,19 +7,39 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
+from typing_extensions import override
 
 from fedjob._cli.commands.root import PLUGIN
 from fedjob._engine.security import INSECURE_VARIABLE, Security, parse_address
 from fedjob._errors import FedjobError, UsageError
+from fedjob._local.locations import local_path, location
 
 if TYPE_CHECKING:
     pass
 
+
+class PathType(click.Path):
+    """A path, or with ``objects`` also the URL of an object. Other URLs are refused before `Path` drops a slash."""
+
+    def __init__(self, *, objects: bool = False, **checks: Any) -> None:
+        super().__init__(path_type=Path, **checks)
+        self._parse = location if objects else local_path
+
+    @override
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        try:
+            found = self._parse(value)
+        except UsageError as error:
+            self.fail(error.message, param, ctx)
+        return found if isinstance(found, str) else super().convert(value, param, ctx)
+
+
 PORT = click.IntRange(1, 65535)
-FILE = click.Path(dir_okay=False, path_type=Path)
-FOLDER = click.Path(file_okay=False, path_type=Path)
-EXISTING_FOLDER = click.Path(exists=True, file_okay=False, path_type=Path)
-MANIFEST = click.argument("file", metavar="FILE", type=click.Path(path_type=Path))
+FILE = PathType(dir_okay=False)
+FILE_OR_URL = PathType(dir_okay=False, objects=True)
+FOLDER = PathType(file_okay=False)
+EXISTING_FOLDER = PathType(exists=True, file_okay=False)
+MANIFEST = click.argument("file", metavar="FILE", type=PathType())
 OVERRIDES = click.option(
     "--set", "overrides", multiple=True, metavar="PATH=VALUE", help="Override a field, such as spec.rounds=3."
 )
@@ -61,7 +81,7 @@ def security_options(command: Function) -> Function:
         command(**given, security=Security(tls_cert=tls_cert, tls_key=tls_key, insecure=insecure))
 
     function = cast("Function", secured)
-    file = click.Path(exists=True, dir_okay=False, path_type=Path)
+    file = PathType(exists=True, dir_okay=False)
     common: dict[str, Any] = {"show_envvar": True}
     certificate = "PEM file with the certificate. Clients then connect with TLS. Reloaded on change."
     key = "PEM file with the key of --tls-cert.  [default: read from --tls-cert]"
@@ -92,6 +112,8 @@ def _located(*, is_needed: bool) -> Callable[[Function], Function]:
             is_plugin = click.get_current_context().find_root().info_name == PLUGIN
             is_cluster = is_needed or is_plugin or namespace is not None or context is not None
             target = next(iter(given.get("targets", ())), given.get("target"))
+            if target is not None:
+                local_path(target)  # refuses a URL
             if is_cluster or target is None or "/" in target or Path(target).exists():
                 command(**given, cluster=Cluster(namespace=namespace, context=context) if is_cluster else None)
                 return

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from fedjob._cli.commands.options import EXISTING_FOLDER, FILE, MANIFEST, OVERRIDES, SUBSTITUTE, folder_option
+from fedjob._cli.commands.options import EXISTING_FOLDER, FILE, MANIFEST, OVERRIDES, SUBSTITUTE, PathType, folder_option
 from fedjob._cli.commands.root import cli
 from fedjob._cli.output import answer
 
@@ -95,8 +95,8 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     "--table",
     "tables",
     multiple=True,
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="Table of one site: CSV, xlsx or parquet. Can be repeated.",
+    type=PathType(exists=True, dir_okay=False, objects=True),
+    help="Table of one site: CSV, xlsx or parquet, also at an object URL. Can be repeated.",
 )
 @click.option("--label", metavar="COLUMN", help="Column to predict; in files without a header, its number from 0.")
 @click.option("--time", metavar="COLUMN", help="Instead of --label: time until the event, or the end of follow-up.")

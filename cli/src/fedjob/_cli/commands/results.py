@@ -5,7 +5,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from fedjob._cli.commands.options import CHECKPOINT, EXISTING_FOLDER, FILE, MLFLOW, ON_CLUSTER, TARGET, TENSORBOARD
+from fedjob._cli.commands.options import (
+    CHECKPOINT,
+    EXISTING_FOLDER,
+    FILE_OR_URL,
+    MLFLOW,
+    ON_CLUSTER,
+    TARGET,
+    TENSORBOARD,
+)
 from fedjob._cli.commands.root import cli
 
 if TYPE_CHECKING:
@@ -14,7 +22,12 @@ if TYPE_CHECKING:
 
 @cli.command("report")
 @TARGET
-@click.option("--file", type=FILE, metavar="FILE", help="File to write or replace.  [default: TARGET-report.html]")
+@click.option(
+    "--file",
+    type=FILE_OR_URL,
+    metavar="FILE",
+    help="File or object URL to write or replace.  [default: TARGET-report.html]",
+)
 @click.option(
     "-o",
     "--output",
@@ -74,7 +87,9 @@ def model_show_command(target: str, cluster: "Cluster | None") -> None:
     default="safetensors",
     help="File format. pt requires PyTorch.",
 )
-@click.option("--file", type=FILE, metavar="FILE", help="File to write.  [default: JOB-round-N.FORMAT]")
+@click.option(
+    "--file", type=FILE_OR_URL, metavar="FILE", help="File or object URL to write.  [default: JOB-round-N.FORMAT]"
+)
 @click.option("--force", is_flag=True, help="Replace an existing file.")
 @ON_CLUSTER
 def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
@@ -91,13 +106,16 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
 @cli.command("predict")
 @TARGET
 @click.option(
-    "--inputs", type=FILE, metavar="FILE", help="JSON with a list (- for standard input), npz with array x, or a table."
+    "--inputs",
+    type=FILE_OR_URL,
+    metavar="FILE",
+    help="JSON with a list (- for standard input), npz with array x, or a table.",
 )
 @click.option(
     "--image",
     "images",
     multiple=True,
-    type=FILE,
+    type=FILE_OR_URL,
     metavar="FILE",
     help="PNG or JPEG, resized for the model. Can be repeated.",
 )

@@ -6,6 +6,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_generator
+from fedjob_client.data.downloads import local_data
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.data.partition import held_out_part, partition
 from fedjob_client.errors import DataError
@@ -70,7 +71,7 @@ def load_labels(config: DataConfig, *, seed: int, index: int) -> tuple[Array, in
 def _source(config: DataConfig, seed: int, index: int) -> Source:
     if config.name not in DATA_SETS:
         raise DataError(f"data.name: {config.name!r} is not known; known: {', '.join(DATA_SETS)}")
-    kind = DATA_SETS[config.name]
+    kind, config = DATA_SETS[config.name], local_data(config)
     parameters = read_parameters(kind, config.parameters, where="data.parameters", error=DataError)
     source: Source = implementation(config.name)(config, parameters, seed, index)
     return source

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedjob_client.data.downloads import local_copy
 from fedjob_client.errors import DataError
 from fedjob_client.local.saved_models import decode_saved
 from fedjob_client.trainer import Params
@@ -27,14 +28,14 @@ def read_model_file(path: str, digest: str | None) -> LoadedModel:
     """Read a checkpoint.
 
     Args:
-        path: The file.
+        path: The file, or the URL of an object.
         digest: Its SHA-256, if known.
 
     Raises:
         DataError: It cannot be read, is not a model or has another digest.
     """
     try:
-        data = Path(path).read_bytes()
+        data = Path(local_copy(path)).read_bytes()
     except OSError as error:
         raise DataError(f"modelFile {path}: {error.strerror or error}") from error
     seen = sha256_of(data)

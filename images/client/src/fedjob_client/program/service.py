@@ -12,6 +12,7 @@ import aiohttp
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.csv_order import column_order
 from fedjob_client.data.disclosure import OWN_CLIENT
+from fedjob_client.data.downloads import local_data
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import ClientError, ModelError, RefusedError, SettingsError, TrainerError, public_message
@@ -29,7 +30,7 @@ from fedjob_client.tasks.trainer_thread import Loaded, Worker
 from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
 from fedjob_client.trainer import ClientContext, Trainer, load_trainer, make_trainer
 from fedjob_protocol.client_api import ClientInfo, ModelOrigin, SurveyTask, SurveyView
-from fedjob_protocol.config import ClientConfig, Role
+from fedjob_protocol.config import ClientConfig, DataConfig, Role
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import Reason
@@ -60,7 +61,7 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
         group=config.group,
         seed=config.seed,
         model=config.model,
-        data=config.data,
+        data=_data_of(config),
         device=config.device,
         role=config.role,
         is_member=bool(settings.server_urls),
@@ -94,7 +95,7 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
             raise RefusedError(
                 "statistics: a table needs a survey; allow it with `statistics: {}` in the site's policy"
             )
-        return TableTrainer(config, context, make_for, context.disclosure)
+        return TableTrainer(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
 
     def make_for(context: ClientContext) -> Trainer:
         trainer = make_trainer(factory, context)
@@ -108,6 +109,18 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
         return trainer
 
     return Loaded(config, context, make, model)
+
+
+def _data_of(config: ClientConfig) -> DataConfig:
+    """Download the data. A model server can do without, but a custom trainer may open them in its constructor."""
+    if config.role is not Role.SERVER:
+        return local_data(config.data)
+    if config.trainer is not None:
+        try:
+            return local_data(config.data)
+        except ClientError as error:
+            _log.warning("serving without the data: %s", error)
+    return config.data
 
 
 def _has_table(config: ClientConfig, model: LoadedModel | None) -> bool:

@@ -48,7 +48,7 @@ def format_for(site: Site, wanted: ClientConfig) -> str:
         return reader
     given = [*wanted.data.parameters, *(entry.model_extra or {})]
     if entry.name is None and entry.path is not None and reader not in DATA_SETS:
-        if Path(entry.path).is_dir():
+        if entry.path.endswith("/") or Path(entry.path).is_dir():
             raise RefusedError(f"data: {name} is a folder; in the site's policy, give a file or the data set's `name`")
         other = CSV if site.statistics is None or _only_of(CSV, TABLE, given) else TABLE
         reader = FORMATS.get(PurePath(entry.path).suffix.lower(), other)

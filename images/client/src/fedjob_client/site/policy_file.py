@@ -13,6 +13,7 @@ from fedjob_client.errors import SettingsError
 from fedjob_client.site.offers import declared_format
 from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile
 from fedjob_protocol.builtin import DATA_SETS, MODELS
+from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_problem
 from fedjob_protocol.tables.summary import TABLE
 from fedjob_protocol.yaml_files import BoundedLoader, fail_at, read_text, yaml_errors
 
@@ -63,11 +64,14 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
     """Check an entry, and make its paths absolute."""
     entry, reader = site.data[name], declared_format(site, name)
     own = entry.model_extra or {}
+    for given in (entry.path, *map(own.get, TEST_PATHS)):
+        if isinstance(given, str) and (problem := url_problem(given)):
+            raise SettingsError(f"{file}: data.{name}: {problem}")
     # Without statistics, "table" may be a name that a custom trainer knows.
     if reader in DATA_SETS and (reader != TABLE or site.statistics is not None):
         read_parameters(DATA_SETS[reader], own, where=f"{file}: data.{name}", error=SettingsError)
-    paths = {key: _test_path(own[key], file) for key in ("testPath", "test_path") if isinstance(own.get(key), str)}
-    if entry.path is not None:
+    paths = {key: _test_path(own[key], file) for key in TEST_PATHS if isinstance(own.get(key), str)}
+    if entry.path is not None and not is_object_url(entry.path):
         path = (file.parent / entry.path).resolve()
         if not path.exists():
             raise SettingsError(f"{file}: data: there is no file or folder {path}")
@@ -78,7 +82,7 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
 def _test_path(given: str, file: Path) -> str:
     """Return the file beside the policy; if there is none, the path stays relative to the current folder."""
     beside = (file.parent / given).resolve()
-    if not beside.exists():
+    if is_object_url(given) or not beside.exists():
         return given
     if Path(given).exists() and not beside.samefile(given):
         _log.warning("%s: testPath is %s, not the file of that name in the current folder", file, beside)

@@ -8,6 +8,7 @@ import numpy as np
 
 from fedjob_client.data.csv_table import SPLIT_SEED
 from fedjob_client.data.dataset import Array, path_of, random_generator
+from fedjob_client.data.downloads import local_data
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.data.partition import held_out_part, partition
 from fedjob_client.data.reading.keys import name_key, value_key
@@ -68,6 +69,7 @@ class SiteTable:
     """
 
     def __init__(self, config: DataConfig, model: str | None, kinds: Wanted | None = None) -> None:
+        config = local_data(config)
         self.config, self.settings = config, table_settings(config)
         _check_settings(self.settings, model)
         table, self.design = _read(path_of(config), self.settings, model, kinds or Wanted())

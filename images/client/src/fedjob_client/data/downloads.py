@@ -1,0 +1,78 @@
+"""Copy data and models from object stores to files, which is all that readers and trainers know."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache, partial
+from pathlib import Path
+from typing import Final
+from uuid import uuid4
+
+from fedjob_client.data.scratch import Scratch
+from fedjob_client.errors import DOWNLOAD_ORIGINS, DataError, StoreUnreachableError
+from fedjob_protocol.config import DataConfig
+from fedjob_protocol.object_errors import Failure, ObjectError
+from fedjob_protocol.object_store import Remote
+from fedjob_protocol.object_urls import TEST_PATHS, is_object_url
+
+PARALLEL_FILES: Final = 8
+
+_scratch = cache(Scratch)
+_versions: dict[Path, object] = {}
+"""Version of the object in each file."""
+_lock = threading.Lock()
+
+
+def local_data(data: DataConfig) -> DataConfig:
+    """Return the data with local copies in place of object URLs."""
+    tests = {key: local_copy(path) for key in TEST_PATHS if isinstance(path := data.parameters.get(key), str)}
+    return data.model_copy(
+        update={"path": data.path and local_copy(data.path), "parameters": {**data.parameters, **tests}}
+    )
+
+
+def local_copy(location: str) -> str:
+    """Return a path as it is; for a URL, the path of a current copy of its object or folder.
+
+    Raises:
+        StoreUnreachableError: Another attempt may succeed.
+        DataError: It is missing, denied or too large.
+    """
+    if not is_object_url(location):
+        return location
+    try:
+        with _lock:
+            return str(_mirror(Remote(location)))
+    except ObjectError as error:
+        raise (StoreUnreachableError if error.failure is Failure.UNREACHABLE else DataError)(str(error)) from None
+    except OSError as error:
+        remedy = "set TMPDIR to a folder with room for it"
+        raise DataError(f"{location}: cannot be copied: {error.strerror or error}; {remedy}") from None
+
+
+def _mirror(remote: Remote) -> Path:
+    """Download only what has changed: a survey loads many clients, and a member many jobs."""
+    listed = remote.files()
+    bucket = _scratch().path / remote.scheme / remote.bucket
+    DOWNLOAD_ORIGINS[str(bucket)] = f"{remote.scheme}://{remote.bucket}"
+    root, files = bucket / remote.key, {bucket / item["path"]: item for item in listed}
+    if any(".." in file.parts or not file.is_relative_to(root) for file in files):
+        raise DataError(f"{remote.url}: the name of an object leads out of the folder; rename it")
+    for gone in [file for file in _versions if file not in files and file.is_relative_to(root)]:
+        gone.unlink(missing_ok=True)
+        del _versions[gone]
+    changed = {file: item for file, item in files.items() if _versions.get(file) != item or not file.exists()}
+    with ThreadPoolExecutor(PARALLEL_FILES) as pool:
+        for file in pool.map(partial(_download, remote), changed, [item["path"] for item in changed.values()]):
+            _versions[file] = changed[file]
+    return root
+
+
+def _download(remote: Remote, file: Path, key: str) -> Path:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    fresh = _scratch().path / uuid4().hex
+    try:
+        with fresh.open("wb") as stream:
+            stream.writelines(remote.chunks(key))
+        return fresh.replace(file)
+    finally:
+        fresh.unlink(missing_ok=True)

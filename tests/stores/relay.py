@@ -1,0 +1,35 @@
+"""A connection to the store that a test can break."""
+
+import select
+import socket
+import socketserver
+import threading
+from contextlib import contextmanager, suppress
+from urllib.parse import urlsplit
+
+
+@contextmanager
+def serving(handler):
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_address[1]}"
+        finally:
+            server.shutdown()
+
+
+def relay(endpoint, passes):
+    """Pass bytes in both directions; close a connection when ``passes`` refuses some."""
+
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self):
+            with suppress(OSError), socket.create_connection(("127.0.0.1", urlsplit(endpoint).port)) as store:
+                other = {store: self.request, self.request: store}
+                while True:
+                    source = select.select(other, [], [])[0][0]
+                    if not (data := source.recv(1 << 16)) or not passes(data):
+                        return
+                    other[source].sendall(data)
+
+    return serving(Handler)
