@@ -102,7 +102,7 @@ jobs:
           BUILDX_BUILDER: release # the default one cannot attach an SBOM
       - name: Sign the images
         run: |
-          for image in operator aggregator client client-cuda server; do
+          for image in operator aggregator client client-cuda client-torch server; do
             cosign sign --yes "$REGISTRY/$image@$(jq -er '."containerimage.digest"' "build/$image.json")"
           done
       - name: Push and sign the chart

@@ -1,6 +1,7 @@
 # The client and evaluator of a federated job, and the base image for custom trainers (see README.md in this folder).
 # The context is the repository's root:  docker build -f images/client/Dockerfile --target client -t fedjob.invalid/client:VERSION .
 # --target client-cuda adds NVIDIA GPU support: CUDA comes as Python wheels, the driver from the node.
+# --target client-torch adds PyTorch.
 # BASE is any image with Python 3.11 to 3.15 and its venv and pip; the same one builds and runs.
 ARG BASE=docker.io/library/python:3.11-slim-bookworm
 
@@ -27,12 +28,12 @@ RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation
     && cp LICENSE programs/ \
     && /opt/fedjob/bin/python -m compileall -q /build/programs
 
-FROM ${BASE} AS client
+# All but our programs and their version, so that layers of libraries above it outlast a change of either.
+FROM ${BASE} AS runtime
 RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /etc/passwd \
     && echo 'fedjob:x:10001:' >> /etc/group \
     && mkdir -p /home/fedjob /opt/trainer && chown 10001:10001 /home/fedjob
 COPY --from=packages /opt/fedjob /opt/fedjob
-COPY --from=programs /build/programs /opt/fedjob
 # COPY a custom trainer to /opt/trainer and install its dependencies with pip, which targets the client's environment.
 # NVIDIA_* makes the container runtime mount the driver's compute libraries if a GPU is requested.
 ENV PATH=/opt/fedjob/bin:$PATH \
@@ -49,6 +50,9 @@ WORKDIR /home/fedjob
 USER 10001:10001
 EXPOSE 8000 9090
 ENTRYPOINT ["fedjob-client"]
+
+FROM runtime AS client
+COPY --from=programs /build/programs /opt/fedjob
 ARG VERSION=unknown
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="fedjob-client" \
@@ -69,6 +73,23 @@ FROM client AS client-cuda
 COPY --from=packages-cuda /build/cuda /opt/fedjob
 LABEL org.opencontainers.image.title="fedjob-client-cuda" \
       org.opencontainers.image.description="The client of a FederatedJob for NVIDIA GPUs; without one it computes on the CPU"
+
+# Installed in place: a copy from another stage would store its gigabytes twice.
+FROM runtime AS client-torch
+USER 0:0
+COPY requirements/image-client-torch.txt /opt/fedjob/requirements/
+RUN cd /opt/fedjob \
+    && HOME=/root pip install --quiet --disable-pip-version-check --root-user-action ignore --no-cache-dir \
+      --no-deps --require-hashes -r requirements/image-client-torch.txt
+USER 10001:10001
+COPY --from=programs /build/programs /opt/fedjob
+ARG VERSION=unknown
+ARG REVISION=unknown
+LABEL org.opencontainers.image.title="fedjob-client-torch" \
+      org.opencontainers.image.description="The client of a FederatedJob with PyTorch" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="${VERSION}" \
+      org.opencontainers.image.revision="${REVISION}"
 
 # The default target. Without BuildKit, specify a target to avoid building every stage above.
 FROM client

@@ -46,7 +46,8 @@ def stages(image):
 
 def runtime_stage(image):
     """Return the stage that pods run."""
-    return stages(image).get(image) or stages(image)["last"]
+    found = stages(image)
+    return found["runtime"] + found[image] if image in found else found["last"]
 
 
 @each_image
@@ -65,7 +66,7 @@ def test_dockerfiles_do_not_require_buildkit(image):
 @each_image
 def test_packages_are_installed_by_hash_and_programs_without_dependencies(image):
     installs = [command for command in re.split(r"&&", " && ".join(arguments(image, "RUN"))) if " install " in command]
-    assert len(installs) == (4 if image == "client" else 3)
+    assert len(installs) == (5 if image == "client" else 3)
     for command in installs:
         assert "--require-hashes -r requirements/image-" in command or "--no-deps --no-index" in command
 
@@ -95,11 +96,20 @@ def test_the_gpu_image_is_the_client_image_with_one_more_layer():
     assert re.search(r"--prefix /build/cuda +--no-deps --require-hashes -r requirements/image-client-cuda.txt", added)
 
 
-def test_gpu_packages_are_the_client_packages_plus_the_kernel_compiler():
-    def pins(name):
-        text = (ROOT / "requirements" / f"{name}.txt").read_text(encoding="utf-8")
-        return dict(re.findall(r"^([a-z0-9-]+)==(\S+)", text, re.MULTILINE))
+def pins(name):
+    text = (ROOT / "requirements" / f"{name}.txt").read_text(encoding="utf-8")
+    return dict(re.findall(r"^([a-z0-9-]+)==(\S+)", text, re.MULTILINE))
 
+
+def test_the_torch_image_has_the_tested_pytorch_below_our_programs():
+    assert pins("image-client").items() <= pins("image-client-torch").items()
+    assert pins("image-client-torch")["torch"] == pins("adapters")["torch"]
+    steps = stages("client")["runtime"] + stages("client")["client-torch"]
+    assert "RUN" not in dict(steps[steps.index(("COPY", "--from=programs /build/programs /opt/fedjob")) :])
+    assert dict(steps)["USER"] == "10001:10001"
+
+
+def test_gpu_packages_are_the_client_packages_plus_the_kernel_compiler():
     plain, cuda = pins("image-client"), pins("image-client-cuda")
     assert plain.items() <= cuda.items()
     added = cuda.keys() - plain.keys()
