@@ -1,5 +1,6 @@
 """Federated learning from Python, on this machine or on Kubernetes. Start with `Job`, or `open` an existing run."""
 
+import importlib
 from typing import TYPE_CHECKING
 
 from fedjob_protocol import old_names

@@ -125,14 +125,16 @@ def _successors(name: str) -> list[str]:
 
 
 def _forward(module: ModuleType) -> None:
-    vars(module)["__getattr__"] = lambda attribute: moved(module.__name__, attribute)
+    vars(module).setdefault("__getattr__", lambda attribute: moved(module.__name__, attribute))
 
 
 def moved(name: str, attribute: str) -> Any:
     """Return an attribute that the module ``name`` had in a release."""
     if f"{name}.{attribute}" in MOVED:
         return importlib.import_module(f"{name}.{attribute}")
-    if not attribute.startswith("_"):
+    # `from package import module` tries the attribute first, and must not import the successors for that.
+    is_submodule = PathFinder.find_spec(attribute, vars(sys.modules[name]).get("__path__", []))
+    if not attribute.startswith("_") and not is_submodule:
         for successor in map(importlib.import_module, _successors(name)):
             if attribute in vars(successor):
                 return vars(successor)[attribute]
