@@ -19,6 +19,7 @@ from generator.crd import CRD_NAME, custom_resource_definition
 from generator.machines import state_machine
 from generator.metrics import metrics
 from generator.openapi import aggregator_api, client_api
+from generator.python_api import python_api
 from generator.reliability import reliability
 from generator.resource import federated_job
 from generator.strategies import strategies
@@ -40,6 +41,7 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "docs/reference/errors.md": errors,
         "docs/reference/federatedjob.md": federated_job,
         "docs/reference/metrics.md": metrics,
+        "docs/reference/python.md": python_api,
         "docs/reference/reasons.md": reasons,
         "docs/reference/strategies.md": strategies,
         "docs/reference/trainers.md": trainers,

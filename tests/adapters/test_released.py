@@ -3,6 +3,7 @@
 import pytest
 
 from tests.released.examples import WITH_ADAPTERS, assert_released_digest
+from tests.released.modules import lost_names
 from tests.released.releases import RELEASES
 from tests.released.surface import ADAPTERS, broken, imports
 
@@ -17,3 +18,8 @@ def test_the_names_of_the_adapters_are_kept(release):
 @pytest.mark.parametrize(("release", "name"), EXAMPLES, ids=str)
 def test_an_example_gives_the_released_digest(release, name, tmp_path):
     assert_released_digest(release, name, tmp_path)
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_the_adapters_keep_their_import_paths(release):
+    assert list(lost_names(release, of_adapters=True)) == []

@@ -162,6 +162,8 @@ def routes(program, document):
 def surface(root):
     """Yield the whole surface. `make verify` checks that the generated files read here match the code."""
     yield from imports(PUBLIC)
+    if exported := getattr(importlib.import_module("fedjob"), "__all__", None):
+        yield from imports({"fedjob": exported})
     yield f"entry points {importlib.import_module('fedjob_protocol.declaration').ENTRY_POINTS}"
     yield from commands(importlib.import_module("fedjob.__main__").cli, "command fedjob")
     for program in PROGRAMS:

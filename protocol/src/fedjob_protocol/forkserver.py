@@ -108,6 +108,7 @@ class ForkServer:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._pending: deque[Forked] = deque()
         self._programs: dict[int, Forked] = {}
+        self._outputs: set[int] = set()
 
     def prepare(self) -> None:
         """Start the forking process, so that it imports its modules meanwhile."""
@@ -141,9 +142,9 @@ class ForkServer:
         output, its_output = os.pipe()
         its_input, lifeline = os.pipe()
         program = Forked(stdout=asyncio.StreamReader(), lifeline=lifeline)
-        await asyncio.get_running_loop().connect_read_pipe(
-            lambda: asyncio.StreamReaderProtocol(program.stdout), os.fdopen(output, "rb")
-        )
+        # Not `connect_read_pipe`: uvloop closes its descriptor twice, the second time perhaps another thread's.
+        self._outputs.add(output)
+        asyncio.get_running_loop().add_reader(output, self._read, output, program.stdout)
         try:
             with os.fdopen(os.memfd_create("invocation"), "wb") as file:  # in memory: it holds credentials
                 file.write(json.dumps(asdict(invocation)).encode())
@@ -161,17 +162,29 @@ class ForkServer:
         await asyncio.shield(program.started)
         return program
 
+    def _read(self, output: int, reader: asyncio.StreamReader) -> None:
+        if block := os.read(output, 1 << 16):
+            reader.feed_data(block)
+            return
+        asyncio.get_running_loop().remove_reader(output)
+        self._outputs.remove(output)
+        os.close(output)
+        reader.feed_eof()
+
     def close(self) -> None:
         """End the forking process. Running programs end with their standard input."""
         if self._control is None or self._process is None:
             return
+        has_loop = self._loop is not None and not self._loop.is_closed()
+        while self._outputs and not has_loop:
+            os.close(self._outputs.pop())
         if self._loop is not None:
             self._loop.remove_reader(self._control)
         self._control.close()
         self._control = self._loop = None
         self._process.kill()
         self._process.wait()
-        for program in self._pending:
+        for program in self._pending if has_loop else ():
             program.started.set_exception(OSError("the process that starts programs has ended"))
         for program in (*self._pending, *self._programs.values()):
             program.settle(-signal.SIGKILL)  # the real exit code is lost

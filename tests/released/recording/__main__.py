@@ -8,6 +8,7 @@ import tempfile
 from pathlib import Path
 
 from tests.released.examples import manifests, run_example
+from tests.released.modules import defined_names
 from tests.released.outputs import output_keys
 from tests.released.recording.stored import write_stored
 from tests.released.releases import HERE, Release
@@ -23,6 +24,10 @@ def stored(release, path):
 
 def surface(release, path):
     path.write_text(command(release.programs(".dev") / "python", "-P", HERE / "surface.py", release.checkout()))
+
+
+def modules(release, path):
+    path.write_text("".join(f"{line}\n" for line in defined_names(release.checkout())))
 
 
 def adapters(release, path):
@@ -52,6 +57,7 @@ def cluster(release, path):
 PARTS = {
     "stored": stored,
     "surface.txt": surface,
+    "modules.txt": modules,
     "outputs.txt": outputs,
     "adapters.txt": adapters,
     "examples.json": examples,

@@ -9,7 +9,7 @@ from typing import Any, Final, Self, TypeAlias, Unpack
 
 from typing_extensions import override
 
-from fedjob._api.arguments import OnRound, RunArguments, StrPath, absolute, local_path, plan_of
+from fedjob._api.arguments import OnRound, RunArguments, StrPath, absolute, plan_of
 from fedjob._api.display import run_view
 from fedjob._api.model import Model
 from fedjob._api.predictions import input_file, prediction_rows
@@ -25,6 +25,7 @@ from fedjob._errors import FedjobError, JobFailedError, UsageError
 from fedjob._flower.stages import stage_of
 from fedjob._local.code import Code
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._local.locations import local_path, location
 from fedjob._local.logs import LogLine, ProgramFilter, run_logs
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.reading import check_document
@@ -104,6 +105,11 @@ class Run:
         """Metrics of the last evaluation."""
         return {metric.name: metric.value for metric in self.status.metrics}
 
+    @property
+    def files(self) -> list[str]:
+        """The files of your code that `Job.submit` took to the cluster."""
+        return self._source.load().metadata.annotations.get("fedjob.dev/code-files", "").splitlines()
+
     def describe(self) -> Description:
         """Return the state, its cause, the next step and the warnings."""
         return describe_source(self._source, self._source.load())
@@ -149,7 +155,7 @@ class Run:
             trainer_path: Folder of your trainer, for a run from `open`. Its code is executed on this machine.
         """
         code = self._code if trainer_path is None else Code(local_path(trainer_path).resolve())
-        pictures = tuple(map(local_path, [images] if isinstance(images, str | os.PathLike) else images))
+        pictures = tuple(map(location, [images] if isinstance(images, str | os.PathLike) else images))
         with input_file(inputs) as file:
             wanted = Inputs(inputs=file, images=pictures, image_size=image_size, is_inverted=invert, samples=samples)
             which = None if checkpoint is None else str(checkpoint)

@@ -4,7 +4,6 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -16,6 +15,7 @@ from fedjob._cli.commands.options import (
     PORT,
     SUBSTITUTE,
     TENSORBOARD,
+    PathType,
     address,
     count,
     folder_option,
@@ -90,7 +90,7 @@ def lab_command(**options: Any) -> None:
 
 
 @cli.command("server")
-@click.argument("file", metavar="[FILE]", required=False, type=click.Path(path_type=Path))
+@click.argument("file", metavar="[FILE]", required=False, type=PathType())
 @OVERRIDES
 @click.option(
     "--host",

@@ -1,0 +1,42 @@
+"""Every released import path works."""
+
+import importlib
+import subprocess
+import sys
+
+from tests.released.modules import lost_names
+from tests.support.kubectl import command
+from tests.support.repository import ROOT
+
+
+def test_every_released_function_and_class_is_imported_by_its_old_path(release):
+    assert list(lost_names(release, of_adapters=False)) == []
+
+
+def test_a_renamed_module_is_the_same_object():
+    assert importlib.import_module("fedjob_client.gpu") is importlib.import_module("fedjob_client.cuda.driver")
+
+
+def test_a_program_written_against_the_release_runs(tmp_path):
+    program = f"""
+import os, pathlib
+from fedjob import CommandError, describe, manifest
+from fedjob.folder import RunFolder
+from fedjob.run import RunOptions, run
+from fedjob_protocol.forkserver import ForkServer
+
+file, folder = pathlib.Path({str(ROOT / "examples/01-minimal.yaml")!r}), pathlib.Path("run")
+unset = dict(resume=False, events=None, mlflow=None, listen=None, run_config=(), opens_page=False)
+assert run(RunOptions(file=file, overrides=("spec.rounds=1",), folder=folder, **unset), ForkServer(os.environ)) == 0
+describe.describe("run", None)
+try:
+    manifest.load_manifest(file, ["spec.rounds=0"])
+except CommandError as error:
+    print(RunFolder(folder).load().status.phase, error.exit_code, error.message)
+"""
+    assert command(sys.executable, "-c", program, cwd=tmp_path).endswith("Complete 2 spec.rounds: 0 is less than 1\n")
+
+
+def test_an_old_module_runs_as_a_program():
+    done = subprocess.run([sys.executable, "-m", "fedjob_client.trial"], capture_output=True, text=True, check=False)
+    assert "start this program with: fedjob try" in done.stderr

@@ -1,0 +1,52 @@
+"""A job is its manifest."""
+
+import numpy as np
+import pytest
+
+from fedjob import Job, ManifestError, UsageError
+from fedjob._manifest.reading import load_manifest
+from tests.support.repository import ROOT
+
+JOB = Job(clients=2, rounds=3, model={"name": "mlp", "parameters": {"hiddenSizes": [8]}}, data="digits")
+
+
+@pytest.mark.parametrize("file", sorted(ROOT.glob("examples/*.yaml")), ids=lambda file: file.name)
+def test_to_yaml_gives_the_manifest_back(file, tmp_path):
+    Job.from_yaml(file).to_yaml(tmp_path / "job.yaml")
+    assert load_manifest(tmp_path / "job.yaml") == load_manifest(file)
+
+
+def test_texts_and_numbers_keep_their_types_in_yaml(tmp_path):
+    parameters = {"a": "no", "b": "1e-3", "c": 1e-7, "y": "010", "snake_case": "ü\n"}
+    job = JOB.replace(trainer="own:Own", training={"parameters": parameters})
+    job.to_yaml(tmp_path / "job.yaml")
+    assert Job.from_yaml(tmp_path / "job.yaml").spec.training.parameters == parameters
+
+
+def test_replace_merges_and_leaves_the_original_alone():
+    first = JOB.replace(training={"learning_rate": np.float32(0.5)}, seed=np.int64(4), clients=5)
+    spec = first.replace("spec.rounds=9", training={"batchSize": 7}, seed=None, model="softmax").spec
+    assert (spec.training.learning_rate, spec.training.batch_size, spec.seed, spec.rounds) == (0.5, 7, 0, 9)
+    assert (spec.model.parameters, spec.client_groups[0].replicas) == ({}, 5)
+    assert (first.spec.seed, JOB.spec.client_groups[0].replicas) == (4, 2)
+
+
+@pytest.mark.parametrize(
+    ("changes", "text"),
+    [
+        ({"rounds": 0}, "spec.rounds: 0 is less than 1"),
+        ({"round": 3}, "rounds"),
+        ({"name": "A b"}, "metadata.name"),
+        ({"seed": object()}, "spec.seed"),
+        ({"training": {"parameters": {"a": {1}}}}, "spec.training"),
+    ],
+)
+def test_a_wrong_field_is_named(changes, text):
+    with pytest.raises(ManifestError, match=text):
+        JOB.replace(**changes)
+
+
+def test_an_unknown_argument_of_a_run_is_refused(tmp_path):
+    with pytest.raises(UsageError, match=r"no argument rounds.*replace"):
+        JOB.run(tmp_path / "run", rounds=3)
+    assert not (tmp_path / "run").exists()
