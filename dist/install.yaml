@@ -384,7 +384,8 @@ spec:
                               == oldSelf.shardsPerClient)
                         path:
                           description: 'File or folder of the data in the client''s
-                            file system. Default: depends on the data set.'
+                            file system, or its URL: `s3://`, `gs://` or `az://`.
+                            Default: depends on the data set.'
                           maxLength: 4096
                           minLength: 1
                           type: string
@@ -629,6 +630,71 @@ spec:
                 - PerJob
                 - PerRound
                 type: string
+              code:
+                description: 'Files of your trainer; set by `fedjob submit`. Immutable.
+                  Default: trainers are in the images.'
+                properties:
+                  configMap:
+                    description: ConfigMap with the files as an archive, under the
+                      key `code.tar.gz`.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                  digest:
+                    description: SHA-256 of the archive, as `sha256:HEX`. Pods refuse
+                      any other.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  fallback:
+                    default: false
+                    description: Use the code only if the image does not have the
+                      trainer. Default false.
+                    type: boolean
+                  groups:
+                    default: []
+                    description: 'Groups whose pods get the code. Evaluator and servers
+                      follow the first group of the job; members never get code. Default:
+                      all groups with a trainer.'
+                    items:
+                      maxLength: 40
+                      minLength: 1
+                      pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  torch:
+                    default: false
+                    description: Use the chart's image with PyTorch for pods that
+                      get the code and name no image. Default false.
+                    type: boolean
+                required:
+                - configMap
+                - digest
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .configMap
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: self.configMap == oldSelf.configMap
+                - fieldPath: .digest
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: self.digest == oldSelf.digest
+                - fieldPath: .groups
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: self.groups == oldSelf.groups
+                - fieldPath: .torch
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: self.torch == oldSelf.torch
+                - fieldPath: .fallback
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: self.fallback == oldSelf.fallback
               data:
                 description: The data that clients train on. Required unless each
                   group has its own data or a custom trainer. Immutable.
@@ -719,7 +785,8 @@ spec:
                         oldSelf.shardsPerClient)
                   path:
                     description: 'File or folder of the data in the client''s file
-                      system. Default: depends on the data set.'
+                      system, or its URL: `s3://`, `gs://` or `az://`. Default: depends
+                      on the data set.'
                     maxLength: 4096
                     minLength: 1
                     type: string
@@ -855,7 +922,8 @@ spec:
                             == oldSelf.shardsPerClient)
                       path:
                         description: 'File or folder of the data in the client''s
-                          file system. Default: depends on the data set.'
+                          file system, or its URL: `s3://`, `gs://` or `az://`. Default:
+                          depends on the data set.'
                         maxLength: 4096
                         minLength: 1
                         type: string
@@ -1085,8 +1153,8 @@ spec:
                           rule: has(self.round) == has(oldSelf.round) && (!has(self.round)
                             || self.round == oldSelf.round)
                       file:
-                        description: A safetensors file on this machine; only for
-                          `fedjob run`.
+                        description: A safetensors file in an object store (s3://,
+                          gs://, az://), or for `fedjob run` on this machine.
                         maxLength: 4096
                         minLength: 1
                         type: string
@@ -1158,6 +1226,31 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   rule: self.maxBytes == oldSelf.maxBytes
+              objectStore:
+                description: 'Credentials for object stores. Immutable. Default: those
+                  of the pod, such as its workload identity.'
+                properties:
+                  secretRef:
+                    description: Secret whose keys become environment variables of
+                      clients, evaluator and servers, such as AWS_ACCESS_KEY_ID.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        type: string
+                    required:
+                    - name
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .name
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.name == oldSelf.name
+                required:
+                - secretRef
+                type: object
               objective:
                 description: 'The metric to optimize. It determines the best model,
                   from which training restarts once if it diverges. Immutable. Default:
@@ -1849,6 +1942,14 @@ spec:
               reason: FieldValueForbidden
               rule: self.clientGroups.map(item, item.name) == oldSelf.clientGroups.map(item,
                 item.name)
+            - fieldPath: .code
+              message: cannot be changed
+              reason: FieldValueForbidden
+              rule: has(self.code) == has(oldSelf.code)
+            - fieldPath: .objectStore
+              message: cannot be changed
+              reason: FieldValueForbidden
+              rule: has(self.objectStore) == has(oldSelf.objectStore)
             - fieldPath: .objective
               message: cannot be changed
               reason: FieldValueForbidden
@@ -2328,6 +2429,10 @@ spec:
                     type: string
                   client:
                     description: Default image of the clients.
+                    maxLength: 1024
+                    type: string
+                  clientTorch:
+                    description: Default image of the clients whose code needs PyTorch.
                     maxLength: 1024
                     type: string
                 type: object
@@ -3131,7 +3236,7 @@ spec:
         image: fedjob.invalid/operator:0.2.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.2.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.2.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.2.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.2.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.2.0\"},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:

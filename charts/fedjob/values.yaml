@@ -51,6 +51,10 @@ jobs:
     # There are no limits, so that a LimitRange of the namespace can set them. null: no requests either.
     resources:
       requests: {cpu: 50m, memory: 128Mi}
+  # Image of pods whose submitted code imports PyTorch. Without tag and digest, it has the tag of the client's image.
+  clientTorch:
+    # Default: client-torch beside the client's repository; if that is not called client, the client's image itself.
+    image: {repository: "", tag: "", digest: ""}
   aggregator:
     image: {repository: aggregator, tag: "", digest: ""}
     resources:

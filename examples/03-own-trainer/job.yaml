@@ -1,6 +1,7 @@
 # Your own training code: the class in my_package/client.py, which is imported from the folder of this file.
 # Requires scikit-learn: pip install scikit-learn
 # Run it: fedjob run examples/03-own-trainer/job.yaml
+# On a cluster, with an image from the Dockerfile here: fedjob submit examples/03-own-trainer/job.yaml --image NAME
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata:

@@ -336,3 +336,10 @@ def test_one_value_sets_the_format_of_all_logs(helm):
     assert jobs(helm.template()).log_format == "text"
     out = helm.template(logFormat="json")
     assert (jobs(out).log_format, arguments(out)["log_format"]) == ("json", "json")
+
+
+def test_the_pytorch_image_follows_the_stock_client_but_never_replaces_a_custom_one(helm):
+    assert jobs(helm.template(jobs__client__image__tag="7")).client_torch.image == "fedjob.invalid/client-torch:7"
+    assert jobs(helm.template(jobs__client__image__repository="mine")).client_torch is None
+    own = helm.template(jobs__clientTorch__image__repository="mine", jobs__clientTorch__image__digest=DIGEST)
+    assert jobs(own).client_torch.image == f"fedjob.invalid/mine@{DIGEST}"

@@ -158,7 +158,8 @@ spec:
                           reason: FieldValueForbidden
                           fieldPath: .path
                       file:
-                        description: A safetensors file on this machine; only for `fedjob run`.
+                        description: A safetensors file in an object store (s3://, gs://, az://), or for `fedjob run` on this
+                          machine.
                         type: string
                         minLength: 1
                         maxLength: 4096
@@ -224,7 +225,8 @@ spec:
                     minLength: 1
                     maxLength: 63
                   path:
-                    description: 'File or folder of the data in the client''s file system. Default: depends on the data set.'
+                    description: 'File or folder of the data in the client''s file system, or its URL: `s3://`, `gs://` or
+                      `az://`. Default: depends on the data set.'
                     type: string
                     minLength: 1
                     maxLength: 4096
@@ -834,8 +836,8 @@ spec:
                           minLength: 1
                           maxLength: 63
                         path:
-                          description: 'File or folder of the data in the client''s file system. Default: depends on the data
-                            set.'
+                          description: 'File or folder of the data in the client''s file system, or its URL: `s3://`, `gs://`
+                            or `az://`. Default: depends on the data set.'
                           type: string
                           minLength: 1
                           maxLength: 4096
@@ -1077,6 +1079,90 @@ spec:
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - name
+              code:
+                description: 'Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images.'
+                type: object
+                properties:
+                  configMap:
+                    description: ConfigMap with the files as an archive, under the key `code.tar.gz`.
+                    type: string
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    minLength: 1
+                    maxLength: 253
+                  digest:
+                    description: SHA-256 of the archive, as `sha256:HEX`. Pods refuse any other.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  groups:
+                    description: 'Groups whose pods get the code. Evaluator and servers follow the first group of the job;
+                      members never get code. Default: all groups with a trainer.'
+                    type: array
+                    maxItems: 64
+                    items:
+                      type: string
+                      pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                      minLength: 1
+                      maxLength: 40
+                    x-kubernetes-list-type: atomic
+                    default: []
+                  torch:
+                    description: Use the chart's image with PyTorch for pods that get the code and name no image. Default
+                      false.
+                    type: boolean
+                    default: false
+                  fallback:
+                    description: Use the code only if the image does not have the trainer. Default false.
+                    type: boolean
+                    default: false
+                required:
+                - configMap
+                - digest
+                x-kubernetes-validations:
+                - rule: self.configMap == oldSelf.configMap
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .configMap
+                - rule: self.digest == oldSelf.digest
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .digest
+                - rule: self.groups == oldSelf.groups
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .groups
+                - rule: self.torch == oldSelf.torch
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .torch
+                - rule: self.fallback == oldSelf.fallback
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .fallback
+              objectStore:
+                description: 'Credentials for object stores. Immutable. Default: those of the pod, such as its workload identity.'
+                type: object
+                properties:
+                  secretRef:
+                    description: Secret whose keys become environment variables of clients, evaluator and servers, such as
+                      AWS_ACCESS_KEY_ID.
+                    type: object
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        type: string
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        minLength: 1
+                        maxLength: 253
+                    required:
+                    - name
+                    x-kubernetes-validations:
+                    - rule: self.name == oldSelf.name
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .name
+                required:
+                - secretRef
               aggregator:
                 description: 'The program that stores the model. Immutable except for its template. Default: one, with 1Gi
                   of storage.'
@@ -1242,8 +1328,8 @@ spec:
                         minLength: 1
                         maxLength: 63
                       path:
-                        description: 'File or folder of the data in the client''s file system. Default: depends on the data
-                          set.'
+                        description: 'File or folder of the data in the client''s file system, or its URL: `s3://`, `gs://`
+                          or `az://`. Default: depends on the data set.'
                         type: string
                         minLength: 1
                         maxLength: 4096
@@ -1587,6 +1673,14 @@ spec:
               message: cannot be changed
               reason: FieldValueForbidden
               fieldPath: .clientGroups
+            - rule: has(self.code) == has(oldSelf.code)
+              message: cannot be changed
+              reason: FieldValueForbidden
+              fieldPath: .code
+            - rule: has(self.objectStore) == has(oldSelf.objectStore)
+              message: cannot be changed
+              reason: FieldValueForbidden
+              fieldPath: .objectStore
             - rule: has(self.objective) == has(oldSelf.objective)
               message: cannot be changed
               reason: FieldValueForbidden
@@ -2465,6 +2559,10 @@ spec:
                 properties:
                   client:
                     description: Default image of the clients.
+                    type: string
+                    maxLength: 1024
+                  clientTorch:
+                    description: Default image of the clients whose code needs PyTorch.
                     type: string
                     maxLength: 1024
                   aggregator:

@@ -48,6 +48,14 @@ app.kubernetes.io/part-of: fedjob
 {{/* Settings of all jobs, as JSON for the operator. */}}
 {{- define "fedjob.jobs" -}}
 {{- $jobs := merge (dict "logFormat" .Values.logFormat) (deepCopy .Values.jobs) -}}
+{{- $torch := merge (dig "clientTorch" "image" dict $jobs) (pick $jobs.client.image "tag") -}}
+{{- if and (not $torch.repository) (eq (base $jobs.client.image.repository) "client") -}}
+{{- $_ := set $torch "repository" (printf "%s-torch" $jobs.client.image.repository) -}}
+{{- end -}}
+{{- $_ := unset $jobs "clientTorch" -}}
+{{- if $torch.repository -}}
+{{- $_ := set $jobs "clientTorch" (dict "image" (include "fedjob.image" (dict "image" $torch "root" $))) -}}
+{{- end -}}
 {{- range $program := list $jobs.client $jobs.aggregator -}}
 {{- $_ := set $program "image" (include "fedjob.image" (dict "image" $program.image "root" $)) -}}
 {{- end -}}

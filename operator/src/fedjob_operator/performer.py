@@ -17,6 +17,7 @@ from fedjob_operator.observations import Observations
 from fedjob_operator.ports import (
     Answer,
     CallError,
+    NameInUseError,
 )
 from fedjob_protocol.concurrency import cancel_all
 from fedjob_protocol.errors import backoff_seconds
@@ -28,6 +29,9 @@ FIRST_DELAY_SECONDS = 0.1
 MAX_DELAY_SECONDS = 5.0
 MAX_POD_DELAY_SECONDS = 30.0
 """Longest back-off of actions on pods: the API server is shared, and a quota does not change in seconds."""
+NAME_RETRIES = 20
+NAME_DELAY_SECONDS = 0.25
+"""Pause of the first `NAME_RETRIES` for a name of a replaced job: a back-off would nearly double the wait."""
 RECHECK_SECONDS = 30.0
 """Interval between checks of pods that were refused."""
 ASK_SECONDS = 5.0
@@ -78,7 +82,8 @@ class Performer:
             answer = await (self._create if isinstance(action, actions.CreatePod) else self.perform)(job, action)
             self.observations.learn(action, answer)
         except CallError as error:
-            seconds = self._fail(action, error.code, str(error))
+            quick = NAME_RETRIES if isinstance(error, NameInUseError) else 0
+            seconds = self._fail(action, error.code, str(error), quick)
         except Exception as error:
             # A bug or a broken environment; retry and report it instead of stopping the job silently.
             log.exception("action %s failed", key)
@@ -99,14 +104,16 @@ class Performer:
         async with self._creating:
             return await self.perform(job, action) if action.key in self._wanted else None
 
-    def _fail(self, action: Action, code: str | None, message: str) -> float:
-        """Record a failure; return how long not to repeat the action."""
+    def _fail(self, action: Action, code: str | None, message: str, quick: int = 0) -> float:
+        """Record a failure; return how long not to repeat the action. The back-off begins after ``quick`` failures."""
         key = action.key
         count = self._failures[key] = self._failures.get(key, 0) + 1
         log.debug("%s failed, %d times in a row: %s", key, count, message)
         self.observations.fail(action, code=code, message=message, now=self.clock())
+        if count <= quick:
+            return NAME_DELAY_SECONDS
         most = MAX_DELAY_SECONDS if isinstance(action, actions.Call) else MAX_POD_DELAY_SECONDS
-        return backoff_seconds(count, FIRST_DELAY_SECONDS, most) * random.uniform(0.5, 1.0)  # noqa: S311 - jitter
+        return backoff_seconds(count - quick, FIRST_DELAY_SECONDS, most) * random.uniform(0.5, 1.0)  # noqa: S311 - jitter
 
 
 def _pause_after(action: Action, answer: Answer) -> float:

@@ -40,6 +40,10 @@ class CallError(FedJobError):
         """Error code of the answer, or the `Reason` why a pod was refused; ``None`` without a usable answer."""
 
 
+class NameInUseError(CallError):
+    """An object of a deleted job still has the name; usually for a few seconds."""
+
+
 class JobStore(Protocol):
     """Storage of the resource; its methods raise `StoreUnavailableError` if it cannot be read or written now."""
 

@@ -1,6 +1,7 @@
 """The lifecycle of one pod on the fake node, from scheduling to removal."""
 
 import asyncio
+import base64
 import os
 import re
 import socket
@@ -263,6 +264,13 @@ class PodLife:
             if claim.get("status", {}).get("phase") != "Bound":
                 bound = {"status": {"phase": "Bound"}}
                 await self._node.call("PATCH", path("persistentvolumeclaims", self.key[0], name, "status"), bound)
+        for volume in self._pod["spec"].get("volumes", []):
+            if "configMap" in volume:  # without a retry: it has to exist before the pod
+                found = await self._node.call("GET", path("configmaps", self.key[0], volume["configMap"]["name"]))
+                place = volumes[volume["name"]] = folder / volume["name"]
+                place.mkdir()
+                for key, content in found.get("binaryData", {}).items():
+                    (place / key).write_bytes(base64.b64decode(content))
         mounts = self._status.containers[0].get("volumeMounts", [])
         return Sandbox(
             folder=folder,

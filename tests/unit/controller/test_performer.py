@@ -7,7 +7,7 @@ from fedjob_operator.core.actions import CreatePod, DeletePod, OpenRound, ReadSt
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.observations import Observations
 from fedjob_operator.performer import CREATIONS_AT_ONCE, FIRST_DELAY_SECONDS, MAX_DELAY_SECONDS, SEEN_SECONDS, Performer
-from fedjob_operator.ports import CallError
+from fedjob_operator.ports import CallError, NameInUseError
 from fedjob_operator.reconcile import Reconciler
 from tests.support.builders import a_job, callee, decided, of_type, pod, seen
 from tests.support.ports import FakePods, FakePrograms, FakeStore
@@ -193,3 +193,18 @@ async def test_queued_pods_are_only_created_while_they_are_wanted():
     performer.start(JOB, wanted[-1:])
     await asyncio.sleep(600)
     assert created == [*wanted[: 2 * CREATIONS_AT_ONCE], wanted[-1]]
+
+
+@in_virtual_time
+async def test_the_name_of_a_replaced_job_is_tried_often_but_not_for_ever():
+    stage, loop = Stage(), asyncio.get_running_loop()
+    stage.pods.problem, waits = NameInUseError("still being deleted"), []
+    for _ in range(30):
+        await stage.start(CreatePod(role=PodRole.CLIENT, index=0, ordinal=0))
+        failed = loop.time()
+        stage.woken.clear()
+        await stage.woken.wait()
+        waits.append(loop.time() - failed)
+    assert max(waits[:20]) < 0.3
+    assert waits[-1] > 10
+    await stage.performer.close()

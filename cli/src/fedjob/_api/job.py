@@ -9,15 +9,16 @@ from typing import Any, Final, Self, Unpack, cast
 
 from typing_extensions import override
 
-from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, local_path, plan_of
+from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, plan_of
 from fedjob._api.display import bullets, folded, heading
 from fedjob._api.records import Records
 from fedjob._api.run import Run, launch
 from fedjob._api.trainers import locate
-from fedjob._cluster.submission import create_job
+from fedjob._cluster.submission import SubmitOptions, create_job
 from fedjob._engine.execution import start_job
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.code import Code
+from fedjob._local.locations import local_path, location
 from fedjob._manifest.checks import check_here, home_of
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
@@ -104,7 +105,7 @@ class Job:
         If the tables do not fit together, you get a warning and the job; `survey` shows the differences.
 
         Args:
-            tables: Files: CSV, xlsx or parquet.
+            tables: Files or URLs of objects: CSV, xlsx or parquet.
             name: Name of the job.
             model: A built-in model. Default: chosen by the label.
             clients: Divide one table among this many clients.
@@ -117,7 +118,7 @@ class Job:
         data = merged({}, parameters, DATA_SETS[TABLE])
         for listed in data.keys() & {"positive", "ignore", "categorical"}:
             data[listed] = data[listed] if isinstance(data[listed], list) else [data[listed]]
-        paths = [local_path(cast("StrPath", file)) for file in files]
+        paths = [location(cast("StrPath", file)) for file in files]
         found = draft(Request(tables=paths, parameters=data, folder=Path.cwd(), model=model, clients=clients))
         job, survey = cls.from_dict(found.document).replace(name=name), found.rehearsal.survey
         job.notes = (*findings(survey), *(f"note: {choice}" for choice in found.choices))
@@ -251,10 +252,28 @@ class Job:
         plan = plan_of(self.folder, self._code, dir, options, resume=resume)
         return launch(partial(start_job, self._job), plan, options, wait=wait, on_round=on_round)
 
-    def submit(self, **where: Unpack[ClusterArguments]) -> Run:
-        """Create the job on a cluster, and return at once."""
+    def submit(
+        self,
+        *,
+        code: bool | None = None,
+        include: StrPath | Iterable[StrPath] = (),
+        image: str | None = None,
+        replace: bool = False,
+        **where: Unpack[ClusterArguments],
+    ) -> Run:
+        """Create the job on a cluster, [with its code](../trainer.md#on-a-cluster), and return at once.
+
+        Args:
+            code: Send the trainer's files. Default: unless the manifest names an image.
+            include: Glob patterns of more files to send, from the folder at which imports start.
+            image: Run the clients in this image, with the trainer's files.
+            replace: Delete a job of the same name first.
+            **where: See `ClusterArguments`.
+        """
+        patterns = tuple(map(str, [include] if isinstance(include, str | os.PathLike) else include))
+        options = SubmitOptions(code=code, include=patterns, image=image, replace=replace)
         cluster = cluster_of(where)
-        create_job(cluster, self._job)
+        create_job(cluster, self._job, self._code, options)
         return Run(source_of(self.name, cluster), code=self._code)
 
     @override

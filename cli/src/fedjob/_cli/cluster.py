@@ -1,6 +1,7 @@
 """Commands that change, list or check the jobs of a cluster."""
 
 import sys
+from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Final
 
@@ -9,8 +10,10 @@ from fedjob._cli.watch import watch
 from fedjob._cluster.client import Cluster, parsed
 from fedjob._cluster.doctor import check_cluster
 from fedjob._cluster.job import ClusterJob
-from fedjob._cluster.submission import create_job, resume_job
+from fedjob._cluster.submission import SubmitOptions, create_job, resume_job
 from fedjob._errors import EXIT_FAILED
+from fedjob._local.code import Code
+from fedjob._manifest.checks import home_of
 from fedjob._manifest.reading import load_manifest
 from fedjob_operator.adapters.kube.documents import JOBS
 from fedjob_operator.api.types import Document
@@ -19,11 +22,16 @@ AS_TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io"
 """Media type for the columns of ``kubectl get``."""
 
 
-def submit(cluster: Cluster, file: Path, overrides: tuple[str, ...], *, watch_it: bool) -> int:
+def submit(
+    cluster: Cluster, file: Path, overrides: tuple[str, ...], *, watch_it: bool, options: SubmitOptions | None = None
+) -> int:
     """Create the job of a manifest; return the exit code."""
     job = load_manifest(file, overrides)
-    _changed(create_job(cluster, job), "created")
-    return watch(job.metadata.name, cluster) if watch_it else 0
+    is_dry = options is not None and options.dry_run
+    with redirect_stdout(sys.stderr):  # scripts read the name of the job from the first line
+        created = create_job(cluster, job, Code(home_of(file)), options)
+    _changed(created, "created (dry run)" if is_dry else "created")
+    return watch(job.metadata.name, cluster) if watch_it and not is_dry else 0
 
 
 def resume(cluster: Cluster, name: str, overrides: tuple[str, ...]) -> None:

@@ -43,6 +43,10 @@ DEFAULT_CLASS: Final = "storageclass.kubernetes.io/is-default-class"
 RIGHTS: Final = {
     ("create", RESOURCE): "submit jobs",
     ("patch", RESOURCE): "stop and resume jobs, and read the models of finished ones",
+    ("create", "configmaps"): "submit code",
+    ("patch", "configmaps"): "submit code",
+    ("delete", "configmaps"): "submit code",
+    ("get", "configmaps"): "resume a failed job that has code",
     ("get", "pods/log"): "read logs",
     ("get", "pods/proxy"): "read rounds and models",
     ("get", "secrets"): "read rounds and models",
@@ -140,24 +144,31 @@ def unavailable_images(pod: Document) -> list[str]:
     return [item["image"] for item in containers if item["state"].get("waiting", {}).get("reason") in IMAGE_REASONS]
 
 
-def images_of(operator: Document) -> set[str]:
-    """Return the images of an operator and, by default, of its jobs."""
+def job_settings(operator: Document) -> Document:
+    """Return the settings of all jobs in the Deployment of an operator."""
     container = operator["spec"]["template"]["spec"]["containers"][0]
     given = next((item for item in container.get("args", []) if item.startswith("--jobs=")), "--jobs={}")
-    jobs = json.loads(given.removeprefix("--jobs=").replace("$$", "$"))
+    return dict(json.loads(given.removeprefix("--jobs=").replace("$$", "$")))
+
+
+def images_of(operator: Document) -> set[str]:
+    """Return the images of an operator and, by default, of its jobs."""
+    container, jobs = operator["spec"]["template"]["spec"]["containers"][0], job_settings(operator)
     return {container["image"], *(jobs[program]["image"] for program in ("client", "aggregator") if program in jobs)}
+
+
+def is_allowed(cluster: Cluster, verb: str, resource: str) -> bool:
+    """Return whether the user has a permission in the namespace."""
+    name, _, subresource = resource.partition("/")
+    name, _, group = name.partition(".")
+    wanted = {"verb": verb, "group": group, "resource": name, "subresource": subresource}
+    review = {"spec": {"resourceAttributes": {**wanted, "namespace": cluster.current_namespace}}}
+    return bool(cluster.request("POST", REVIEWS, review)["status"].get("allowed"))
 
 
 def _rights(cluster: Cluster) -> Finding:
     """Check the permissions that the other commands need."""
-    missing = {}
-    for (verb, resource), purpose in RIGHTS.items():
-        name, _, subresource = resource.partition("/")
-        name, _, group = name.partition(".")
-        wanted = {"verb": verb, "group": group, "resource": name, "subresource": subresource}
-        review = {"spec": {"resourceAttributes": {**wanted, "namespace": cluster.current_namespace}}}
-        if not cluster.request("POST", REVIEWS, review)["status"].get("allowed"):
-            missing[f"{verb} {resource}"] = purpose
+    missing = {" ".join(right): purpose for right, purpose in RIGHTS.items() if not is_allowed(cluster, *right)}
     if not missing:
         return Finding(check="rights", found="you may use all commands")
     found = "; ".join(f"you may not {right}, which is needed to {purpose}" for right, purpose in missing.items())

@@ -2,12 +2,17 @@
 
 import re
 from collections.abc import Collection, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass
 from itertools import count
 from typing import Final
 
 from fedjob._cluster.client import Cluster
+from fedjob._cluster.code.config_map import FILES_ANNOTATION, WITHOUT_CODE, Archive, check_rights, read_archive, stored
+from fedjob._cluster.code.packing import archive_for
 from fedjob._cluster.job import ClusterJob
-from fedjob._errors import ManifestError, ResultError, UsageError
+from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
+from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
 from fedjob._observer import inform, option, warn
 from fedjob_operator.adapters.kube.documents import JOBS
@@ -20,22 +25,97 @@ MAX_BASE: Final = 35
 """Characters of a failed job's name that the new job's name keeps; a name has at most 40."""
 
 
-def create_job(cluster: Cluster, job: FederatedJob) -> Document:
-    """Create a job, and return it as the API server has stored it.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SubmitOptions:
+    """The options of `fedjob submit` and `Job.submit`."""
+
+    code: bool | None = None
+    include: tuple[str, ...] = ()
+    image: str | None = None
+    replace: bool = False
+    dry_run: bool = False
+
+
+def create_job(
+    cluster: Cluster, job: FederatedJob, code: Code | None = None, options: SubmitOptions | None = None
+) -> Document:
+    """Create a job with its code, and return it as the API server has stored it.
 
     Raises:
-        ManifestError: If it needs what a cluster does not support.
+        UsageError: If it needs what a cluster does not support, or its code cannot be sent.
         ClusterError: If the API server refuses it.
     """
+    options = options or SubmitOptions()
+    job = job if options.image is None else _with_image(job, options.image)
     if problems := unsupported_on_cluster(job.spec):
         raise ManifestError(problems)
+    origin = job.spec.model.init_from
+    if options.replace and origin and origin.federated_job and origin.federated_job.name == job.metadata.name:
+        raise UsageError(f"job {job.metadata.name} would replace the job that it starts from; give it another name")
     if not cluster.namespace and job.metadata.namespace not in ("default", cluster.current_namespace):
         found = f"the job goes to namespace {cluster.current_namespace}, not {job.metadata.namespace}"
         warn(f"warning: metadata.namespace is ignored: {found}; choose it with {option('--namespace')}")
     document = dump(job)
     document.pop("status", None)
     document["metadata"] = {name: document["metadata"][name] for name in ("name", "labels", "annotations")}
-    return cluster.create(JOBS, document)
+    document["metadata"]["annotations"].pop(FILES_ANNOTATION, None)
+    document["spec"].pop("code", None)
+    if archive := _archive(cluster, job, code, options):
+        archive.name_in(document)
+        check_rights(cluster)
+    exists = bool(archive or options.replace or options.dry_run) and _try_creation(cluster, document, options)
+    if options.dry_run:
+        return document
+    with stored(cluster, archive, document) if archive else nullcontext():
+        if exists:
+            kept = ClusterJob(cluster, job.metadata.name).delete()
+            inform(f"deleted the earlier job {job.metadata.name}" + "".join(f"; its models stay in {v}" for v in kept))
+        return cluster.create(JOBS, document)
+
+
+def _with_image(job: FederatedJob, image: str) -> FederatedJob:
+    document = dump(job)
+    groups = [group for group in document["spec"]["clientGroups"] if "external" not in group]
+    if not groups:
+        raise UsageError("all groups are external and have no image; set the evaluator's in spec.evaluation.template")
+    for group in groups:
+        group["image"] = image
+    return check_document(document)
+
+
+def _archive(cluster: Cluster, job: FederatedJob, code: Code | None, options: SubmitOptions) -> Archive | None:
+    """Return the code to send: the user's files, or else a copy of the code that the spec names."""
+    if options.code is False:
+        if options.include:
+            raise UsageError(f"{option('--include')} adds files to the code, but no code is sent; remove one option")
+        return None
+    is_required = bool(options.code or options.include)
+    is_wanted = is_required or bool(options.image or job.spec.code)
+    if code and (archive := archive_for(cluster, job, code, is_wanted=is_wanted, include=options.include)):
+        return archive
+    if code and is_required:
+        raise UsageError(f"there is no code to send: no pod of the job has a trainer that is in {code.folder}")
+    if job.spec.code is None:
+        return None
+    inform(f"using the code in ConfigMap {job.spec.code.config_map}")
+    return read_archive(cluster, job.spec.code)
+
+
+def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) -> bool:
+    """Let the API server check a job before anything is changed; return whether it replaces one."""
+    try:
+        cluster.create(JOBS, document, dry_run=True)
+    except ClusterError as error:
+        if error.reason == "AlreadyExists" and options.replace:  # the name is checked last
+            return True
+        if error.reason == "AlreadyExists":
+            message = f"{error.message}; to delete it first, use {option('--replace', 'True')}"
+        elif 'unknown field "spec.code"' in error.message:
+            message = f"this cluster's fedjob cannot take code; upgrade the chart with its CRD, {WITHOUT_CODE}"
+        else:
+            raise
+        raise ClusterError(message, reason=error.reason) from error
+    return False
 
 
 def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:

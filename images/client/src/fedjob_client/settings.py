@@ -19,6 +19,7 @@ from fedjob_client.data.parameters import describe, first_error
 from fedjob_client.errors import SettingsError
 from fedjob_client.site import NO_SITE, Site
 from fedjob_client.site.proxies import Proxy
+from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, ConfigWithCode
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device
 from fedjob_protocol.options import NO_OPTION, CommaSeparated, ServerSettings, between
 from fedjob_protocol.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
@@ -132,7 +133,7 @@ def read_config(environment: Mapping[str, str]) -> ClientConfig | None:
     if not text:
         return None
     try:
-        return ClientConfig.model_validate_json(text)
+        return (ConfigWithCode if ARCHIVE_VARIABLE in environment else ClientConfig).model_validate_json(text)
     except ValidationError as problem:
         raise SettingsError(f"{CONFIG_VARIABLE}: {describe(problem, ClientConfig)}") from None
 

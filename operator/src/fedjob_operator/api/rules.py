@@ -31,6 +31,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES
 from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
+from fedjob_protocol.object_urls import is_object_url, url_parts, url_problem
 from fedjob_protocol.training import OPTIMIZERS
 
 # Built-in names and their parameters
@@ -279,10 +280,16 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
     Names of models and data sets are not checked if a group has its own image, nor names of strategies if the
     aggregator has: the images may know others.
     """
-    problems, origin = [], spec.model.init_from
-    if origin is not None and origin.file is not None:
-        message = "is only for `fedjob run`; on a cluster use claim or federatedJob"
+    problems, file = [], spec.model.init_from.file if spec.model.init_from else None
+    if file is not None and url_parts(file) is None:
+        message = "is only for `fedjob run`; on a cluster use claim or federatedJob, or the URL of an object"
         problems.append(Problem("spec.model.initFrom.file", message))
+    if file is not None and is_object_url(file) and all(group.external for group in spec.client_groups):
+        message = "is read by a client's pod, but all groups are external; use claim or federatedJob"
+        problems.append(Problem("spec.model.initFrom.file", message))
+    with_trainer = {group.name for group in spec.client_groups if group.trainer}
+    unknown = [name for name in spec.code.groups if name not in with_trainer] if spec.code else []
+    problems += [Problem("spec.code.groups", f'there is no group "{name}" with a trainer') for name in unknown]
     for index, group in enumerate(spec.client_groups):
         if group.external and group.external.members and group.external.token_secret_ref is None:
             message = "missing; name a Secret with one key for each member"
@@ -334,6 +341,8 @@ def local_notes(job: FederatedJob) -> list[Problem]:
         )
     }
     ignored |= {
+        "spec.code": spec.code,
+        "spec.objectStore": spec.object_store,
         "spec.aggregator.storage": "storage" in spec.aggregator.model_fields_set,
         "spec.aggregator.template": spec.aggregator.template,
         "spec.evaluation.gpus": spec.evaluation.gpus,
@@ -345,8 +354,19 @@ def local_notes(job: FederatedJob) -> list[Problem]:
     return [Problem(path, "is ignored by `fedjob run`") for path, given in ignored.items() if given]
 
 
+def _urls(spec: FederatedJobSpec) -> Iterator[Problem]:
+    groups = {f"clientGroups[{index}].data": group.data for index, group in enumerate(spec.client_groups)}
+    sources = {"data": spec.data, **groups, "evaluation.data": spec.evaluation.data}
+    paths = {"model.initFrom.file": spec.model.init_from.file if spec.model.init_from else None}
+    paths |= {f"{field}.path": source.path for field, source in sources.items() if source}
+    for field, path in paths.items():
+        if path and (problem := url_problem(path)):
+            yield Problem(f"spec.{field}", problem)
+
+
 def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> Iterator[Problem]:
     """Yield the features that neither the operator nor `fedjob run` supports; ``None`` allows all strategies."""
+    yield from _urls(spec)
     yield from training_problems(spec)
     yield from table_problems(spec)
     if strategies is not None and spec.strategy.name not in strategies:

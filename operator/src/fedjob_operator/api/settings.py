@@ -18,6 +18,12 @@ class ProgramSettings(Message):
     """``requests`` and ``limits``, without GPUs."""
 
 
+class ImageSettings(Message):
+    """Another image of a program."""
+
+    image: Annotated[str, Field(min_length=1)]
+
+
 class NetworkSettings(Message):
     """Peers of NetworkPolicies, besides the job's own pods."""
 
@@ -41,6 +47,8 @@ class JobSettings(Message):
 
     client: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/client:{__version__}")
     """Clients, evaluators and model servers."""
+    client_torch: ImageSettings | None = None
+    """Clients whose submitted code imports PyTorch; ``None`` gives them the image of `client`."""
     aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")
     """Aggregators."""
     template: FreeForm = Field(default={})

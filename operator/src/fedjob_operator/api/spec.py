@@ -17,6 +17,7 @@ from fedjob_operator.api.types import (
     Counter,
     CountOrPercent,
     CountOrPercentOrZero,
+    Digest,
     EvaluationMode,
     Label,
     LateJoiners,
@@ -80,7 +81,7 @@ class InitFrom(Message):
     claim: ClaimCheckpoint | None = None
     """A safetensors file on a volume."""
     file: Path | None = None
-    """A safetensors file on this machine; only for `fedjob run`."""
+    """A safetensors file in an object store (s3://, gs://, az://), or for `fedjob run` on this machine."""
 
 
 class ModelSpec(ModelConfig):
@@ -287,6 +288,29 @@ class Serve(Message):
     """Number of model servers, which answer `/predict`. Default 0."""
 
 
+class CodeSpec(Message):
+    """Files of your trainer, which `fedjob submit` sends along. Immutable."""
+
+    config_map: ObjectName
+    """ConfigMap with the files as an archive, under the key `code.tar.gz`."""
+    digest: Digest
+    """SHA-256 of the archive, as `sha256:HEX`. Pods refuse any other."""
+    groups: tuple[Label, ...] = Field(default=(), max_length=MAX_GROUPS)
+    """Groups whose pods get the code. Evaluator and servers follow the first group of the job; members never get code.
+    Default: all groups with a trainer."""
+    torch: Bool = False
+    """Use the chart's image with PyTorch for pods that get the code and name no image. Default false."""
+    fallback: Bool = False
+    """Use the code only if the image does not have the trainer. Default false."""
+
+
+class ObjectStore(Message):
+    """Access to the object stores that `data.path` and `initFrom.file` name. Immutable."""
+
+    secret_ref: SecretRef
+    """Secret whose keys become environment variables of clients, evaluator and servers, such as AWS_ACCESS_KEY_ID."""
+
+
 class FederatedJobSpec(Message):
     """Desired state of the job."""
 
@@ -323,6 +347,10 @@ class FederatedJobSpec(Message):
     that other clients can use its GPUs. Immutable. Default PerJob."""
     client_groups: tuple[ClientGroup, ...] = Field(min_length=1, max_length=MAX_GROUPS)
     """Groups of similar clients. Groups and their order are immutable."""
+    code: CodeSpec | None = None
+    """Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images."""
+    object_store: ObjectStore | None = None
+    """Credentials for object stores. Immutable. Default: those of the pod, such as its workload identity."""
     aggregator: Aggregator = Aggregator()
     """The program that stores the model. Immutable except for its template. Default: one, with 1Gi of storage."""
     evaluation: Evaluation = Evaluation()

@@ -348,6 +348,8 @@ class Images(Answer):
 
     client: Text | None = None
     """Default image of the clients."""
+    client_torch: Text | None = None
+    """Default image of the clients whose code needs PyTorch."""
     aggregator: Text | None = None
     """Image of the aggregator."""
 

@@ -21,6 +21,7 @@ from fedjob_operator.api.status import Images, Serving
 from fedjob_operator.api.types import Document, WhenDeleted, as_object, entries
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, FederatedJob
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
+from fedjob_operator.build.code import code_of, code_volumes
 from fedjob_operator.build.config import client_config, server_config
 from fedjob_operator.build.names import (
     AGGREGATOR_CONTAINER,
@@ -46,6 +47,7 @@ from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.pods import QUEUE_LABEL, is_admitted_together
+from fedjob_protocol.code_settings import ConfigWithCode
 from fedjob_protocol.config import (
     CONFIG_VARIABLE,
     LOG_FIELDS_VARIABLE,
@@ -245,7 +247,7 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     config = server_config(job, digest=serving.model.digest, model_url=root + model_path(serving.model.round))
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = _probe(READY_PATH)  # there is a Service in front of them
-    body = _pod_spec(container, [], settings)
+    body = _pod_spec(container, code_volumes(code_of(job, 0), container), settings)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
     given, selector = as_object(pod.get("metadata")), selecting_labels(job.metadata.uid, SERVER_ROLE)
     own = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
@@ -296,6 +298,9 @@ def _with_templates(
         message = f"the container {own['name']} is missing; add to it instead of removing it"
         raise ValueError(f"template.spec.containers: {message}")
     _hide_gpus(container)
+    if job.spec.object_store and own["name"] == CLIENT_CONTAINER:  # after the templates, which would replace the list
+        secret = {"secretRef": {"name": job.spec.object_store.secret_ref.name}}
+        container["envFrom"] = [*entries(container.get("envFrom")), secret]
     check_allowed(pod, job.metadata.namespace, settings)
     return pod
 
@@ -357,8 +362,8 @@ def _queue_metadata(job: FederatedJob, action: CreatePod) -> tuple[dict[str, str
 
 
 def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus: int) -> Document:
-    claim = job.spec.model.init_from.claim if job.spec.model.init_from else None
-    model_file = claim.mounted_path if claim else None
+    origin = job.spec.model.init_from
+    model_file = None if origin is None else origin.claim.mounted_path if origin.claim else origin.file
     config = client_config(job, role=action.role, index=action.index, model_file=model_file)
     resources = settings.client.resources
     if gpus:  # a request of an extended resource has to equal its limit
@@ -372,7 +377,7 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
         {"name": volume, "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}}
         for volume, claim in claims.items()
     ]
-    volumes += _initial_model_volumes(job, container)
+    volumes += _initial_model_volumes(job, container) + code_volumes(code_of(job, action.index), container)
     return _pod_spec(container, volumes, settings)
 
 
@@ -388,13 +393,16 @@ def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Docum
 def _client_container(
     job: FederatedJob, config: ClientConfig, resources: Mapping[str, Any], settings: JobSettings
 ) -> Document:
-    images = job.status.images or Images()
+    images, code = job.status.images or Images(), code_of(job, config.index)
+    default = (images.client_torch if code else None) or images.client or settings.client.image
+    if code and not code.fallback:
+        config = ConfigWithCode(**dict(config), needs_code=True)
     # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients
     # that hang.
     return _container(
         name=CLIENT_CONTAINER,
         # The evaluator's index is 0, so it has the image of that client's group.
-        image=client_group(job, config.index).image or images.client or settings.client.image,
+        image=client_group(job, config.index).image or default,
         port=CLIENT_PORT,
         resources=resources,
         environment={

@@ -60,7 +60,10 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     status = job.status
     if status.layout and (status.images or not platform.images):
         return job
-    update = {"layout": status.layout or layout(job.spec), "images": status.images or platform.images}
+    images, torch = platform.images, platform.jobs.client_torch
+    if images and torch and job.spec.code and job.spec.code.torch:
+        images = images.model_copy(update={"client_torch": torch.image})
+    update = {"layout": status.layout or layout(job.spec), "images": status.images or images}
     return job.model_copy(update={"status": status.model_copy(update=update)})
 
 

@@ -19,12 +19,21 @@ if TYPE_CHECKING:
 @MANIFEST
 @OVERRIDES
 @click.option("--watch", "watch_it", is_flag=True, help="Show the progress until the job is finished.")
+@click.option("--code/--no-code", default=None, help="Send the trainer's files. Default: unless FILE names an image.")
+@click.option("--include", metavar="GLOB", multiple=True, help="Also send these files of FILE's folder; repeatable.")
+@click.option("--image", metavar="NAME", help="Run the clients in this image, with the trainer's files.")
+@click.option("--replace", is_flag=True, help="Delete a job of the same name first.")
+@click.option("--dry-run", is_flag=True, help="Check the job and list its files, but change nothing.")
 @CLUSTER
-def submit_command(file: Path, overrides: tuple[str, ...], watch_it: bool, cluster: "Cluster") -> None:
-    """Create the job in FILE on a cluster. Exit code 2: wrong manifest, nothing was created."""
-    from fedjob._cli.cluster import submit
+def submit_command(file: Path, overrides: tuple[str, ...], watch_it: bool, cluster: "Cluster", **options: Any) -> None:
+    """Create the job in FILE on a cluster, with its code.
 
-    sys.exit(submit(cluster, file, overrides, watch_it=watch_it))
+    Exit code 2: wrong manifest or code, nothing was created.
+    """
+    from fedjob._cli.cluster import submit
+    from fedjob._cluster.submission import SubmitOptions
+
+    sys.exit(submit(cluster, file, overrides, watch_it=watch_it, options=SubmitOptions(**options)))
 
 
 @cli.command("list")

@@ -11,6 +11,7 @@ from cyclopts import Parameter
 from cyclopts.types import ExistingFile
 
 from fedjob_client.errors import ClientError, SettingsError, explained, raised_by_user
+from fedjob_client.program.code import with_code, with_dockerfile
 from fedjob_client.settings import (
     Settings,
     prepare_environment,
@@ -147,11 +148,11 @@ def _run(settings: Settings) -> NoReturn:
             simple_backend(settings.device)
         else:
             set_identity(os.environ, settings.config)
-            loaded = load_job(settings.config, settings)
+            loaded = load_job(with_code(settings.config, os.environ), settings)
     except ClientError as error:
         if raised := raised_by_user(error):
             _log.info("traceback of the error:", exc_info=raised)
-        _die(error, EXIT_FATAL)
+        _die(with_dockerfile(error, settings.config), EXIT_FATAL)
     has_served = False
     try:
         has_served = serve(settings, loaded, listening, recorder)

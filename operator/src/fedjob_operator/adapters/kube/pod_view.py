@@ -53,6 +53,11 @@ _CANNOT_PULL: Final = re.compile(
 )
 _CANNOT_START: Final = re.compile(r"^((Create|Run)Container\w*Error|StartError|ContainerCannotRun|P\w+HookError)$")
 """Reasons of a kubelet for a container that cannot start."""
+_TOO_OLD: Final = Cause(
+    reason=Reason.PROTOCOL_MISMATCH,
+    message="the client in this image cannot unpack submitted code; rebuild the image on the current client image, or "
+    "submit with --no-code",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -323,7 +328,8 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
     if _CANNOT_START.match(reason):
         return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
     if not container and (own := Cause.reported(message)):
-        return Cause(reason=own.reason, message=one_line(own.message))
+        is_too_old = own.reason is Reason.INVALID_SPEC and "needsCode" in own.message
+        return _TOO_OLD if is_too_old else Cause(reason=own.reason, message=one_line(own.message))
     end = Cause.with_code(code)
     if code in _NO_PROGRAM:
         end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")

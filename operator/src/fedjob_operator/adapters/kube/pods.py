@@ -71,7 +71,7 @@ from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.clients import has_external, needs_evaluator, pod_name
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodCheck, PodRole, PodView
-from fedjob_operator.ports import CallError
+from fedjob_operator.ports import CallError, NameInUseError
 from fedjob_protocol.reasons import Reason
 
 log = logging.getLogger(__name__)
@@ -474,7 +474,9 @@ class KubePods:
         owner = job_of(found) if found else self.key
         if owner is None or owner.name != self.key.name:
             raise CallError(f"{kind.plural}/{name} belongs to another owner: delete it, or rename the job")
-        raise CallError(f"{kind.plural}/{name} of the previous job of this name is still being deleted; trying again")
+        raise NameInUseError(
+            f"{kind.plural}/{name} of the previous job of this name is still being deleted; trying again"
+        )
 
     def _is_ours(self, document: Document) -> bool:
         # A claim may have no owner, so that it outlives its job.

@@ -1,0 +1,99 @@
+"""The ConfigMap with a job's code.
+
+It is created before the job, so that no pod waits for it, and gets its owner afterwards. Each submission has its own:
+the garbage collector may be about to delete that of an earlier job with the same code.
+"""
+
+import secrets
+from base64 import b64decode, b64encode
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+from fedjob._cluster.client import Cluster
+from fedjob._cluster.doctor import is_allowed
+from fedjob._errors import ClusterError
+from fedjob._observer import warn
+from fedjob_operator.adapters.kube.documents import Kind
+from fedjob_operator.api.spec import CodeSpec
+from fedjob_operator.api.types import Document, dump
+from fedjob_operator.api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
+from fedjob_protocol.code_archive import digest_of, unpack
+from fedjob_protocol.code_settings import ARCHIVE_KEY
+
+CONFIG_MAPS: Final = Kind("api/v1", "configmaps")
+FILES_ANNOTATION: Final = "fedjob.dev/code-files"
+"""On a job: the files of its code, one per line."""
+WITHOUT_CODE: Final = "or submit a trainer that is in the image with --no-code (code=False)"
+
+
+@dataclass(frozen=True, slots=True)
+class Archive:
+    """Packed code."""
+
+    content: bytes
+    files: list[str]
+    fields: Document
+    """Fields of ``spec.code``."""
+
+    def name_in(self, job: Document) -> None:
+        """Make the document of a job refer to a new ConfigMap for this code."""
+        digest, metadata = digest_of(self.content), job["metadata"]
+        name = f"{metadata['name']}-code-{digest.removeprefix('sha256:')[:12]}-{secrets.token_hex(3)}"
+        job["spec"]["code"] = {**self.fields, "configMap": name, "digest": digest}
+        metadata["annotations"][FILES_ANNOTATION] = "\n".join(self.files)
+
+
+def read_archive(cluster: Cluster, code: CodeSpec) -> Archive:
+    """Return the code that a spec names."""
+    try:
+        found = cluster.request("GET", cluster.path(CONFIG_MAPS, code.config_map))
+        content = b64decode(found.get("binaryData", {}).get(ARCHIVE_KEY, ""))
+        return Archive(content, sorted(unpack(content, code.digest)), dump(code))
+    except (ClusterError, ValueError) as error:
+        message = f"cannot read the code in ConfigMap {code.config_map}: {error}; submit from the trainer's folder"
+        raise ClusterError(message, reason=getattr(error, "reason", "")) from error
+
+
+def check_rights(cluster: Cluster) -> None:
+    """Raise `ClusterError` unless all steps of `stored` are allowed."""
+    if missing := [verb for verb in ("create", "patch", "delete") if not is_allowed(cluster, verb, "configmaps")]:
+        needed = f"permission to {', '.join(missing)} configmaps in namespace {cluster.current_namespace}"
+        raise ClusterError(f"to send code you need {needed}; ask for it, {WITHOUT_CODE}", reason="Forbidden")
+
+
+@contextmanager
+def stored(cluster: Cluster, archive: Archive, job: Document) -> Iterator[None]:
+    """Store code for the job that the block creates. Afterwards the job owns it, or it is deleted."""
+    job_name, name = job["metadata"]["name"], job["spec"]["code"]["configMap"]
+    document = {
+        "metadata": {"name": name, "labels": {JOB_LABEL: job_name}},
+        "immutable": True,
+        "binaryData": {ARCHIVE_KEY: b64encode(archive.content).decode()},
+    }
+    try:
+        cluster.create(CONFIG_MAPS, document)
+        yield
+    finally:
+        try:
+            if owner := _owner(cluster, job_name, name):
+                cluster.request("PATCH", cluster.path(CONFIG_MAPS, name), {"metadata": {"ownerReferences": [owner]}})
+            else:
+                cluster.request("DELETE", cluster.path(CONFIG_MAPS, name))
+        except ClusterError as error:
+            if error.reason != "NotFound":
+                warn(f"warning: ConfigMap {name} may have no owner: {error}; delete it when the job is gone")
+
+
+def _owner(cluster: Cluster, job_name: str, name: str) -> Document | None:
+    """Ask the cluster for the job: a request that failed or was interrupted may still have created it."""
+    try:
+        job = cluster.job(job_name)
+    except ClusterError as error:
+        if error.reason == "NotFound":
+            return None
+        raise
+    if job.spec.code is None or job.spec.code.config_map != name:
+        return None
+    return {"apiVersion": API_VERSION, "kind": KIND, "name": job_name, "uid": job.metadata.uid}

@@ -1,0 +1,118 @@
+"""Reasons for which a file stays on this machine."""
+
+import os
+import re
+from collections.abc import Iterable
+from enum import StrEnum
+from pathlib import Path
+from typing import Final
+
+from pathspec import GitIgnoreSpec
+
+SETTINGS: Final = frozenset({".cfg", ".ini", ".j2", ".jinja", ".json", ".toml", ".txt", ".yaml", ".yml"})
+MAX_SETTINGS_BYTES: Final = 64 << 10
+"""A larger file of settings counts as data."""
+_SECRET_NAME: Final = re.compile(
+    r"\.env(\..*|rc)?|\.(netrc|pypirc|npmrc|pgpass|ssh|aws|azure|kube|docker|gnupg)|id_(rsa|dsa|ecdsa|ed25519)"
+    r"|.*\.(env|pem|key|p12|pfx|jks|keytab)|(secrets?|credentials?)\.py"
+    r"|(?!.*\.py$)(.*[._-])?(secrets?|credentials?|passwords?|token|kubeconfig|service.?account|api.?keys?)([._-].*)?",
+    re.IGNORECASE,
+)
+_SECRET_TEXT: Final = re.compile(
+    rb"-----BEGIN [A-Z ]{0,20}PRIVATE KEY|\b(AKIA|ASIA)[A-Z0-9]{16}\b|\b(gh[pousr]|github_pat|hf)_[A-Za-z0-9]{22}"
+    rb"|\b(sk|glpat|xox[abp])-[\w-]{20}|\bAIza[\w-]{35}|AccountKey=[\w+/]{20}|client-key-data:"
+    rb"|://[^\s/:@]{1,64}:[^\s/@{$%<]{3,128}@"
+)
+_ASSIGNMENT: Final = rb"(?im)(password|passwd|secret|(secret|api|access)[_-]?key|(access|auth|api)[_-]?token)"
+_IN_CODE: Final = re.compile(_ASSIGNMENT + rb"""["']?\]? *(: *str *)?[:=] *["'][^\s"'{$<]{8,}["']""")
+_IN_SETTINGS: Final = re.compile(_ASSIGNMENT + rb"""["']? *[:=] *["']?[^\s"'{$<]{6}""")
+
+
+class Why(StrEnum):
+    """Reasons, as they are shown."""
+
+    SECRET = "looks like a secret"  # noqa: S105 - a reason
+    LINK = "link that leaves the folder"
+    ENVIRONMENT = "environment or cache"
+    RUNS = "runs"
+    IGNORED = "in .gitignore"
+    NOTEBOOK = "notebook"
+    DATA = "data"
+    UNUSED = "not used by the trainer"
+
+
+NAMED_ONLY: Final = frozenset({Why.SECRET, Why.LINK, Why.ENVIRONMENT})
+"""A pattern does not override these; the file's exact path does."""
+
+
+def secret_line(path: Path, content: bytes) -> int | None:
+    """Return the number of a line that looks like a credential."""
+    found = _SECRET_TEXT.search(content) or (_IN_CODE if path.suffix == ".py" else _IN_SETTINGS).search(content)
+    return content.count(b"\n", 0, found.start()) + 1 if found else None
+
+
+class Exclusions:
+    """The rules for a resolved folder; ``data`` are the resolved paths that the job reads its data from."""
+
+    def __init__(self, folder: Path, data: Iterable[Path]) -> None:
+        self._folder, self._data = folder, set(data) - {folder, *folder.parents}
+        self._patterns: dict[Path, GitIgnoreSpec] = {}
+        self._top = next((above for above in (folder, *folder.parents) if (above / ".git").exists()), folder)
+        if self._is_ignored(folder):  # then it is no part of that repository
+            self._top = folder
+
+    def reason(self, path: Path) -> Why | None:
+        """Return the weightiest reason against a file or folder, without reading it."""
+        steps, is_file = _steps(self._folder, path), path.is_file()
+        target, is_code = path.resolve(), path.suffix == ".py"
+        is_data = any(map(target.is_relative_to, self._data)) or path.suffix not in SETTINGS
+        names = [path.name, target.name] if is_code else [target.name, *(step.name for step in steps)]
+        holds = {
+            Why.SECRET: any(map(_SECRET_NAME.fullmatch, names)),
+            Why.LINK: not target.is_relative_to(self._folder),
+            Why.ENVIRONMENT: any(map(_is_environment, steps)),
+            Why.RUNS: not is_code and any(step.name in {"runs", "mlruns", "wandb"} for step in steps),
+            Why.IGNORED: self._is_ignored(path),
+            Why.NOTEBOOK: path.suffix == ".ipynb",
+            Why.UNUSED: is_file and (path.suffix in {".md", ".rst"} or path.name in {"Dockerfile", ".gitignore"}),
+            Why.DATA: is_file and not is_code and (is_data or path.stat().st_size > MAX_SETTINGS_BYTES),
+        }
+        return next((why for why, applies in holds.items() if applies), None)
+
+    def _is_ignored(self, path: Path) -> bool:
+        """Follow git: the nearest file with a match decides, and nothing returns from an ignored folder."""
+        steps = _steps(self._top, path)
+        for depth, step in enumerate(steps):
+            end = "/" if step.is_dir() else ""
+            verdicts = (
+                self._gitignore(above).check_file(step.relative_to(above).as_posix() + end).include
+                for above in step.parents[: depth + 1]
+            )
+            if next((verdict for verdict in verdicts if verdict is not None), False):
+                return True
+        return False
+
+    def _gitignore(self, folder: Path) -> GitIgnoreSpec:
+        if folder not in self._patterns:
+            file = folder / ".gitignore"
+            lines = file.read_text(encoding="utf-8-sig", errors="replace").splitlines() if file.is_file() else []
+            self._patterns[folder] = GitIgnoreSpec.from_lines(list(filter(_is_pattern, lines)))
+        return self._patterns[folder]
+
+
+def _is_pattern(line: str) -> bool:
+    try:
+        GitIgnoreSpec.from_lines([line])
+    except (ValueError, re.error):  # git skips such a line
+        return False
+    return True
+
+
+def _steps(top: Path, path: Path) -> list[Path]:
+    """Return the folders between two paths, and the lower path."""
+    return [*reversed(path.parents), path][len(top.parts) :]
+
+
+def _is_environment(path: Path) -> bool:
+    is_known = path.name in {".git", ".ipynb_checkpoints", "__pycache__", "node_modules", "site-packages"}
+    return is_known or any(os.path.lexists(path / marker) for marker in ("pyvenv.cfg", "conda-meta"))

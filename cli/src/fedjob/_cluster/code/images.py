@@ -1,0 +1,88 @@
+"""The contents of client images, as far as they can be known before a pod starts."""
+
+import sys
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
+from importlib.metadata import packages_distributions
+from typing import Any, Final
+
+from fedjob._cluster.client import UNREACHABLE, Cluster
+from fedjob._cluster.doctor import OURS, job_settings
+from fedjob._errors import ClusterError
+from fedjob_operator.adapters.kube.documents import DEPLOYMENTS
+from fedjob_operator.api.types import Document, as_object, entries
+from fedjob_protocol.code_settings import FLOWER_PACKAGE
+
+_STOCK: Final = """
+    PIL aiohappyeyeballs aiohttp aiosignal annotated_doc annotated_types anyio attr attrs certifi charset_normalizer
+    click cyclopts docstring_parser fastapi fedjob_client fedjob_protocol filelock frozenlist h11 httptools idna
+    llvmlite markdown_it mdurl multidict numba numpy obstore opentelemetry packaging platformdirs pooch
+    prometheus_client propcache pyarrow pydantic pydantic_core pygments python_calamine pythonjsonlogger requests rich
+    rich_rst safetensors starlette tenacity threadpoolctl typing_extensions typing_inspection urllib3 uvicorn uvloop
+    xxhash yaml yarl
+"""
+"""Modules of requirements/image-client.txt; a test compares them."""
+_TORCH: Final = "cuda fsspec functorch jinja2 markupsafe mpmath networkx nvidia setuptools sympy torch torchgen triton"
+_ADAPTERS: Final = {"fedjob_client.torch": "torch", "safetensors.torch": "torch", FLOWER_PACKAGE: "flwr"}
+_PACKAGES: Final = {"sklearn": "scikit-learn", "skimage": "scikit-image", "cv2": "opencv-python-headless"}
+
+
+class Image(Enum):
+    """Kinds of client images."""
+
+    STOCK = auto()
+    CUSTOM = auto()
+    UNKNOWN = auto()
+
+
+def library_of(module: str) -> str:
+    """Return the top-level module that an import needs."""
+    parts = module.split(".")
+    return _ADAPTERS.get(".".join(parts[:2]), parts[0])
+
+
+def lacking(libraries: Iterable[str], *, has_torch: bool) -> list[str]:
+    """Return the top-level modules that the stock image does not have."""
+    return sorted(set(libraries) - {*sys.stdlib_module_names, *_STOCK.split(), *(_TORCH.split() if has_torch else ())})
+
+
+def packages_of(libraries: Iterable[str]) -> set[str]:
+    """Return the names that pip knows modules by. Ours is in no index, where a stranger could claim it."""
+    installed = packages_distributions()
+    return {
+        _PACKAGES.get(name) or installed.get(name, [name])[0] for name in libraries if not name.startswith("fedjob")
+    }
+
+
+def brings_code(template: Mapping[str, Any] | None) -> bool:
+    """Return whether a pod template changes the modules that a client finds."""
+    return any(
+        container.keys() & {"image", "command"}
+        or any(variable.get("name") == "PYTHONPATH" for variable in entries(container.get("env")))
+        or any(str(mount.get("mountPath")).startswith("/opt/") for mount in entries(container.get("volumeMounts")))
+        for container in entries(as_object(as_object(template).get("spec")).get("containers"))
+        if container.get("name") == "client"
+    )
+
+
+def default_image(cluster: Cluster, *, has_torch: bool = False) -> Image:
+    """Return the kind of the chart's image. Most tenants may not read the operator's Deployment, which shows it."""
+    try:
+        operators = cluster.items(DEPLOYMENTS.path(None), labelSelector=OURS)
+    except ClusterError as error:
+        if error.reason == UNREACHABLE:
+            raise
+        return Image.UNKNOWN
+    kinds = {_kind(operator, has_torch=has_torch) for operator in operators}
+    return kinds.pop() if len(kinds) == 1 else Image.UNKNOWN
+
+
+def _kind(operator: Document, *, has_torch: bool) -> Image:
+    settings = job_settings(operator)
+    key, stock = ("clientTorch", "client-torch") if has_torch else ("client", "client")
+    image = settings.get(key, {}).get("image", "")
+    name, _, tag = image.rpartition("/")[2].replace("@", ":").partition(":")
+    if (image and name != stock) or brings_code(settings.get("template")):
+        return Image.CUSTOM
+    own = operator["spec"]["template"]["spec"]["containers"][0]["image"]
+    return Image.STOCK if own.endswith(f":{tag}") else Image.UNKNOWN

@@ -1,0 +1,156 @@
+"""Decide which client groups get code, and pack it."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from fedjob._cluster.client import Cluster
+from fedjob._cluster.code.config_map import Archive
+from fedjob._cluster.code.exclusions import Why
+from fedjob._cluster.code.images import Image, brings_code, default_image, lacking, library_of, packages_of
+from fedjob._cluster.code.imports import Need
+from fedjob._cluster.code.selection import Selection, module_paths
+from fedjob._errors import UsageError, file_errors
+from fedjob._local.code import Code
+from fedjob._observer import inform, option, warn
+from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import needs_evaluator
+from fedjob_protocol.code_archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
+from fedjob_protocol.code_settings import dockerfile, entry_modules
+from fedjob_protocol.errors import shortened
+
+SHOWN: Final = 8
+"""Files that are named for each reason to leave them out."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Trainer:
+    """The trainer of a group that needs it on the cluster."""
+
+    group: str
+    module: str
+    entries: list[str]
+    """The user's modules; for Flower they differ from `module`."""
+    has_image: bool
+
+
+def archive_for(
+    cluster: Cluster, job: FederatedJob, code: Code, *, is_wanted: bool, include: tuple[str, ...]
+) -> Archive | None:
+    """Pack the trainers that are in the code. Unless it ``is_wanted``, a custom image keeps its own trainer.
+
+    Raises:
+        UsageError: If the code cannot be sent, or the job is certain to fail for want of a module.
+    """
+    trainers = list(_trainers(job))
+    default = Image.CUSTOM if all(trainer.has_image for trainer in trainers) else default_image(cluster)
+    is_wanted = is_wanted or bool(code.modules)  # no image has the classes of cells
+    sent = []
+    for trainer in trainers:
+        image = Image.CUSTOM if trainer.has_image else default
+        if not any(module_paths(code, module) for module in trainer.entries):
+            if job.spec.code is None:
+                _report_absent(trainer, code, image)
+        elif image is Image.CUSTOM and not is_wanted:
+            remedy = f"to send the one in {code.folder}, use {option('--code', 'True')}"
+            warn(f"warning: group {trainer.group} runs the trainer of its image; {remedy}")
+        else:
+            sent.append(trainer)
+    if not sent:
+        return None
+    selection = _select(job, code, sent, include)
+    content = _packed(selection)
+    plain = [trainer for trainer in sent if not trainer.has_image]
+    needs = selection if plain == sent else _select(job, code, plain, include)
+    has_torch = "torch" in _libraries(needs, Need.OPTIONAL)
+    _check_libraries(needs, default_image(cluster, has_torch=True) if has_torch and default is Image.STOCK else default)
+    _describe(selection, code, len(content))
+    if is_fallback := default is Image.UNKNOWN and not is_wanted:
+        inform(f"a trainer of that name in the chart's image would run instead; {option('--code', 'True')} prevents it")
+    fields = {"groups": [trainer.group for trainer in sent], "torch": has_torch, "fallback": is_fallback}
+    return Archive(content, sorted(selection.files), fields)
+
+
+def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
+    spec = job.spec
+    apps = [spec.model.parameters.get(name) for name in ("clientapp", "serverapp")]
+    for index, group in enumerate(spec.client_groups):
+        is_evaluated = index == 0 and (needs_evaluator(job) or spec.serve.replicas > 0)
+        if group.trainer and (group.external is None or is_evaluated):
+            has_image = bool(group.image) or brings_code(spec.evaluation.template if group.external else group.template)
+            yield _Trainer(group.name, group.trainer.partition(":")[0], entry_modules(group.trainer, apps), has_image)
+
+
+def _select(job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...]) -> Selection:
+    spec = job.spec
+    modules = [module for trainer in trainers for module in (trainer.module, *trainer.entries)]
+    sources = filter(None, (spec.data, spec.evaluation.data, *(group.data for group in spec.client_groups)))
+    paths = [path for source in sources for path in _texts([source.path, (source.parameters or {}).get("testPath")])]
+    with file_errors(code.folder):
+        return Selection(code, modules, include, _texts([dump(spec.model), dump(spec.training)]), paths)
+
+
+def _texts(value: object) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, list | dict):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _texts(item)
+
+
+def _libraries(selection: Selection, least: Need) -> set[str]:
+    return {library_of(name) for name, need in selection.libraries.items() if need >= least}
+
+
+def _recipe(libraries: set[str], copies: Iterable[str] = ()) -> str:
+    """Return the remedy that needs an image."""
+    has_torch = "torch" in libraries
+    lines = dockerfile(packages_of(lacking(libraries, has_torch=has_torch)), copies, has_torch=has_torch)
+    where = "as `image` of the client groups" if copies else f"with {option('--image', 'NAME')}"
+    return "\n    ".join([f"Build an image from this Dockerfile, push it, and name it {where}:", *lines])
+
+
+def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
+    absent = lacking(map(library_of, trainer.entries), has_torch=False)
+    if not absent or image is Image.CUSTOM:
+        return
+    found = f"group {trainer.group} names no image, and {', '.join(trainer.entries)} is not in {code.folder}"
+    remedy = _recipe({library_of(trainer.module)} - set(absent), [n + ".py" * (n in trainer.entries) for n in absent])
+    if image is Image.STOCK:
+        raise UsageError(f"{found}; put it there, or into an image", remedy=remedy)
+    warn(f"warning: {found}; the job fails unless the chart's image has it. {remedy}")
+
+
+def _check_libraries(selection: Selection, image: Image) -> None:
+    libraries = _libraries(selection, Need.LIKELY)
+    has_torch = "torch" in _libraries(selection, Need.OPTIONAL)
+    if image is Image.CUSTOM or not (missing := lacking(libraries, has_torch=has_torch)):
+        return
+    found = f"the trainer imports {', '.join(missing)}, which the stock client image lacks"
+    remedy = "Import fedjob_client instead, or move the import." if missing == ["fedjob"] else _recipe(libraries)
+    if image is Image.STOCK and _libraries(selection, Need.CERTAIN).intersection(missing):
+        raise UsageError(found, remedy=remedy)
+    warn(f"warning: {found}, so the job may fail. {remedy}")
+
+
+def _packed(selection: Selection) -> bytes:
+    sizes = selection.sizes
+    if len(sizes) > MAX_FILES:
+        found = f"{len(sizes)} files, but the limit is {MAX_FILES}"
+    elif sum(sizes.values()) > MAX_UNPACKED_BYTES:
+        found = f"{sum(sizes.values()):,} bytes, but the limit is {MAX_UNPACKED_BYTES:,}"
+    elif len(content := pack(selection.files)) > MAX_ARCHIVE_BYTES:
+        found = f"{len(content):,} bytes when compressed, but the limit is {MAX_ARCHIVE_BYTES:,}"
+    else:
+        return content
+    largest = ", ".join(f"{name} ({sizes[name]:,})" for name in sorted(sizes, key=lambda name: -sizes[name])[:3])
+    remedy = _recipe(_libraries(selection, Need.LIKELY), {name.partition("/")[0] for name in sizes})
+    raise UsageError(f"the code has {found}; the largest files are {largest}", remedy=remedy)
+
+
+def _describe(selection: Selection, code: Code, size: int) -> None:
+    inform(f"packed from {code.folder} ({size:,} bytes): {', '.join(sorted(selection.files))}")
+    for why in Why:
+        if names := sorted(name for name, own in selection.left_out.items() if own is why):
+            inform(f"left out ({why}): {shortened(names, SHOWN, ', ')}")

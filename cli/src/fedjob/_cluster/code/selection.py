@@ -1,0 +1,165 @@
+"""Select a trainer's files by following its imports, so the size of the folder around it does not matter."""
+
+import os
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from fedjob._cluster.code.exclusions import NAMED_ONLY, Exclusions, Why, secret_line
+from fedjob._cluster.code.imports import Need, references
+from fedjob._errors import UsageError
+from fedjob._local.code import Code
+from fedjob._observer import option
+from fedjob_protocol.code_archive import MAX_UNPACKED_BYTES
+
+
+def module_paths(code: Code, name: str) -> list[Path]:
+    """Return the user's files that importing a name runs, and the folder if it names a namespace package."""
+    place, found = code.folder, []
+    if (cell := f"{name.partition('.')[0]}.py") in code.modules:
+        return [place / cell]
+    for part in name.split("."):
+        place /= part
+        if (place / "__init__.py").is_file():
+            found.append(place / "__init__.py")
+        elif (file := place.with_name(f"{part}.py")).is_file():
+            return [*found, file]
+    return [*found, place] if place.is_dir() and any(place.glob("*.py")) else found
+
+
+class Selection:
+    """The files for some modules of the user's code.
+
+    Args:
+        code: The code.
+        modules: The modules that pods import.
+        include: Glob patterns of more files.
+        texts: Values of the manifest, which may name files or modules.
+        data: Paths of the job's data.
+
+    Raises:
+        UsageError: If an imported module is invalid or would be left out, or a pattern matches nothing.
+    """
+
+    def __init__(
+        self,
+        code: Code,
+        modules: Iterable[str],
+        include: Iterable[str] = (),
+        texts: Iterable[str] = (),
+        data: Iterable[str] = (),
+    ) -> None:
+        self.files: dict[str, bytes] = {}
+        self.sizes: dict[str, int] = {}
+        """Of `files`, and of those that were not read because the total is above the limit."""
+        self.left_out: dict[str, Why] = {}
+        self.libraries: dict[str, Need] = {}
+        """Imported names that are not the user's."""
+        self._code, self._given = code, set(texts)
+        self._texts = set(self._given)
+        self._rules = Exclusions(code.folder, [(code.folder / path).resolve() for path in data])
+        self._needs: dict[Path, Need] = {}
+        self._named = {code.folder / pattern for pattern in include}
+        self._included = {path for pattern in include for path in _matches(code.folder, pattern)}
+        self._queue = [(path, Need.SPARE) for path in sorted(self._included)]
+        for module in modules:
+            self._import(module, Need.CERTAIN)
+        while self._queue:
+            self._visit(*self._queue.pop())
+        names = {part for text in self._texts for part in text.split("/")}
+        self._add_settings(code.folder, names)
+
+    def _name(self, path: Path) -> str:
+        return path.relative_to(self._code.folder).as_posix()
+
+    def _import(self, name: str, need: Need) -> None:
+        paths = module_paths(self._code, name)
+        self._queue += [(path, need) for path in paths]
+        if not paths:
+            self.libraries[name] = max(need, self.libraries.get(name, need))
+
+    def _visit(self, path: Path, need: Need) -> None:
+        if self._needs.get(path, -1) >= need:
+            return
+        self._needs[path], name = need, self._name(path)
+        if path.is_dir():  # a package goes whole, since it may compute imports
+            if not path.is_symlink():
+                self._queue += [(file, Need.SPARE) for file in (*path.glob("*.py"), *path.glob("*/__init__.py"))]
+            return
+        self._add(path, need)
+        if path.suffix != ".py" or name not in self.files:
+            return
+        try:
+            found = references(self.files[name], name)
+        except (SyntaxError, ValueError) as error:
+            if need is Need.SPARE:
+                return
+            raise UsageError(f"{path} is not valid Python: {error}") from None
+        self._texts |= found.texts if need else set()
+        if path.parent != self._code.folder and (need or path.name == "__init__.py"):
+            self._queue.append((path.parent, Need.SPARE))
+        for module, own in found.imports:
+            self._import(module, min(need, own))
+        for text in found.texts | self._given if found.computes_imports else ():
+            if match := re.fullmatch(r"(\w{1,60}(?:\.\w{1,60}){0,9})(\.|:\w+)?", text):
+                self._import(match[1], Need.SPARE)
+
+    def _add(self, path: Path, need: Need) -> None:
+        name = self._name(path)
+        if name in self.sizes:
+            return
+        cell, is_named = self._code.modules.get(name), path in self._named
+        if cell is None and not (path.is_file() and name.isprintable()):
+            return
+        why = None if cell is not None or is_named else self._rules.reason(path)
+        line = None
+        if why is None or (path in self._included and why not in NAMED_ONLY):
+            size = path.stat().st_size if cell is None else len(cell)
+            if size + sum(self.sizes.values()) > MAX_UNPACKED_BYTES:
+                self.sizes[name] = size
+                return
+            content = path.read_bytes() if cell is None else cell.encode()
+            if is_named or (line := secret_line(path, content)) is None:
+                self.files[name], self.sizes[name] = content, size
+                return
+            why = Why.SECRET
+        self.left_out[name] = why
+        if need is not Need.SPARE:
+            found = f"line {line} {why}" if line else why
+            remedy = "read secrets from environment variables" if why is Why.SECRET else "change that"
+            other = f", or send it anyway by naming it in {option('--include')}" if cell is None else ""
+            raise UsageError(f"the trainer needs {name}, which is left out ({found}); {remedy}{other}")
+
+    def _add_settings(self, folder: Path, names: set[str]) -> None:
+        """Add the settings that the code names, and record all else as left out."""
+        for path in sorted(folder.iterdir()):
+            name = self._name(path)
+            is_known = name in self.sizes or name in self.left_out or path.name in {"__pycache__", ".git"}
+            if is_known or not os.access(path, os.R_OK):
+                continue
+            why = self._rules.reason(path)
+            is_wanted = why is None and path.name in names
+            if not path.is_dir():
+                if is_wanted:
+                    self._add(path, Need.SPARE)
+                else:
+                    self.left_out[name] = why or Why.UNUSED
+            elif (is_wanted and not path.is_symlink()) or any(file.startswith(f"{name}/") for file in self.sizes):
+                self._add_settings(path, names)
+            else:
+                self.left_out[f"{name}/"] = why or Why.UNUSED
+
+
+def _matches(folder: Path, pattern: str) -> list[Path]:
+    """Return the files that a pattern matches, and those in the folders that it matches."""
+    given, where = Path(pattern), f"{option('--include')} {pattern!r}"
+    if given.anchor or ".." in given.parts or not given.parts:
+        raise UsageError(f"{where} is not below {folder}; write a relative pattern such as 'configs/*.yaml'")
+    try:
+        found = [folder / given] if (folder / given).exists() else list(folder.glob(pattern))
+    except ValueError as error:
+        raise UsageError(f"{where}: {error}") from None
+    files = [file for path in found for file in (path.rglob("*") if path.is_dir() else [path]) if file.is_file()]
+    if not files:
+        raise UsageError(f"{where} matches no file in {folder}; correct the pattern")
+    return files

@@ -1,0 +1,31 @@
+"""The parts of a client's pod that bring it the job's code."""
+
+from typing import Final
+
+from fedjob_operator.api.spec import CodeSpec
+from fedjob_operator.api.types import Document
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import client_group
+from fedjob_protocol.code_settings import ARCHIVE_KEY, ARCHIVE_VARIABLE, DIGEST_VARIABLE
+
+CODE_FOLDER: Final = "/fedjob-code"
+"""Mount path of the ConfigMap."""
+VOLUME: Final = "fedjob-code"
+
+
+def code_of(job: FederatedJob, index: int) -> CodeSpec | None:
+    """Return the code of a client, if it gets any. Evaluator and servers have that of client 0."""
+    code, group = job.spec.code, client_group(job, index)
+    return code if code and group.trainer and (not code.groups or group.name in code.groups) else None
+
+
+def code_volumes(code: CodeSpec | None, container: Document) -> list[Document]:
+    """Return the volume with the code, and mount it into a container."""
+    if code is None:
+        return []
+    container["env"] += [
+        {"name": ARCHIVE_VARIABLE, "value": f"{CODE_FOLDER}/{ARCHIVE_KEY}"},
+        {"name": DIGEST_VARIABLE, "value": code.digest},
+    ]
+    container["volumeMounts"].append({"name": VOLUME, "mountPath": CODE_FOLDER, "readOnly": True})
+    return [{"name": VOLUME, "configMap": {"name": code.config_map}}]

@@ -1,0 +1,107 @@
+"""The files that go to a cluster with a trainer."""
+
+import re
+from importlib.metadata import packages_distributions
+
+import pytest
+
+from fedjob._cluster.code.exclusions import Why
+from fedjob._cluster.code.images import lacking
+from fedjob._cluster.code.imports import Need
+from fedjob._cluster.code.selection import Selection
+from fedjob._errors import UsageError
+from fedjob._local.code import Code
+from tests.support.own_code import write_files
+from tests.support.repository import ROOT
+
+
+def select(folder, files, **options):
+    write_files(folder, files)
+    return Selection(Code(folder), ["main"], **options)
+
+
+def test_only_the_trainers_files_leave_a_big_folder(tmp_path):
+    main = "import net.a\nFILES = 'conf/a.yaml', 'rows.csv', 'rows.json', 'token.txt', 'db.yaml'"
+    own = {"main.py": main, "net/a.py": "from . import b", "net/b.py": "", "net/old.py": "print 1", "conf/a.yaml": ""}
+    others = ["other.py", "net/people.json", "rows.csv", "rows.json", "token.txt", "e/pyvenv.cfg", "runs/a", "a.ipynb"]
+    found = select(tmp_path, own | dict.fromkeys(others, "") | {"db.yaml": "password: abcdefg"}, data=["rows.json"])
+    assert found.files.keys() == own.keys()
+    assert found.left_out == {
+        **dict.fromkeys(["other.py", "net/people.json"], Why.UNUSED),
+        **dict.fromkeys(["rows.csv", "rows.json"], Why.DATA),
+        **dict.fromkeys(["token.txt", "db.yaml"], Why.SECRET),
+        "e/": Why.ENVIRONMENT,
+        "runs/": Why.RUNS,
+        "a.ipynb": Why.NOTEBOOK,
+    }
+
+
+def test_parent_and_nested_gitignore_files_apply(tmp_path):
+    write_files(tmp_path, {".git/HEAD": "", ".gitignore": "gen_*\n!\nscratch/"})
+    files = {
+        "main.py": "import p",
+        "p/.gitignore": "!gen_b.py\n/c.py",
+        "p/gen_a.py": "",
+        "p/gen_b.py": "",
+        "p/c.py": "",
+    }
+    assert select(tmp_path / "job", files).files.keys() == {"main.py", "p/gen_b.py"}
+    assert "main.py" in select(tmp_path / "scratch", files).files
+
+
+@pytest.mark.parametrize(
+    ("files", "why"),
+    [
+        ({"needed.py": "", ".gitignore": "needed.py"}, "in .gitignore"),
+        ({"needed.py": "\nAPI_KEY = 'abcdefghij'"}, "line 2 looks like a secret"),
+        ({}, "link that leaves the folder"),
+    ],
+)
+def test_a_needed_module_is_never_left_out_silently(tmp_path, files, why):
+    folder = tmp_path / "job"
+    write_files(folder, {"main.py": "def f():\n import needed", "../outside.py": "", **files})
+    if not files:
+        (folder / "needed.py").symlink_to(tmp_path / "outside.py")
+    with pytest.raises(UsageError, match=f"needs needed.py.*{why}"):
+        select(folder, {})
+    assert "needed.py" in select(folder, {}, include=["needed.py"]).files
+
+
+def test_a_pattern_adds_data_but_no_secrets(tmp_path):
+    files = dict.fromkeys(["main.py", "d/a.npy", "d/.env", "d/.ssh/config"], "")
+    assert select(tmp_path, files, include=["d"]).files.keys() == {"main.py", "d/a.npy"}
+
+
+@pytest.mark.parametrize("pattern", ["", "../*", "/a", "*.none"])
+def test_a_wrong_pattern_is_refused(tmp_path, pattern):
+    with pytest.raises(UsageError, match="pattern"):
+        select(tmp_path, {"main.py": ""}, include=[pattern])
+
+
+def test_a_syntax_error_is_found_before_a_pod_starts(tmp_path):
+    with pytest.raises(UsageError, match=r"main\.py, line 2"):
+        select(tmp_path, {"main.py": "\ndef"})
+
+
+def test_cells_and_computed_imports_are_followed(tmp_path):
+    write_files(tmp_path, {"nets/wide.py": "", "chosen.py": "", "other.py": ""})
+    found = Selection(Code(tmp_path, {"cell.py": "import_module(f'nets.{name}')"}), ["cell"], texts=["chosen:Net"])
+    assert found.files.keys() == {"cell.py", "nets/wide.py", "chosen.py"}
+
+
+def test_only_unconditional_imports_are_certain(tmp_path):
+    main = "import a\ndef f(): import b\ntry: import c\nexcept ImportError: pass\nif __name__ == '__main__': import d"
+    assert select(tmp_path, {"main.py": main}).libraries == {"a": Need.CERTAIN, "b": Need.LIKELY, "c": Need.OPTIONAL}
+
+
+@pytest.mark.parametrize("image", ["client", "client-torch"])
+def test_the_known_modules_are_those_of_the_image(image):
+    pinned = set(re.findall(r"(?m)^([\w-]+)==", (ROOT / f"requirements/image-{image}.txt").read_text()))
+    installed, known = set(), set()
+    for module, packages in packages_distributions().items():
+        names = {name.lower().replace("_", "-") for name in packages if not name.startswith("fedjob")}
+        installed |= names
+        if len(names) > 1:  # a namespace
+            names &= pinned
+        known |= set() if lacking([module], has_torch=image == "client-torch") else names
+    assert known == pinned & installed
