@@ -1160,15 +1160,15 @@ spec:
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: needs exactly one of federatedJob and claim
+                    - message: needs exactly one of federatedJob, claim and file
                       reason: FieldValueInvalid
                       rule: '[has(self.federatedJob), has(self.claim), has(self.file)].exists_one(given,
                         given)'
                     - fieldPath: .file
                       message: is only for `fedjob run`; on a cluster use federatedJob
-                        or claim
+                        or claim, or the URL of an object
                       reason: FieldValueForbidden
-                      rule: '!has(self.file)'
+                      rule: '!has(self.file) || self.file.matches(''^(s3|gs|az)://'')'
                     - fieldPath: .federatedJob
                       message: cannot be changed
                       reason: FieldValueForbidden

@@ -11,6 +11,7 @@ from typing import Final
 from fedjob_operator.api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
+from fedjob_protocol.object_urls import SCHEMES
 from generator.cel import FORBIDDEN, REQUIRED, Validation, exactly_one, let
 
 _COUNTED: Final = "self.clientGroups.all(g, has(g.external) || has(g.replicas))"
@@ -73,11 +74,11 @@ _PARTITION: Final = (
 _INIT_FROM: Final = (
     Validation(
         rule=exactly_one(("federatedJob", "claim", "file")),
-        message="needs exactly one of federatedJob and claim",
+        message="needs exactly one of federatedJob, claim and file",
     ),
     Validation(
-        rule="!has(self.file)",
-        message="is only for `fedjob run`; on a cluster use federatedJob or claim",
+        rule=f"!has(self.file) || self.file.matches('^({'|'.join(SCHEMES)})://')",
+        message="is only for `fedjob run`; on a cluster use federatedJob or claim, or the URL of an object",
         field=".file",
         reason=FORBIDDEN,
     ),

@@ -165,10 +165,10 @@ spec:
                         maxLength: 4096
                     x-kubernetes-validations:
                     - rule: '[has(self.federatedJob), has(self.claim), has(self.file)].exists_one(given, given)'
-                      message: needs exactly one of federatedJob and claim
+                      message: needs exactly one of federatedJob, claim and file
                       reason: FieldValueInvalid
-                    - rule: '!has(self.file)'
-                      message: is only for `fedjob run`; on a cluster use federatedJob or claim
+                    - rule: '!has(self.file) || self.file.matches(''^(s3|gs|az)://'')'
+                      message: is only for `fedjob run`; on a cluster use federatedJob or claim, or the URL of an object
                       reason: FieldValueForbidden
                       fieldPath: .file
                     - rule: has(self.federatedJob) == has(oldSelf.federatedJob)

@@ -43,7 +43,7 @@ def test_every_field_is_in_some_valid_manifest():
     """Otherwise a field could be dropped or change type without failing a test."""
     given = {field for path in VALID for field in given_fields(load_manifest(path).spec)}
     all_fields = {(model, name) for model in {model for model, _ in given} for name in model.model_fields}
-    assert {f"{model.__name__}.{name}" for model, name in all_fields - given} == {"InitFrom.file"}  # not for a cluster
+    assert {f"{model.__name__}.{name}" for model, name in all_fields - given} == set()
 
 
 def given_fields(model):

@@ -198,8 +198,9 @@ async def test_queued_pods_are_only_created_while_they_are_wanted():
 @in_virtual_time
 async def test_the_name_of_a_replaced_job_is_tried_often_but_not_for_ever():
     stage, loop = Stage(), asyncio.get_running_loop()
-    stage.pods.problem, waits = NameInUseError("still being deleted"), []
+    waits = []
     for _ in range(30):
+        stage.pods.problem = NameInUseError("still being deleted")
         await stage.start(CreatePod(role=PodRole.CLIENT, index=0, ordinal=0))
         failed = loop.time()
         stage.woken.clear()
