@@ -3,6 +3,6 @@
 ARG BASE=fedjob.invalid/client:0.2.0
 FROM ${BASE}
 USER root
-RUN pip install --no-cache-dir torch flwr
+RUN pip install --no-cache-dir torch flwr scikit-learn
 USER 10001:10001
 COPY flower_app/ /opt/trainer/flower_app/

@@ -15,6 +15,7 @@ def test_the_example_goes_from_tables_to_a_report(tmp_path):
     shown = execute_example(tmp_path, without=("torch", "cluster"))
     assert "<table>" in shown["study.survey()"]
     assert re.search("Complete.*<polyline", shown["run = study.run()"])
+    assert "ignored" not in shown["run = study.run()"]
     assert "odds_ratio" in shown["report.coefficients"]
     assert "p(yes)" in [*shown.values()][-1]
     assert "Creatinine" in (tmp_path / "readmission.html").read_text()

@@ -112,7 +112,8 @@ class Reader:
     init = train = print
 
     def __init__(self, context):
-        self.text = Path(context.data.path).read_text()
+        assert context.data.path.startswith("s3://")
+        self.text = context.data_path().read_text()
 
 
 def test_a_custom_trainer_gets_a_file(bucket):

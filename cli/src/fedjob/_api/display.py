@@ -23,10 +23,15 @@ MAX_POINTS: Final = 300
 _TEXT: Final = 'class="tex2jax_ignore mathjax_ignore" style="text-align:left"'
 
 
+def running_cell() -> int | None:
+    """Return the number of the running cell; ``None`` outside a notebook."""
+    shell = ipython.get_ipython() if (ipython := sys.modules.get("IPython")) else None
+    return int(shell.execution_count) if shell and getattr(shell, "kernel", None) else None
+
+
 def live_output() -> Callable[[str], None] | None:
     """Return a function that replaces one output of the running cell; ``None`` outside a notebook."""
-    ipython = sys.modules.get("IPython")
-    if ipython is None or getattr(ipython.get_ipython(), "kernel", None) is None:
+    if running_cell() is None:
         return None
     display = importlib.import_module("IPython.display").display
     handle = display({"text/html": ""}, raw=True, display_id=True)
@@ -88,7 +93,8 @@ def run_view(source: Source, job: FederatedJob, curves: Mapping[str, Mapping[int
     hidden = {"job", "next"} if job.status.phase is Phase.COMPLETE else {"job"}
     lines = [(name, value) for name, value in facts(job, found) if value and name not in hidden]
     if isinstance(source, RunFolder):
-        lines += [("note", str(note)) for note in local_notes(job)]
+        written = job.model_dump(mode="json", by_alias=True, exclude={"status"}, exclude_defaults=True)
+        lines += [("note", str(note)) for note in local_notes(FederatedJob.from_document(written))]
     rows = "".join(f"<tr><th>{name}</th><td {_TEXT}>{html.escape(value)}</td></tr>" for name, value in lines)
     last = job.status.rounds.committed if job.status.phase in TERMINAL else job.spec.rounds
     charts = "".join(_chart(name, curves[name], last) for name in sorted(curves)[:MAX_CURVES])

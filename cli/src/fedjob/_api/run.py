@@ -10,12 +10,13 @@ from typing import Any, Final, Self, TypeAlias, Unpack
 from typing_extensions import override
 
 from fedjob._api.arguments import OnRound, RunArguments, StrPath, absolute, plan_of
-from fedjob._api.display import run_view
+from fedjob._api.display import run_view, running_cell
 from fedjob._api.model import Model
 from fedjob._api.predictions import input_file, prediction_rows
 from fedjob._api.records import Records, round_row
 from fedjob._api.report import Report
 from fedjob._api.waiting import History, wait_for
+from fedjob._cluster.code.config_map import FILES_ANNOTATION
 from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.logs import followed_logs, pod_logs
 from fedjob._cluster.submission import resume_job
@@ -64,6 +65,7 @@ class Run:
         self._runner: Runner | None = None
         self._started: tuple[Start, Plan, RunArguments] | None = None
         self._page: PageServer | None = None
+        self._shown_in: int | None = None
 
     @property
     def name(self) -> str:
@@ -108,7 +110,7 @@ class Run:
     @property
     def files(self) -> list[str]:
         """The files of your code that `Job.submit` took to the cluster."""
-        return self._source.load().metadata.annotations.get("fedjob.dev/code-files", "").splitlines()
+        return self._source.load().metadata.annotations.get(FILES_ANNOTATION, "").splitlines()
 
     def describe(self) -> Description:
         """Return the state, its cause, the next step and the warnings."""
@@ -216,6 +218,7 @@ class Run:
         """
         if self._runner and self._runner.has_ended() and self._source.is_running():
             self._runner = None  # something else has resumed it
+        self._shown_in = running_cell()
         try:
             wait_for(self._source, self._runner, timeout, on_round)
         except JobFailedError as error:
@@ -284,6 +287,8 @@ class Run:
         return f"<Run {self._source.target}: {state}, {rounds}/{job.spec.rounds} rounds>"
 
     def _repr_html_(self) -> str | None:
+        if self._shown_in is not None and self._shown_in == running_cell():  # its live output is just above
+            return None
         try:
             job, history = self._source.load(), History(self._source)
         except FedjobError:

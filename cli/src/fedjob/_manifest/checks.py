@@ -15,7 +15,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_protocol.builtin import DATA_SETS_WITH_PATH, STRATEGIES
 from fedjob_protocol.declaration import ENTRY_POINTS
-from fedjob_protocol.object_urls import TEST_PATHS, is_object_url
+from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_problem
 
 
 def check_here(job: FederatedJob, home: Path) -> None:
@@ -72,7 +72,7 @@ def _locations(job: FederatedJob) -> dict[str, str]:
 def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
     spec = job.spec
     problems = [
-        Problem(field, f"there is no {folder / path}")
+        Problem(field, url_problem(path) or f"there is no {folder / path}")
         for field, path in _locations(job).items()
         if not is_object_url(path) and not (folder / path).exists()
     ]

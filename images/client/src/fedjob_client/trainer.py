@@ -16,8 +16,9 @@ from fedjob_client.data.csv_order import ColumnOrder
 from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
+from fedjob_client.data.downloads import local_copy
 from fedjob_client.data.registry import load_dataset
-from fedjob_client.errors import ClientError, TrainerError, one_line
+from fedjob_client.errors import ClientError, DataError, TrainerError, one_line
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import DataConfig, Device, ModelConfig, Role
 from fedjob_protocol.tables.preparation import Preparation
@@ -134,6 +135,12 @@ class ClientContext:
     """For the data set ``csv``: the order of the features that `load_data` returns."""
     state_folder: Path | None = None
     """Folder for files of this client in this job that outlast its process. It may not exist yet."""
+
+    def data_path(self) -> Path:
+        """Return the file or folder of ``data.path``; for an object's URL, a local copy."""
+        if self.data.path is None:
+            raise DataError("the trainer needs data.path, but the manifest has none; add it")
+        return Path(local_copy(self.data.path))
 
     def load_data(self) -> Dataset:
         """Read this client's part of the manifest's data set; raise `DataError` if it cannot be used."""

@@ -359,6 +359,10 @@ def _urls(spec: FederatedJobSpec) -> Iterator[Problem]:
     sources = {"data": spec.data, **groups, "evaluation.data": spec.evaluation.data}
     paths = {"model.initFrom.file": spec.model.init_from.file if spec.model.init_from else None}
     paths |= {f"{field}.path": source.path for field, source in sources.items() if source}
+    if all(group.trainer for group in spec.client_groups):  # they read other data sets themselves, from any URL
+        for field, source in sources.items():
+            if source and (source.name or (spec.data and spec.data.name)) not in DATA_SETS:
+                del paths[f"{field}.path"]
     for field, path in paths.items():
         if path and (problem := url_problem(path)):
             yield Problem(f"spec.{field}", problem)

@@ -5,6 +5,7 @@ import pytest
 
 from fedjob import Job, ManifestError, UsageError
 from fedjob._manifest.reading import load_manifest
+from fedjob_operator.api.rules import unsupported_on_cluster
 from tests.support.repository import ROOT
 
 JOB = Job(clients=2, rounds=3, model={"name": "mlp", "parameters": {"hiddenSizes": [8]}}, data="digits")
@@ -50,3 +51,9 @@ def test_an_unknown_argument_of_a_run_is_refused(tmp_path):
     with pytest.raises(UsageError, match=r"no argument rounds.*replace"):
         JOB.run(tmp_path / "run", rounds=3)
     assert not (tmp_path / "run").exists()
+
+
+def test_only_a_trainer_that_reads_its_own_data_may_have_any_url():
+    built_in = JOB.replace(trainer="own:Own", data={"name": "npz", "path": "hf://digits"})
+    assert [problem.path for problem in unsupported_on_cluster(built_in.spec)] == ["spec.data.path"]
+    assert unsupported_on_cluster(built_in.replace(data="own").spec) == []

@@ -25,6 +25,7 @@ from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_server import open_ports
+from fedjob_protocol.object_urls import is_object_url, url_problem
 from fedjob_protocol.options import Port, program
 from fedjob_protocol.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
 from fedjob_protocol.registration import REGISTRATION_TOKEN_VARIABLE
@@ -126,6 +127,10 @@ def _named_path(text: str) -> tuple[str, str]:
     name, _, path = text.partition("=")
     if not name or not path:
         raise SettingsError(f"--data {text}: expected NAME=PATH")
+    if problem := url_problem(path):
+        raise SettingsError(f"--data {name}: {problem}")
+    if is_object_url(path):
+        return name, path
     if not Path(path).exists():
         raise SettingsError(f"--data {text}: there is no file or folder {path}")
     return name, str(Path(path).absolute())

@@ -61,7 +61,7 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
         group=config.group,
         seed=config.seed,
         model=config.model,
-        data=_data_of(config),
+        data=_data_of(config, is_member=bool(settings.server_urls)),
         device=config.device,
         role=config.role,
         is_member=bool(settings.server_urls),
@@ -111,16 +111,10 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
     return Loaded(config, context, make, model)
 
 
-def _data_of(config: ClientConfig) -> DataConfig:
-    """Download the data. A model server can do without, but a custom trainer may open them in its constructor."""
-    if config.role is not Role.SERVER:
-        return local_data(config.data)
-    if config.trainer is not None:
-        try:
-            return local_data(config.data)
-        except ClientError as error:
-            _log.warning("serving without the data: %s", error)
-    return config.data
+def _data_of(config: ClientConfig, *, is_member: bool) -> DataConfig:
+    """Download the data, except for a model server. A custom trainer may open a manifest's URL itself."""
+    keeps_url = config.trainer is not None and config.data.name != TABLE and not is_member
+    return config.data if keeps_url or config.role is Role.SERVER else local_data(config.data)
 
 
 def _has_table(config: ClientConfig, model: LoadedModel | None) -> bool:
