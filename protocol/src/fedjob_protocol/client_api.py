@@ -205,6 +205,8 @@ class ClientInfo(Answer):
     """True if the client needs a survey before it can train."""
     columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
     """For ``csv``: the columns of its file. Only a client that tells them gets tasks with an order."""
+    device_problem: Line | None = Field(default=None, exclude_if=is_absent)
+    """The reason why the client trains on the CPU although ``device`` allows a GPU."""
 
 
 class SurveyedClient(Message):
