@@ -51,6 +51,15 @@ def test_a_failure_has_the_traceback_and_continues_in_a_new_job(cluster, home, w
     assert failure.value.run.resume("spec.model.parameters.fail=-1", wait=True).name == "j-2"
 
 
+def test_data_that_stay_behind_are_named(where, tmp_path):
+    (tmp_path / "own.py").write_text("class Own:\n    file = 'rows.csv'\n")
+    (tmp_path / "rows.csv").write_text("1,2\n")
+    job = fedjob.Job(folder=tmp_path, trainer="own:Own", clients=1, rounds=1, suspend=True)
+    with pytest.warns(fedjob.FedjobWarning, match=r"rows\.csv.* not sent") as warned:
+        run = job.replace(data={"name": "csv", "path": "rows.csv"}).submit(**where)
+    assert (len(warned), run.files) == (2, ["own.py"])
+
+
 def kubeconfig_of(cluster, home, folder, user):
     file = cluster.access.kubeconfig(folder / "config", home)
     file.write_text(json.dumps(json.loads(file.read_text()) | {"users": [{"name": "test", "user": user}]}))

@@ -41,7 +41,7 @@ def process_state():
 def test_runs_in_threads_and_in_a_loop_give_the_digest_of_the_command_and_leave_no_trace(tmp_path, capfd):
     async def in_a_loop():
         run = SMALL.run(on_round=seen.append)
-        return run, run.predict(np.zeros((2, 64)))
+        return run, run.predict(pd.DataFrame(np.zeros((2, 64))))
 
     before, children, seen = process_state(), psutil.Process().children(), []
     with ThreadPoolExecutor() as pool:
@@ -74,7 +74,9 @@ def test_a_run_is_stopped_and_resumed_after_a_change_of_the_working_folder(tmp_p
     with pytest.raises(fedjob.UsageError, match="use resume=True"):
         job.run(run.dir)
     (tmp_path / "hold-2").unlink()
-    assert len(run.resume("spec.rounds=4").rounds()) == 4
+    (tmp_path / "held.py").write_text(f"{TRAINER}\nEDITED = True\n")
+    with pytest.warns(fedjob.FedjobWarning, match="files have changed"):
+        assert len(run.resume("spec.rounds=4").rounds()) == 4
     assert "[client-1]" in run.logs(role="client")
     run.delete()
     assert not run.dir.exists()
@@ -113,10 +115,11 @@ def test_a_data_frame_gives_the_predictions_of_its_file(tmp_path):
     files = [write_table(tmp_path / f"{name}.csv", columns) for name, columns in cohorts().items()]
     job = fedjob.Job.from_tables(files, label="ill", ignore="year")
     assert [row["column name"] for row in job.survey()][2:] == ["ill", "age", "smoker", "ward", "weight"]
-    run, frame = job.run(), pd.read_csv(files[0]).iloc[:20, ::-1]
+    run, frame = job.run(), pd.read_csv(files[0]).iloc[40::-1, ::-1]
     frame.loc[3, ["age", "ward"]] = np.nan
     frame.to_csv("new.csv", index=False)
     assert run.predict(frame) == run.predict("new.csv")
+    assert (run.predict(frame).to_pandas().prediction == frame.ill).mean() > 0.5
     age = next(row for row in run.report().coefficients if row["term"] == "age")
     assert 1 < age["ratio_low"] < age["odds_ratio"] < age["ratio_high"]
 

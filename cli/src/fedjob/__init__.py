@@ -39,15 +39,40 @@ __all__ = [
 old_names.install()
 
 if TYPE_CHECKING:
-    from fedjob._api.exports import *  # noqa: F403 - limited by __all__
+    from fedjob._api.arguments import ClusterArguments, RunArguments
+    from fedjob._api.flower import FlowerApp
+    from fedjob._api.functions import doctor, fetch_data, list_runs, open  # noqa: A004 - like gzip.open
+    from fedjob._api.job import Job
+    from fedjob._api.model import Model
+    from fedjob._api.records import Records
+    from fedjob._api.report import Report
+    from fedjob._api.run import Logs, Run
+    from fedjob._errors import (
+        ClusterError,
+        DataError,
+        FedjobError,
+        FedjobWarning,
+        JobFailedError,
+        JobStoppedError,
+        ManifestError,
+        ProgramError,
+        ResultError,
+        StorageError,
+        UsageError,
+        WaitTimeoutError,
+    )
+    from fedjob._local.logs import LogLine
+    from fedjob._results.description import Description
+    from fedjob._results.verification import Verification
 else:
 
     def __getattr__(name: str) -> object:
         """Import the library on first use: that takes longer than all of ``fedjob --help``."""
         if name == "__version__":
             return importlib.import_module("fedjob_protocol.routes").__version__
-        if name in __all__:
-            return getattr(importlib.import_module("fedjob._api.exports"), name)
+        for home in ("_errors", "_api.run", "_api.job", "_api.functions", "_api.flower") if name in __all__ else ():
+            if name in (found := vars(importlib.import_module(f"fedjob.{home}"))):
+                return found[name]
         return old_names.moved(__name__, name)
 
     def __dir__() -> list[str]:

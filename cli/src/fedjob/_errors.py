@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from traceback import extract_tb
 from typing import TYPE_CHECKING, Any, Final
 
 from typing_extensions import override
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
 
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
+_PACKAGE: Final = str(Path(__file__).parent)
 
 
 class FedjobError(Exception):
@@ -36,6 +38,11 @@ class FedjobError(Exception):
         self.message, self.traceback = message, traceback
         self.reason, self.remedy = reason or self.reason, remedy or self.remedy
         self.exit_code = self.exit_code if exit_code is None else exit_code
+
+    def _render_traceback_(self) -> list[str]:
+        """Return the lines for IPython: the caller's frames without ours, and the text."""
+        frames = [each for each in extract_tb(self.__traceback__)[1:] if not each.filename.startswith(_PACKAGE)]
+        return [*(f"line {each.lineno}: {each.line}" for each in frames), f"{type(self).__name__}: {self}"]
 
     def format_message(self) -> str:
         """Return the text that the command line prints."""
@@ -103,7 +110,7 @@ class JobFailedError(FedjobError):
     """The job has failed. Its committed rounds are kept."""
 
     reason = "Failed"
-    run: "Run | None" = None
+    run: "Run"
     """The run, for its logs, rounds and last model."""
 
 

@@ -34,6 +34,8 @@ def url_problem(text: str) -> str | None:
         return f"the URL has credentials, a port or a query; {form}, and set those in environment variables"
     if not re.fullmatch(r"[A-Za-z0-9$][A-Za-z0-9._-]*", bucket):
         return f"the URL has no valid bucket; {form}"
+    if re.fullmatch(r"[0-9]+(\.[0-9]+){3}", bucket):  # no store allows such a name
+        return f"the URL has an address in place of the bucket; {form}, and set the endpoint in an environment variable"
     if key and ({"", ".", ".."} & set(key.removesuffix("/").split("/")) or re.search(r"[\x00-\x1f\x7f]", key)):
         return f"the URL has a control character, or a part that is empty, . or ..; {form}"
     return None

@@ -6,6 +6,7 @@ The module has no other statement of the notebook, so a script needs no ``__main
 import abc
 import ast
 import copy
+import dataclasses
 import functools
 import inspect
 import linecache
@@ -15,6 +16,8 @@ from collections.abc import Iterator
 from pathlib import PurePath
 from types import CodeType
 from typing import Any, Final, TypeAlias
+
+import numpy as np
 
 from fedjob._errors import UsageError
 
@@ -27,8 +30,8 @@ Definition: TypeAlias = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 def refusal(name: str, problem: str) -> UsageError:
     """Return the error for a class that cannot travel."""
     remedy = (
-        "Define it at the top level of a cell, and let it use only imports, constants, functions and classes; load "
-        "data in its constructor. Or move it to a file, as with %%writefile trainer.py, and import it from there."
+        "Define the class at the top level of a cell, and let it use only imports, constants, functions and classes; "
+        "load data in its constructor. Or move it to a file, as with %%writefile trainer.py, and import it."
     )
     return UsageError(f"{name} cannot be sent to the clients as source: {problem}", remedy=remedy)
 
@@ -81,7 +84,19 @@ class _Module:
         elif statement := self._import_of(name, value):
             self.imports.add(statement)
         else:
-            raise refusal(self._title, f"it uses the global {name}, of type {type(value).__name__}")
+            self._add_settings(name, value)
+
+    def _add_settings(self, name: str, value: Any) -> None:
+        """Add an instance of one of the notebook's dataclasses, if all its attributes are constants."""
+        kind = type(value)
+        is_own = dataclasses.is_dataclass(kind) and kind.__module__ in MAIN
+        texts = {key: self._constant(each) for key, each in getattr(value, "__dict__", {}).items()} if is_own else {}
+        if not texts or None in texts.values():
+            raise refusal(self._title, f"it uses the global {name}, of type {kind.__name__}")
+        self.check_current(kind)
+        self.add(kind.__qualname__.partition(".")[0])
+        values = ", ".join(f"{key}={text}" for key, text in texts.items())
+        self.parts.append(f"{name} = object.__new__({kind.__qualname__})\n{name}.__dict__.update({values})")
 
     def _constant(self, value: Any) -> str | None:
         """Return an expression for a small, plain value."""
@@ -89,6 +104,9 @@ class _Module:
         if isinstance(value, PurePath):
             self.imports.add("import pathlib as _pathlib")
             return f"_pathlib.Path({str(value)!r})"
+        if isinstance(value, np.integer | np.floating | np.bool_) and (text := self._constant(value.item())):
+            self.imports.add("import numpy as _numpy")
+            return f"_numpy.dtype({value.dtype.name!r}).type({text})"
         if kind.__module__ == "torch" and kind.__name__ in {"device", "dtype"}:
             self.imports.add("import torch as _torch")
             return f"_torch.device({str(value)!r})" if kind.__name__ == "device" else f"_{value}"

@@ -112,6 +112,10 @@ class Job:
             **parameters: [Parameters of the tables](../data.md), also in snake_case: `label`, or `time` and `event`;
                 `positive`, `ignore`, `categorical` and others.
         """
+        if isinstance(tables, Mapping):
+            raise UsageError("tables is a list of files; each site is named after its file")
+        if fields := sorted(parameters.keys() & FederatedJobSpec.model_fields.keys()):
+            raise UsageError(f"{fields[0]} is a field of the job, not of its tables; add .replace({fields[0]}=…)")
         files = [tables] if isinstance(tables, str | os.PathLike) or hasattr(tables, "to_csv") else list(tables)
         if not all(isinstance(file, str | os.PathLike) for file in files):
             raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
@@ -163,6 +167,8 @@ class Job:
     def _change(
         self, overrides: Sequence[str], name: str | None, trainer: type | str | None, clients: int | None, spec: Any
     ) -> None:
+        if not all(isinstance(each, str) for each in overrides):
+            raise UsageError('changes are keyword arguments, such as rounds=3, or texts, such as "spec.rounds=3"')
         changes = {"spec": spec, "metadata": {} if name is None else {"name": name}}
         document = merged(self.to_dict(), changes, FederatedJob)
         groups = document["spec"].setdefault("clientGroups", [{"name": "clients"}])

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -13,22 +14,31 @@ from fedjob._local.locations import Location, location
 
 
 @contextmanager
-def input_file(inputs: Any) -> Iterator[Location | None]:
-    """Yield a file with the inputs, so that they pass the same checks as those of the command."""
+def input_file(inputs: Any, *, by_name: bool) -> Iterator[Location | None]:
+    """Yield a file with the inputs, so that they pass the same checks as those of the command.
+
+    Without ``by_name`` the model knows no names of columns, so those of a DataFrame count in their order.
+    """
     if inputs is None or isinstance(inputs, str | os.PathLike):
         yield None if inputs is None else location(inputs)
         return
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         try:
-            file = _write(inputs, Path(scratch))
+            file = _write(inputs, Path(scratch), by_name=by_name)
         except (TypeError, ValueError) as error:
             remedy = "use a file, a DataFrame, a list of mappings or an array"
             raise UsageError(f"inputs of type {type(inputs).__name__} cannot be used ({error}); {remedy}") from error
         yield file
 
 
-def _write(inputs: Any, folder: Path) -> Path:
-    if hasattr(inputs, "to_dicts"):  # of Polars
+def _write(inputs: Any, folder: Path, *, by_name: bool) -> Path:
+    if not len(inputs):
+        raise ValueError("it is empty")
+    if by_name and hasattr(inputs, "to_frame") and hasattr(inputs, "iloc"):  # one row
+        inputs = inputs.to_frame().T
+    if not by_name and hasattr(inputs, "columns") and hasattr(inputs, "to_numpy"):
+        inputs = inputs.to_numpy()
+    elif hasattr(inputs, "to_dicts"):  # of Polars
         inputs = inputs.to_dicts()
     elif hasattr(inputs, "columns") and hasattr(inputs, "notna"):
         inputs = inputs.astype(object).where(inputs.notna(), None).to_dict("records")
@@ -48,11 +58,21 @@ def prediction_rows(found: Mapping[str, Any], names: Mapping[str, str]) -> Itera
     """Yield a record for each output of ``/predict``, with the classes as the sites spell them."""
 
     def spelt(value: Any) -> Any:
-        return names.get(str(value), value) if isinstance(value, int | str) else value
+        return typed.get(str(value), value) if isinstance(value, int | str) else value
 
     chances, labels = found.get("probabilities"), found.get("labels")
     classes = (found.get("classes") or range(len(chances[0]))) if chances else ()
+    typed = _typed({str(name): str(name) for name in classes} | dict(names))
     columns = [f"p({spelt(name)})" for name in classes]
     for number, output in enumerate(found["outputs"]):
         row = {"prediction": spelt(output)} | ({} if labels is None else {"label": spelt(labels[number])})
         yield row | (dict(zip(columns, chances[number], strict=True)) if chances else {})
+
+
+def _typed(names: dict[str, str]) -> Mapping[str, Any]:
+    """Return classes as numbers or booleans if all of them are, so that they equal the column that pandas reads."""
+    if all(re.fullmatch(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?", name) for name in names.values()):
+        return {key: json.loads(name) for key, name in names.items()}
+    if all(name.lower() in {"true", "false"} for name in names.values()):
+        return {key: name.lower() == "true" for key, name in names.items()}
+    return names

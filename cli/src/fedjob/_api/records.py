@@ -24,9 +24,12 @@ class Records(list[dict[str, Any]], Generic[Details]):
     notes: tuple[str, ...]
     """Guesses, warnings and errors, shown below the table."""
 
-    def __init__(self, rows: Iterable[dict[str, Any]], details: Details, notes: Iterable[str] = ()) -> None:
+    def __init__(
+        self, rows: Iterable[dict[str, Any]], details: Details, notes: Iterable[str] = (), index: Any = None
+    ) -> None:
         super().__init__(rows)
         self.details, self.notes = details, tuple(notes)
+        self._index = index
 
     @property
     def columns(self) -> list[str]:
@@ -34,12 +37,12 @@ class Records(list[dict[str, Any]], Generic[Details]):
         return list(dict.fromkeys(name for row in (max(self, key=len, default={}), *self) for name in row))
 
     def to_pandas(self) -> "pd.DataFrame":
-        """Return a DataFrame. Needs pandas."""
+        """Return a DataFrame; for predictions, with the index of their inputs. Needs pandas."""
         try:
             import pandas as pd  # noqa: PLC0415 - optional
         except ImportError:
             raise UsageError("to_pandas needs pandas, which is not installed: pip install pandas") from None
-        return pd.DataFrame(list(self), columns=self.columns)
+        return pd.DataFrame(list(self), columns=self.columns, index=self._index)
 
     @override
     def __repr__(self) -> str:

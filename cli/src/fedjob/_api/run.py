@@ -158,11 +158,13 @@ class Run:
         """
         code = self._code if trainer_path is None else Code(local_path(trainer_path).resolve())
         pictures = tuple(map(location, [images] if isinstance(images, str | os.PathLike) else images))
-        with input_file(inputs) as file:
+        status = self.status
+        with input_file(inputs, by_name=bool(status.survey or (status.columns and status.columns.model.names))) as file:
             wanted = Inputs(inputs=file, images=pictures, image_size=image_size, is_inverted=invert, samples=samples)
             which = None if checkpoint is None else str(checkpoint)
             found, names = prediction(self._source, wanted, which=which, code=code)
-        return Records(prediction_rows(found, names), found, found.get("notes") or ())
+        index = getattr(inputs, "index", None) if hasattr(inputs, "columns") else None
+        return Records(prediction_rows(found, names), found, found.get("notes") or (), index)
 
     def verify(self) -> Verification:
         """Check that each round is there once, and that the models are intact; raise `ResultError` if not."""
@@ -238,7 +240,7 @@ class Run:
             self._source.stop()
 
     def resume(self, *overrides: str, wait: bool | None = None, **options: Unpack[RunArguments]) -> Self:
-        """Continue a stopped job. On this machine, that executes the trainer that the run was started with.
+        """Continue a stopped job. On this machine, that executes the run's trainer.
 
         A failed job on a cluster continues from its last model in a new job, for which this object then stands.
 

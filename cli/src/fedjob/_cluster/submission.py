@@ -14,12 +14,13 @@ from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
-from fedjob._observer import inform, option, warn
+from fedjob._observer import inform, observer, option, warn
 from fedjob_operator.adapters.kube.documents import JOBS
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_operator.api.types import Document, Phase, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.finished import resume_point
+from fedjob_protocol.group_data import effective_data
 
 MAX_BASE: Final = 35
 """Characters of a failed job's name that the new job's name keeps; a name has at most 40."""
@@ -55,6 +56,8 @@ def create_job(
     if not cluster.namespace and job.metadata.namespace not in ("default", cluster.current_namespace):
         found = f"the job goes to namespace {cluster.current_namespace}, not {job.metadata.namespace}"
         warn(f"warning: metadata.namespace is ignored: {found}; choose it with {option('--namespace')}")
+    if code:
+        _warn_of_local_data(job)
     document = dump(job)
     document.pop("status", None)
     document["metadata"] = {name: document["metadata"][name] for name in ("name", "labels", "annotations")}
@@ -69,8 +72,22 @@ def create_job(
     with stored(cluster, archive, document) if archive else nullcontext():
         if exists:
             kept = ClusterJob(cluster, job.metadata.name).delete()
-            inform(f"deleted the earlier job {job.metadata.name}" + "".join(f"; its models stay in {v}" for v in kept))
+            report = warn if kept and not observer().has_terminal else inform
+            report(f"deleted the earlier job {job.metadata.name}" + "".join(f"; its models stay in {v}" for v in kept))
         return cluster.create(JOBS, document)
+
+
+def _warn_of_local_data(job: FederatedJob) -> None:
+    for group in job.spec.client_groups:
+        path = effective_data(job.spec.data, group.data).path
+        if (
+            path
+            and not path.startswith("/")
+            and "://" not in path
+            and not (group.external or group.image or group.template)
+        ):
+            remedy = "put it on a volume or in an object store"
+            warn(f"warning: group {group.name} reads {path}, but data are not sent to the cluster; {remedy}")
 
 
 def _with_image(job: FederatedJob, image: str) -> FederatedJob:

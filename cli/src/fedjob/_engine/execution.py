@@ -8,6 +8,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from fedjob._engine.code_changes import warn_of_changes, with_code_digest
 from fedjob._engine.listening import join_command, open_listening, public_url
 from fedjob._engine.loop import execute
 from fedjob._engine.preparation import check_resumed, created, resumed
@@ -27,6 +28,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import has_external
 from fedjob_operator.reconcile import OnChange
 from fedjob_protocol.forkserver import ForkServer
+from fedjob_protocol.system import retry_while_busy
 
 MAX_CLAIMS: Final = 100
 """Attempts to get a new folder while other runs of the job start."""
@@ -62,12 +64,13 @@ def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) ->
 
 def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
     """Run a valid job to its end."""
+    wanted = with_code_digest(wanted, plan.code)
     listening = open_listening(wanted, plan.listen, plan.environment)
     with listening or nullcontext(), _claimed(wanted, plan) as folder:
         code_path = plan.code.write(folder.path / MODULES_FOLDER)
         with file_errors(folder.job_file):
             if plan.resume:
-                resumed(wanted, folder)
+                warn_of_changes(resumed(wanted, folder), wanted)
             else:
                 created(wanted, folder, plan.home, plan.code.folder)
         announce(wanted, folder)
@@ -139,5 +142,5 @@ def supervise(
         runner.begin(folder)
         with observer().training(folder.path) as on_change, closing(Tracking(folder, trackers)):
             job = runner.drive(lambda: train(on_change))
-            folder.continuation_file.unlink(missing_ok=True)
+            retry_while_busy(lambda: folder.continuation_file.unlink(missing_ok=True))
     return job

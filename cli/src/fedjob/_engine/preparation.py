@@ -4,7 +4,7 @@ from pathlib import Path
 from uuid import uuid4
 
 from fedjob._errors import ManifestError
-from fedjob._local.code import CODE_FOLDER_ANNOTATION
+from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.resumable import check_resumable
 from fedjob._observer import observer
@@ -60,6 +60,9 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         problems.append(Problem("spec", "cannot change after the run has failed; start a new run"))
     if wanted.metadata.name != job.metadata.name:
         problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
+    if (folder.path / MODULES_FOLDER).exists():  # the names of such modules are digests
+        edited = f"its code or a global has changed; use another folder, or {observer().continuation(folder.path)}"
+        problems = [Problem(each.path, edited) if each.path.endswith(".trainer") else each for each in problems]
     if problems:
         raise ManifestError(problems)
     if status.phase is not Phase.FAILED:

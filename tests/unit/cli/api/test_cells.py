@@ -46,6 +46,8 @@ def returning(expression, head="class T:"):
         [returning("T.n", "class B:"), "%pwd\nclass T(B):\n    n = 7"],
         ["%pwd\n" + returning("7")],
         ["n = 7", returning("self.n", "class T:\n    n = n"), "n = 1"],
+        ["import numpy\nN = numpy.arange(9)[7]", returning("N")],
+        ["import dataclasses as d\n@d.dataclass(frozen=True)\nclass C:\n    n: int\nc = C(7)", returning("c.n")],
         [returning("self.n"), "T.n = 7"],
         ["from dataclasses import dataclass\n@dataclass\nclass C:\n    n: int = 7", returning("C().n")],
         ["from typing import NamedTuple\nclass C(NamedTuple):\n    n: int = 7", returning("C().n")],

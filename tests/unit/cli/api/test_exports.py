@@ -1,5 +1,7 @@
 """One list of exports, one family of errors, and a library that does not print."""
 
+import ast
+import inspect
 import pickle
 import pkgutil
 import re
@@ -9,7 +11,6 @@ import pytest
 
 import fedjob
 from fedjob import _errors
-from fedjob._api import exports
 from fedjob_operator.api.problems import Problem
 
 PACKAGE = Path(fedjob.__file__).parent
@@ -17,7 +18,9 @@ ERRORS = [value for name, value in vars(_errors).items() if name.endswith("Error
 
 
 def test_the_list_has_every_export_and_all_modules_are_private():
-    assert sorted(fedjob.__all__) == [name for name in dir(exports) if not name.startswith("_")] == dir(fedjob)
+    imports = (node for node in ast.walk(ast.parse(inspect.getsource(fedjob))) if isinstance(node, ast.ImportFrom))
+    typed = {each.name: node.module for node in imports for each in node.names if node.module.startswith("fedjob.")}
+    assert {name: getattr(fedjob, name).__module__ for name in dir(fedjob)} == typed
     assert [module.name for module in pkgutil.iter_modules(fedjob.__path__) if module.name[0] != "_"] == []
 
 

@@ -53,6 +53,11 @@ def test_an_unknown_argument_of_a_run_is_refused(tmp_path):
     assert not (tmp_path / "run").exists()
 
 
+def test_an_address_is_no_bucket():
+    (problem,) = unsupported_on_cluster(JOB.replace(data={"name": "npz", "path": "s3://127.0.0.1/a.npz"}).spec)
+    assert "an address in place of the bucket" in problem.message
+
+
 def test_only_a_trainer_that_reads_its_own_data_may_have_any_url():
     built_in = JOB.replace(trainer="own:Own", data={"name": "npz", "path": "hf://digits"})
     assert [problem.path for problem in unsupported_on_cluster(built_in.spec)] == ["spec.data.path"]

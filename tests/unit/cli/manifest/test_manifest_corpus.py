@@ -10,7 +10,7 @@ from fedjob._manifest.reading import load_manifest
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 
-CORPUS = Path(__file__).parents[2] / "data/manifests"
+CORPUS = Path(__file__).parents[3] / "data/manifests"
 VALID = sorted((CORPUS / "valid").glob("*.yaml"))
 INVALID = sorted((CORPUS / "invalid").glob("*.yaml"))
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from fedjob_protocol.yaml_files import YamlError, read_documents
 
-GOLDEN = json.loads((Path(__file__).parents[2] / "data/yaml_scalars/kubectl.json").read_text(encoding="utf-8"))
+GOLDEN = json.loads((Path(__file__).parents[3] / "data/yaml_scalars/kubectl.json").read_text(encoding="utf-8"))
 
 
 def read(text):

@@ -151,6 +151,9 @@ def _packed(selection: Selection) -> bytes:
 
 def _describe(selection: Selection, code: Code, size: int) -> None:
     inform(f"packed from {code.folder} ({size:,} bytes): {', '.join(sorted(selection.files))}")
+    if selection.missed:
+        remedy = f"put data on a volume or in an object store, or name a small file in {option('--include')}"
+        warn(f"warning: the trainer names {shortened(selection.missed, SHOWN, ', ')}, which is not sent; {remedy}")
     for why in Why:
         if names := sorted(name for name, own in selection.left_out.items() if own is why):
             inform(f"left out ({why}): {shortened(names, SHOWN, ', ')}")

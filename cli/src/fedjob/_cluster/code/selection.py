@@ -12,6 +12,8 @@ from fedjob._local.code import Code
 from fedjob._observer import option
 from fedjob_protocol.code_archive import MAX_UNPACKED_BYTES
 
+_NEEDED = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
+
 
 def module_paths(code: Code, name: str) -> list[Path]:
     """Return the user's files that importing a name runs, and the folder if it names a namespace package."""
@@ -68,6 +70,10 @@ class Selection:
             self._visit(*self._queue.pop())
         names = {part for text in self._texts for part in text.split("/")}
         self._add_settings(code.folder, names)
+        self.missed = [
+            name for name, why in self.left_out.items() if name.rpartition("/")[2] in names - {""} and why in _NEEDED
+        ]
+        """Files that are left out although the code names them."""
 
     def _name(self, path: Path) -> str:
         return path.relative_to(self._code.folder).as_posix()

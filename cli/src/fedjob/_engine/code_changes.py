@@ -1,0 +1,35 @@
+"""Notice that a run is resumed with other code. That is allowed, since it may be a correction."""
+
+import hashlib
+from contextlib import suppress
+from typing import Final
+
+from fedjob._cluster.code.selection import Selection
+from fedjob._errors import UsageError
+from fedjob._local.code import Code
+from fedjob._observer import warn
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.conditions import is_finished
+
+DIGEST_ANNOTATION: Final = "fedjob.dev/code-digest"
+
+
+def with_code_digest(job: FederatedJob, code: Code) -> FederatedJob:
+    """Return the job with the digest of the Python files that its trainers import, if these can be determined."""
+    modules = [group.trainer.partition(":")[0] for group in job.spec.client_groups if group.trainer]
+    annotations = {name: text for name, text in job.metadata.annotations.items() if name != DIGEST_ANNOTATION}
+    with suppress(UsageError, OSError):
+        files = Selection(code, modules).files if modules else {}
+        if sources := [content for name, content in sorted(files.items()) if name.endswith(".py")]:
+            annotations[DIGEST_ANNOTATION] = hashlib.sha256(b"\0".join(sources)).hexdigest()
+    return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
+
+
+def warn_of_changes(stored: FederatedJob, wanted: FederatedJob) -> None:
+    """Warn if the remaining rounds will run other code than the run started with."""
+    before, now = (job.metadata.annotations.get(DIGEST_ANNOTATION) for job in (stored, wanted))
+    if before and now and before != now and not is_finished(stored.status):
+        first = stored.status.rounds.committed + 1
+        warn(
+            f"warning: the trainer's files have changed since the run started; the new code runs from round {first} on"
+        )
