@@ -20,7 +20,7 @@ from kubernetes.aio.config.kube_config import KubeConfigLoader
 from tenacity import AsyncRetrying, retry_always, wait_exponential
 
 from fedjob_operator.adapters import metrics
-from fedjob_operator.adapters.kube.documents import Kind, meta, name_of, text
+from fedjob_operator.adapters.kube.documents import JobKey, Kind, meta, name_of, text
 from fedjob_operator.adapters.kube.errors import ApiRefusedError, ApiUnavailableError
 from fedjob_operator.adapters.kube.nesting import cut
 from fedjob_operator.api.types import Document, as_object, entries
@@ -65,13 +65,14 @@ class Login:
             connector=connector,
             proxy=self.configuration.proxy,
             trust_env=self.loader is not None,
-            middlewares=(self._authorize, *middlewares),
+            middlewares=(self._prepare, *middlewares),
         )
 
-    async def _authorize(
+    async def _prepare(
         self, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
         request.headers.update(await self.authorization())  # for each request, since tokens expire
+        request.server_hostname = self.configuration.tls_server_name or None
         return await handler(request)
 
 
@@ -128,7 +129,7 @@ class KubeClient:
         self._login = login
         self._client = ApiClient(login.configuration)
         self._in_flight = asyncio.Semaphore(at_once)
-        self._flows = WeakValueDictionary[tuple[str, Kind, str | None], asyncio.Semaphore]()
+        self._flows = WeakValueDictionary[tuple[str, Kind | None, str | None], asyncio.Semaphore]()
 
     async def close(self) -> None:
         """Close the connections."""
@@ -174,6 +175,13 @@ class KubeClient:
         patch = [{"op": "add", "path": path, "value": value} for path, value in values.items()]
         return await self._request("patch", kind, namespace, f"{name}/status", body=patch)
 
+    async def annotate(self, kind: Kind, key: JobKey, name: str, value: str, *, is_first: bool) -> Document:
+        """Set an annotation of the object with this unique id; ``is_first`` if it has none."""
+        path, added = ("", {name: value}) if is_first else (f"/{name.replace('/', '~1')}", value)
+        patch: list[Document] = [{"op": "test", "path": "/metadata/uid", "value": key.uid}]
+        patch.append({"op": "add", "path": f"/metadata/annotations{path}", "value": added})
+        return await self._request("patch", kind, key.namespace, key.name, body=patch)
+
     async def delete(
         self, kind: Kind, namespace: str, name: str, *, uid: str, grace_seconds: int | None = None
     ) -> Document | None:
@@ -196,12 +204,21 @@ class KubeClient:
                 return None
             raise
 
+    async def schemas(self, group_version: str) -> Document:
+        """Return the OpenAPI schemas of an API group by name. By default, every account may read them."""
+        flow = self._flows.setdefault(("get", None, None), asyncio.Semaphore(FLOW_LIMIT))
+        answer = await self._retried(flow, "get", f"/openapi/v3/apis/{group_version}", None, None)
+        return as_object(as_object(answer.get("components")).get("schemas"))
+
     async def _request(
         self, verb: str, kind: Kind, namespace: str | None, name: str = "", *, query: Query = None, body: Body = None
     ) -> Document:
-        """Send a request until there is a usable answer."""
         flow = self._flows.setdefault((verb, kind, namespace), asyncio.Semaphore(FLOW_LIMIT))
-        path, wanted = kind.path(namespace, name), {key: value for key, value in (query or {}).items() if value}
+        return await self._retried(flow, verb, kind.path(namespace, name), query, body)
+
+    async def _retried(self, flow: asyncio.Semaphore, verb: str, path: str, query: Query, body: Body) -> Document:
+        """Send a request until there is a usable answer."""
+        wanted = {key: value for key, value in (query or {}).items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
         loop, spent, asked, problem = asyncio.get_running_loop(), 0.0, 0.0, "no answer"
         backoff = wait_exponential(FIRST_PAUSE_SECONDS, max=MAX_PAUSE_SECONDS)
