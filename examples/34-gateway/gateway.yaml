@@ -1,0 +1,23 @@
+# Members reach the job "external" (examples/30-external.yaml) at https://federation.example.org.
+# Apply this in the namespace of the job. See docs/sites.md.
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: federation}
+spec:
+  gatewayClassName: traefik      # one of `kubectl get gatewayclasses`
+  listeners:
+  - name: members
+    hostname: federation.example.org
+    port: 443                    # with Traefik, the port of one of its entry points
+    protocol: HTTPS
+    tls:
+      certificateRefs: [{name: federation-tls}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: federation}
+spec:
+  parentRefs: [{name: federation, sectionName: members}]
+  rules:
+  - backendRefs: [{name: external-aggregator, port: 9000}]
+    timeouts: {request: 0s}      # no limit: members wait up to 25 s for a task, and uploads may take longer

@@ -1,0 +1,1 @@
+"""Jobs beside Kueue, Argo CD and the Gateway API. Needs Go, helm, traefik and KUBEBUILDER_ASSETS."""
