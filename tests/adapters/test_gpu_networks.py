@@ -174,6 +174,8 @@ def test_a_built_in_network_uses_pytorch_if_a_gpu_is_found(monkeypatch, caplog, 
 
 def test_a_pytorch_that_finds_no_gpu_is_reported(monkeypatch):
     monkeypatch.setattr(choice, "ask_driver", lambda: None)
+    monkeypatch.setattr("fedjob_client.torch.device.ask_driver", lambda: None)
+    monkeypatch.setattr(torch.version, "cuda", None)
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
     with pytest.raises(GpuUnavailableError, match=f"PyTorch {torch.__version__.split('+')[0]}.* finds none"):
         BuiltinTrainer.from_context(on_a_gpu())

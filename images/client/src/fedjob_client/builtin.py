@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_client.cuda.choice import TrainOnGpu, gpu_training
+from fedjob_client.cuda.choice import TrainOnGpu, choose_training
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import DataError, SettingsError, TrainerError
@@ -36,6 +36,7 @@ EVALUATION_SHARE: Final = 3
 """Ratio of the time to train on an example to the time to evaluate it."""
 LARGE_SCALE: Final = 10.0
 """Smallest standard deviation that a warning is logged for; rare pixels from 0 to 1 do no harm."""
+WEIGHTS_NEED_CPU: Final = "data.parameters.classWeights work on the CPU only"
 
 _log = logging.getLogger(__name__)
 
@@ -109,6 +110,11 @@ class BuiltinTrainer:
     def backend(self) -> str:
         """The device that trains: ``cpu`` or ``gpu``."""
         return "cpu" if self._gpu is None else "gpu"
+
+    @property
+    def device_problem(self) -> str | None:
+        """The reason why ``device: Auto`` gave the CPU."""
+        return self._choice[1]
 
     @property
     def num_examples(self) -> int:
@@ -223,14 +229,18 @@ class BuiltinTrainer:
     def _test(self) -> Split:
         return self._fitting(self.dataset.test)
 
-    @cached_property
+    @property
     def _gpu(self) -> TrainOnGpu | None:
         """Training on the GPU, which keeps the examples over rounds; ``None`` to use the CPU."""
+        return self._choice[0]
+
+    @cached_property
+    def _choice(self) -> tuple[TrainOnGpu | None, str | None]:
         if self._preparation and self._preparation.class_weights:
             if self._device is Device.GPU:
-                raise SettingsError("device is GPU, but data.parameters.classWeights work on the CPU only")
-            return None
-        return gpu_training(self._device, self._model, self._train, self.dataset.num_classes)
+                raise SettingsError(f"device is GPU, but {WEIGHTS_NEED_CPU}")
+            return None, WEIGHTS_NEED_CPU if self._device is Device.AUTO else None
+        return choose_training(self._device, self._model, self._train, self.dataset.num_classes)
 
     @cached_property
     def _full_gradient(self) -> Gram | FusedGradient:

@@ -4,9 +4,10 @@
 the training; `networks` does all of it for networks. Numba's CUDA support and PyTorch are imported only if there is a
 GPU.
 
-Networks use PyTorch because cuDNN is faster than our kernels would be. It takes gigabytes, so no image includes it.
+Networks use PyTorch because cuDNN is faster than our kernels would be. It takes gigabytes, so only the image
+``client-torch`` includes it.
 
 ``numba-cuda`` is optional: Numba has a copy of its API, with the simulator for the tests. That copy gets no more fixes,
-and the successor ``numba-cuda-mlir`` has no simulator, so the kernels use only what all three share. We install the
-variant ``cu12`` because ``cu13`` needs driver 580.
+and the successor ``numba-cuda-mlir`` has no simulator, so the kernels use only what all three share. The variant
+``cu12`` runs on older drivers and cards; ``cu13`` fits PyTorch's wheels.
 """

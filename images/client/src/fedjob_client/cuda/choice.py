@@ -2,11 +2,16 @@
 
 import importlib.util
 import logging
-from collections.abc import Callable
-from functools import partial
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import cache
+from importlib import metadata
 from typing import Any, Final, Literal, TypeAlias
 
-from fedjob_client.cuda.driver import ask_driver, cuda_available, is_simulated
+import numpy as np
+
+from fedjob_client.cuda.driver import ask_driver, check_driver_for, cuda_available, is_simulated
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import GpuUnavailableError, SettingsError
 from fedjob_client.models.cnn import Cnn
@@ -21,6 +26,8 @@ from fedjob_protocol.config import Device
 _log = logging.getLogger(__name__)
 
 PACKAGE: Final = "numba_cuda"
+NEWEST_PYTHON: Final = (3, 14)
+"""The last one that numba-cuda has wheels for."""
 NETWORKS_PACKAGE: Final = "torch"
 NETWORKS_DEVICE: Final = "cuda"
 NETWORKS: Final = (Mlp, Cnn)
@@ -43,10 +50,15 @@ def check_gpu() -> None:
         return
     ask_driver()
     if importlib.util.find_spec(PACKAGE) is None:
+        python = "use Python {}.{} or older, ".format(*NEWEST_PYTHON) if sys.version_info[:2] > NEWEST_PYTHON else ""
         raise GpuUnavailableError(
-            "there is a GPU, but numba-cuda is not installed: add the extra [cuda] "
-            "(pip install 'numba-cuda[cu12]'), or use the image client-cuda"
+            f"there is a GPU, but numba-cuda is not installed: {python}add the extra [cuda] "
+            "(beside PyTorch for CUDA 13: [cuda13]), or use the image client-cuda or client-torch"
         )
+    if not hasattr(np, "row_stack"):  # which its compiler refers to
+        raise GpuUnavailableError(f"numba-cuda does not work with NumPy {np.__version__}: pip install 'numpy<2.5'")
+    with suppress(metadata.PackageNotFoundError):
+        check_driver_for("numba-cuda", metadata.version("cuda-bindings"))
 
 
 def check_gpu_for_networks() -> None:
@@ -55,31 +67,61 @@ def check_gpu_for_networks() -> None:
     if importlib.util.find_spec(NETWORKS_PACKAGE) is None:
         raise GpuUnavailableError(
             "there is a GPU, but PyTorch, which built-in networks need there, is not installed: install torch, or use "
-            "an image of the client that has it"
+            "the image client-torch"
         )
-    import torch  # noqa: PLC0415 - seconds, and some hundred MiB
+    from fedjob_client.torch.device import check_torch_gpu  # noqa: PLC0415 - seconds, and some hundred MiB
 
-    if not torch.cuda.is_available():
-        raise GpuUnavailableError(
-            f"there is a GPU, but PyTorch {torch.__version__} finds none that it can use: install its CUDA build"
-        )
+    check_torch_gpu()
 
 
 def simple_backend(device: Device) -> Literal["cpu", "gpu"]:
     """Return the device of simple trainings; raise `GpuUnavailableError` if a GPU is required and there is none."""
-    if device is Device.CPU:
-        return "cpu"
+    return "cpu" if device is Device.CPU or simple_problem(device) else "gpu"
+
+
+def simple_problem(device: Device) -> str | None:
+    """Return why simple trainings cannot use a GPU; raise it as `GpuUnavailableError` if one is required."""
+    problem = expected_problem(LinearRegression())
+    if problem and device is Device.GPU:
+        raise GpuUnavailableError(problem)
+    return problem
+
+
+def expected_problem(model: Model | None) -> str | None:
+    """Return why a model cannot train on a GPU, as far as that shows without data; ``None`` is a custom trainer's."""
     try:
-        check_gpu()
-    except GpuUnavailableError:
-        if device is Device.GPU:
-            raise
-        return "cpu"
-    return "gpu"
+        if isinstance(model, NETWORKS):
+            check_gpu_for_networks()
+        elif model is not None:
+            _link_of(model)
+            check_gpu()
+            return _kernel_problem()
+        elif not is_simulated():
+            ask_driver()
+    except (GpuUnavailableError, SettingsError) as error:
+        return _cause(error)
+    return None
+
+
+@cache
+def _kernel_problem() -> str | None:
+    """Compile and check the smallest kernel, once."""
+    try:
+        _regression(LinearRegression(), Split(x=np.zeros((1, 1)), y=np.zeros(1)), None)
+    except GpuUnavailableError as error:
+        return str(error)
+    return None
 
 
 def gpu_training(device: Device, model: Model, train: Split, classes: int | None) -> TrainOnGpu | None:
-    """Copy the examples to a GPU; return ``None`` to train on the CPU.
+    """Return the training of `choose_training`."""
+    return choose_training(device, model, train, classes)[0]
+
+
+def choose_training(
+    device: Device, model: Model, train: Split, classes: int | None
+) -> tuple[TrainOnGpu | None, str | None]:
+    """Return the training on a GPU, or ``None`` to use the CPU; and the reason if ``Auto`` gives the CPU.
 
     Args:
         device: The required device.
@@ -92,49 +134,63 @@ def gpu_training(device: Device, model: Model, train: Split, classes: int | None
         SettingsError: A GPU is required and the model does not support it.
     """
     if device is Device.CPU:
-        return None
+        return None, None
     try:
         training = _network(model, train) if isinstance(model, NETWORKS) else _regression(model, train, classes)
     except (GpuUnavailableError, SettingsError) as error:
         if device is Device.GPU:
             raise
         # Expected on a machine without a GPU; otherwise the GPU is paid for and idle.
-        _log.log(logging.WARNING if cuda_available() else logging.INFO, "device: Auto: computing on the CPU: %s", error)
-        return None
+        level, cause = logging.WARNING if cuda_available() else logging.INFO, _cause(error)
+        _log.log(level, "device: Auto: computing on the CPU: %s", cause)
+        return None, cause
     _log.info("training on %s", "Numba's CUDA simulator, instead of a GPU" if is_simulated() else "a GPU")
-    return training
+    return training, None
+
+
+def _cause(error: Exception) -> str:
+    """Return a message without the words that are about ``device: GPU``."""
+    return str(error).removeprefix("device is GPU, but ").removesuffix(": use Auto or CPU")
+
+
+def _link_of(model: Model) -> str:
+    if type(model) not in LINKS:
+        raise SettingsError(f"device is GPU, but the model {type(model).__name__} runs on the CPU only")
+    return LINKS[type(model)]
 
 
 def _network(model: Model, train: Split) -> TrainOnGpu:
     check_gpu_for_networks()
     from fedjob_client.cuda.networks import GpuNetwork  # noqa: PLC0415 - imports PyTorch
 
-    network = GpuNetwork(model, train, device=NETWORKS_DEVICE)
-    _try(network.try_out)
+    with _trying():
+        network = GpuNetwork(model, train, device=NETWORKS_DEVICE)
+        network.try_out()
     return network.train
 
 
 def _regression(model: Model, train: Split, classes: int | None) -> TrainOnGpu:
     scores = classes or 1 if isinstance(model, SoftmaxRegression) else 1
-    if type(model) not in LINKS:
-        raise SettingsError(f"device is GPU, but the model {type(model).__name__} runs on the CPU only")
+    link = _link_of(model)
     check_gpu()
-    # Imported here, since Numba takes half a second to import.
-    from fedjob_client.cuda.gradient import GpuGradient, try_out  # noqa: PLC0415
-    from fedjob_client.cuda.kernels import shape_of  # noqa: PLC0415
+    with _trying():  # Numba takes half a second to import, and fails if CUDA's packages do not fit together
+        from fedjob_client.cuda.gradient import GpuGradient, try_out  # noqa: PLC0415
+        from fedjob_client.cuda.kernels import shape_of  # noqa: PLC0415
 
-    link, shape = LINKS[type(model)], shape_of(train.x.shape[1], scores)
+    shape = shape_of(train.x.shape[1], scores)
     gradient = GpuGradient(link, train, shape)
-    _try(partial(try_out, link, model, shape))
+    with _trying():
+        try_out(link, model, shape)
     return lambda params, config, validate: descend(
         model, gradient, GradientDescent(params, model, config), len(train), config, validate
     )
 
 
-def _try(function: Callable[[], None]) -> None:
-    """Call a function that compares a small gradient with the CPU's."""
+@contextmanager
+def _trying() -> Iterator[None]:
+    """Convert every error of a first use of the GPU to `GpuUnavailableError`."""
     try:
-        function()
+        yield
     except GpuUnavailableError:
         raise
     except Exception as error:

@@ -102,7 +102,7 @@ def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
     except (OSError, AttributeError) as error:
         raise GpuUnavailableError(
             f"there is no NVIDIA driver ({LIBRARY} cannot be loaded): the machine has no GPU, or the container was "
-            "started without one"
+            "started without one, or LD_LIBRARY_PATH lacks the driver's folder"
         ) from error
     version, count = ctypes.c_int(0), ctypes.c_int(0)
     if version_of(ctypes.byref(version)) == 0 and version.value < MIN_VERSION:  # works before cuInit
@@ -117,6 +117,16 @@ def ask_driver(load: Callable[[str], Any] = ctypes.CDLL) -> str:
     if count.value < 1:
         raise GpuUnavailableError(UNAVAILABLE[NO_DEVICE])
     return f"{count.value} GPUs, driver for CUDA {_dotted(version.value)}"
+
+
+def check_driver_for(library: str, release: str) -> None:
+    """Raise `GpuUnavailableError` if the driver is too old for a library built for a CUDA release such as ``13.2``."""
+    major, version = int(release.partition(".")[0]), ctypes.c_int(0)
+    if ctypes.CDLL(LIBRARY).cuDriverGetVersion(ctypes.byref(version)) == 0 and version.value // 1000 < major:
+        raise GpuUnavailableError(
+            f"NVIDIA's driver supports CUDA {_dotted(version.value)}, but {library} is installed for CUDA {major}: "
+            f"update the driver, or install the build for CUDA {version.value // 1000}"
+        )
 
 
 def is_simulated() -> bool:

@@ -17,12 +17,13 @@ from fedjob_client.data.dataset import Split
 from fedjob_client.errors import GpuOutOfMemoryError, GpuUnavailableError
 from fedjob_client.models.model import Model, Sums, Validate, descend, optimizer_settings
 from fedjob_client.torch import each_step, reproducible
+from fedjob_client.torch.device import without_tf32
 from fedjob_client.trainer import Array, Metrics, Params, TrainConfig
 from fedjob_protocol.training import AdamParameters
 
 TRIED_EXAMPLES: Final = 4
 CLOSE: Final = 0.02
-"""Tolerance relative to the largest value of an array, since TF32 has ten bits of precision."""
+"""Tolerance relative to the largest value of an array."""
 
 
 class TorchDescent:
@@ -72,7 +73,7 @@ class GpuNetwork:
         params = self._model.init(np.random.default_rng(0), x.shape[1:], int(self._y.max()) + 1)
         expected = {name: np.empty_like(array) for name, array in params.items()}
         loss = self._model.gradient(params, x, y, expected).loss
-        with reproducible():
+        with reproducible(), without_tf32():  # its rounding flips decisions of pooling and relu
             tensors = {name: self._parameter(array) for name, array in params.items()}
             found = float(self._gradient(tensors, {}, self._rows(np.arange(count))).loss)
         agree = all(_close(tensors[name].grad.cpu().numpy(), array) for name, array in expected.items())

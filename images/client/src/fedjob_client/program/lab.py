@@ -128,7 +128,7 @@ def train_simple(request: SimpleTrainRequest, *, index: int, device: Device = De
     return SimpleTrainAnswer(
         w=w,
         b=b,
-        backend=trainer.backend,
+        backend=trainer.backend if request.epochs else "cpu",
         model=request.model,
         loss=metrics["loss"],
         accuracy=metrics.get("accuracy"),

@@ -14,13 +14,13 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.cuda.choice import simple_backend
 from fedjob_client.cuda.driver import cuda_available
 from fedjob_client.data.parameters import first_error
 from fedjob_client.data.pictures import WRITING, parse_size, read_pictures, uploaded_files
 from fedjob_client.errors import ClientError, one_line
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import announced_examples, trainer_backend
+from fedjob_client.local.training import announced_examples
+from fedjob_client.program.backend import Placement, job_placement, lab_placement
 from fedjob_client.program.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
 from fedjob_client.program.service import Service
 from fedjob_client.tables.prediction import predict_held_out, predict_rows, read_rows
@@ -57,7 +57,7 @@ from fedjob_protocol.http_application import (
 from fedjob_protocol.http_server import check_same_origin
 from fedjob_protocol.process import EXIT_FATAL, exit_now
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.wire import Message
+from fedjob_protocol.wire import MAX_MESSAGE, Message
 
 job_router = APIRouter(tags=["job"])
 
@@ -116,12 +116,15 @@ async def info(request: Request) -> Response:
     if service.last_info is not None and loaded is not None and loaded.current_trainer is None:
         return answer(service.last_info)
     config = None if loaded is None else loaded.config
+    backend, problem = _placement(service)
     service.last_info = ClientInfo(
         job_uid=config.job_uid if config else None,
         role=config.role if config else Role.TRAINER,
         index=config.index if config else index,
         name=config.name if config else f"client-{index}",
-        backend=backend_of(service),
+        backend=backend,
+        # A member keeps it to itself: it describes the site's machine, and may quote an exception.
+        device_problem=problem[:MAX_MESSAGE] if problem and not service.is_outside else None,
         **({} if loaded is None else _examples(loaded)),
     )
     return answer(service.last_info)
@@ -160,9 +163,13 @@ def service_of(request: Request) -> Service:
 
 def backend_of(service: Service) -> Literal["cpu", "gpu"]:
     """Return the device that the trainer computes on, or that of simple trainings if there is no job."""
+    return _placement(service)[0]
+
+
+def _placement(service: Service) -> Placement:
     if service.loaded is None:
-        return simple_backend(service.settings.device)
-    return trainer_backend(service.loaded.trainer)
+        return lab_placement(service.settings.device)
+    return job_placement(service.loaded.config, service.loaded.trainer)
 
 
 def _examples(loaded: Loaded) -> dict[str, Any]:

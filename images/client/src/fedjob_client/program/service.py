@@ -19,6 +19,7 @@ from fedjob_client.errors import ClientError, ModelError, RefusedError, Settings
 from fedjob_client.local.model_files import LoadedModel, read_model_file
 from fedjob_client.local.personal import Folder, Personal, Store, forget_old_jobs
 from fedjob_client.local.training import announced_examples
+from fedjob_client.program.backend import job_placement
 from fedjob_client.settings import Settings
 from fedjob_client.site import AuditLog, Entry, TaskKind, permitted
 from fedjob_client.tables.trainer import TableTrainer
@@ -95,7 +96,9 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
             raise RefusedError(
                 "statistics: a table needs a survey; allow it with `statistics: {}` in the site's policy"
             )
-        return TableTrainer(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
+        table = TableTrainer(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
+        job_placement(config, table)  # tries the GPU, which takes too long for the first request
+        return table
 
     def make_for(context: ClientContext) -> Trainer:
         trainer = make_trainer(factory, context)

@@ -13,13 +13,13 @@ import torch
 
 from fedjob_client.cuda.driver import named
 from fedjob_client.data.dataset import Dataset, seed_everything
-from fedjob_client.errors import DataError, GpuUnavailableError, SettingsError, TrainerError
+from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import fates, state_dict
+from fedjob_client.torch.device import choose_device, devices_of_steps
 from fedjob_client.torch.proximal import WatchedConfig, check_term, each_step
 from fedjob_client.torch.tensors import from_array, in_mode, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
-from fedjob_protocol.config import Device
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import shortened
 
@@ -86,10 +86,13 @@ class TorchTrainer:
     """Set it if your loop adds FedProx's term itself, from ``config.proximal_mu``."""
     num_test_examples: int | None = None
     """Number of held-out examples in the last evaluation. It is the weight of this client's metrics."""
+    device_problem: str | None = None
+    """The reason why it trains on the CPU although ``device`` allows a GPU."""
+    _stepped_on_cpu = False
 
     def __init__(self, context: ClientContext) -> None:
         self.context = context
-        self.device = _device(context.device)
+        self.device, self.device_problem = choose_device(context.device)
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
@@ -101,7 +104,7 @@ class TorchTrainer:
     @property
     def backend(self) -> str:
         """The device that trains: ``cpu`` or ``gpu``."""
-        return "gpu" if self.device.type == "cuda" else "cpu"
+        return "gpu" if self.device.type == "cuda" and not self._stepped_on_cpu else "cpu"
 
     @property
     def num_examples(self) -> int | None:
@@ -342,9 +345,17 @@ class TorchTrainer:
         vars(self).pop("_fates", None)
         return fates.constants_of(self.model, self._fates)
 
+    def _observed_fit(self, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
+        """Call `fit`, and note if it leaves the GPU idle."""
+        with devices_of_steps(self.model) as devices:
+            answer = self.fit(config)
+        self._stepped_on_cpu = devices == {"cpu"}
+        self.device_problem = "fit moves the module to the CPU: keep it on self.device" if devices == {"cpu"} else None
+        return answer
+
     def _checked_fit(self, config: TrainConfig) -> tuple[int, dict[str, Any]]:
         try:
-            answer = self.fit(config)
+            answer = self._observed_fit(config) if self.device.type == "cuda" else self.fit(config)
         except ValueError as error:
             if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self.num_examples:
                 raise
@@ -371,13 +382,6 @@ _PLAIN: Final = {
 
 def _arrays(tensors: Mapping[str, Any]) -> Params:
     return {name: to_array(value) for name, value in tensors.items()}
-
-
-def _device(device: Device) -> Any:
-    has_gpu = device is not Device.CPU and torch.cuda.is_available()
-    if device is Device.GPU and not has_gpu:
-        raise GpuUnavailableError("device is GPU, but PyTorch finds none: use Auto or CPU, or install its CUDA build")
-    return torch.device("cuda" if has_gpu else "cpu")
 
 
 def _on(device: Any, batch: Any) -> Any:

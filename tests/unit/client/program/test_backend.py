@@ -1,0 +1,75 @@
+"""A client that has a GPU and trains on the CPU says so, with the cause."""
+
+import pytest
+
+from fedjob_client.cuda import choice
+from fedjob_client.cuda.driver import SIMULATOR_VARIABLE
+from fedjob_client.program.backend import UNTOLD, job_placement
+from fedjob_client.program.lab import SimpleTrainRequest, train_simple
+from fedjob_client.program.service import load_job
+from fedjob_client.settings import Settings
+from fedjob_protocol.config import Device
+from tests.unit.client.asgi import serving
+from tests.unit.client.builders import a_config
+
+
+@pytest.fixture(autouse=True)
+def a_gpu_without_libraries(monkeypatch):
+    monkeypatch.delenv(SIMULATOR_VARIABLE, raising=False)
+    monkeypatch.setattr(choice, "ask_driver", lambda: "1 GPUs")
+    monkeypatch.setattr(choice, "PACKAGE", "no_such_package")
+    monkeypatch.setattr(choice, "NETWORKS_PACKAGE", "no_such_package")
+
+
+async def info_of(device="Auto", **values):
+    async with serving(Settings(), load_job(a_config(device=device, **values), Settings())) as call:
+        info = (await call("GET", "/v1/info")).json
+        assert info["backend"] == (await call("GET", "/health")).json["backend"] == "cpu"
+        return info
+
+
+@pytest.mark.parametrize(
+    ("values", "cause"),
+    [
+        ({}, "numba-cuda is not installed"),
+        ({"model": {"name": "mlp"}}, "use the image client-torch"),
+        ({"role": "Evaluator"}, "evaluate and predict on the CPU"),
+    ],
+)
+async def test_the_info_has_the_cause(values, cause):
+    assert cause in (await info_of(**values))["deviceProblem"]
+
+
+async def test_a_chosen_cpu_is_no_problem():
+    assert "deviceProblem" not in await info_of("CPU")
+
+
+@pytest.mark.parametrize(
+    ("parameters", "cause"),
+    [({}, "numba-cuda"), ({"classWeights": "Balanced"}, "classWeights"), ({"classWeights": {"1": 2}}, "classWeights")],
+)
+async def test_a_table_has_the_cause_before_its_survey(tmp_path, parameters, cause):
+    path = tmp_path / "rows.csv"
+    path.write_text("age,sick\n" + "".join(f"{row * 7 % 50}.5,{row % 2}\n" for row in range(100)))
+    data = {"name": "table", "path": str(path), "parameters": {"label": "sick", **parameters}}
+    assert cause in (await info_of(model={"name": "logistic"}, data=data))["deviceProblem"]
+
+
+def test_a_silent_trainer_is_told_how_to_announce_its_gpu():
+    assert job_placement(a_config(device="Auto", trainer="own:Trainer"), object()) == ("cpu", UNTOLD)
+
+
+def test_no_epoch_is_no_work_for_the_gpu(monkeypatch):
+    monkeypatch.setattr(choice, "_regression", lambda *_: pytest.fail)
+    assert train_simple(SimpleTrainRequest(epochs=0), index=0, device=Device.AUTO).backend == "cpu"
+
+
+async def test_a_python_without_numba_cuda_is_named(monkeypatch):
+    monkeypatch.setattr(choice, "NEWEST_PYTHON", (3, 10))
+    assert "use Python 3.10 or older" in (await info_of())["deviceProblem"]
+
+
+async def test_a_numpy_that_is_too_new_is_named(monkeypatch):
+    monkeypatch.setattr(choice, "PACKAGE", "numba")
+    monkeypatch.delattr("numpy.row_stack", raising=False)
+    assert "numpy<2.5" in (await info_of())["deviceProblem"]
