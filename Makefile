@@ -9,8 +9,9 @@ PYTEST := $(BIN)/python -m pytest --numprocesses auto --maxprocesses 4 --dist wo
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
-SUITES := test test-slow test-install test-stores test-adapters test-api test-chart e2e test-faults e2e-faults
+SUITES := test test-slow test-install test-stores test-adapters test-compile test-api test-platforms test-chart e2e test-faults e2e-faults
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
+COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
 WEED ?= $(SEAWEEDFS)/bin/weed
 MAMBA ?= $(shell command -v micromamba || command -v mamba || command -v conda)
@@ -26,15 +27,18 @@ RENDER = helm template fedjob $(1) --namespace fedjob-system --kube-version 1.35
 # Paths of generated files.
 GENERATED := docs protocol/src/fedjob_protocol/builtin.py crds charts/fedjob/files dist
 PROJECTS := VERSION hatch_build.py pyproject.toml $(DISTRIBUTIONS:%=%/pyproject.toml)
+# Numba's last wheels for Intel Macs are for Python 3.13.
+INTEL_MAC := $(filter Darwin-x86_64,$(shell uname -s)-$(shell uname -m))
+NEWEST := $(if $(INTEL_MAC),13,15)
 # The first interpreter in the supported range; PYTHON=… overrides it.
 PYTHON ?= $(shell for p in python3.14 python3.13 python3.12 python3.11 python3.15 python3 python; do \
-  if $$p -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 15))' 2>/dev/null; then echo $$p; break; fi; done)
+  if $$p -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, $(NEWEST)))' 2>/dev/null; then echo $$p; break; fi; done)
 # uv is ten times faster than pip and installs Python if needed. pip is the fallback.
 UV := $(shell command -v uv)
 # Requirements files are complete, so skip resolution: pip may prefer a release newer than the pinned one and then
 # reject its hash. On a terminal, make sets MAKE_TERMERR, and the installation shows its progress.
 INSTALL = $(if $(UV),$(UV) pip install --python $(1)/bin/python,$(1)/bin/python -m pip install --disable-pip-version-check) $(if $(MAKE_TERMERR),,--quiet) --no-deps
-CREATE = $(if $(UV),$(UV) venv --quiet --seed --allow-existing --python $(or $(PYTHON),3.14),$(PYTHON) -m venv)
+CREATE = $(if $(UV),$(UV) venv --quiet --seed --allow-existing --python $(or $(PYTHON),$(if $(INTEL_MAC),3.13,3.14)),$(PYTHON) -m venv)
 
 ##@ Use it
 .PHONY: help demo lab images image-cuda image-torch run
@@ -56,14 +60,14 @@ images: $(if $(filter 1,$(TORCH)),image-torch) ## Build the images of operator, 
 image-cuda: ## Build the client's image for NVIDIA GPUs: client-cuda (needs docker)
 	$(DOCKER_BUILD) $(call PUSH_FLAGS,client-cuda) --file images/client/Dockerfile --target client-cuda --tag $(REGISTRY)/client-cuda:$(TAG) .
 
-image-torch: ## Build the client's image with PyTorch: client-torch (needs docker)
-	$(DOCKER_BUILD) $(call PUSH_FLAGS,client-torch) --file images/client/Dockerfile --target client-torch --tag $(REGISTRY)/client-torch:$(TAG) .
+image-torch: ## Build the client's image with PyTorch and the GPU kernels: client-torch (needs docker)
+	$(DOCKER_BUILD) $(call PUSH_FLAGS,client-torch) --file images/client/Dockerfile --build-arg SKIP_CLIENT_CUDA=1 --target client-torch --tag $(REGISTRY)/client-torch:$(TAG) .
 
 run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconfig
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-platforms test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -80,7 +84,7 @@ types: $(VENV)/.dev ## Check the types
 	$(BIN)/mypy
 
 test: $(VENV)/.dev ## Set everything up and run the quick tests; needs no cluster
-	$(PYTEST) -m "not slow" tests/unit tests/integration tests/released $(ARGS)
+	$(PYTEST) -m "not slow" tests/unit tests/integration tests/released tests/portable $(ARGS)
 	@$(MAKE) --no-print-directory test-simulator ARGS=
 
 test-all: ## Run every suite, also after one has failed; ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
@@ -103,12 +107,15 @@ test-integration: $(VENV)/.dev ## Run the integration tests (real processes on l
 test-simulator: $(VENV)/.dev ## Run the GPU kernel tests in Numba's CUDA simulator
 	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) tests/gpu $(ARGS)
 
+test-compile: $(VENV)/.dev $(COMPILERS:%=%/.installed) ## Compile the GPU kernels with CUDA 12 and 13, without a GPU (needs Linux, cc, Python up to 3.14)
+	FEDJOB_TEST_COMPILERS="$(COMPILERS)" $(BIN)/python -m pytest --numprocesses 2 tests/compile $(ARGS)
+
 test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or print why they are skipped
 	@if $(BIN)/python -m fedjob_client.cuda.driver; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
 	$(BIN)/python -m pytest tests/gpu $(ARGS)
 
 test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time
-	$(PYTEST) -m slow tests/unit tests/integration tests/released $(ARGS)
+	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
 
 test-faults: $(VENV)/.dev ## Kill everything at every step and compare with undisturbed runs (ARGS=--subset: a sample)
 	$(BIN)/python -m pytest --numprocesses 2 --dist worksteal --ignore tests/faults/api tests/faults $(ARGS)
@@ -119,6 +126,9 @@ soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS
 
 test-api: $(VENV)/.dev ## Run the tests on a real API server (etcd and kube-apiserver in KUBEBUILDER_ASSETS)
 	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api $(ARGS)
+
+test-platforms: $(VENV)/.dev ## Run the tests with Kueue and other platforms (needs Go and KUBEBUILDER_ASSETS)
+	$(BIN)/python -m pytest tests/platforms $(ARGS)
 
 test-crd: $(VENV)/.dev ## Run the CRD's part of test-api
 	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api/test_crd_*.py $(ARGS)
@@ -163,7 +173,7 @@ clean: ## Remove the virtual environments and caches
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 ##@ Release it (docs/releasing.md)
-.PHONY: release-record release-version release-images release-chart release-packages
+.PHONY: release-record release-version release-images release-sign release-chart release-packages
 release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (needs helm)
 	@test -n "$(NEW)" || { echo "name the new version: make release-version NEW=0.2.0"; exit 1; }
 	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/routes.py README.md charts docs/*.md examples images ':!docs/compatibility.md' \
@@ -178,6 +188,11 @@ release-record: $(VENV)/.dev $(ADAPTERS)/.dev ## Record a release in tests/relea
 release-images: ## Build and push all images, with SBOM and provenance; REGISTRY=… (needs docker buildx)
 	mkdir -p build
 	$(MAKE) --no-print-directory images image-cuda image-torch PUSH=1
+
+release-sign: ## Sign every image that release-images pushed (needs cosign)
+	for file in build/*.json; do image=$$(basename "$$file" .json); digest=$(call DIGEST,$$image); \
+	  test -n "$$digest" || { echo "$$file has no digest: run make release-images"; exit 1; }; \
+	  cosign sign --yes "$(REGISTRY)/$$image@$$digest" || exit 1; done
 
 release-chart: ## Package and render the chart with the digests of the images that release-images pushed (needs helm)
 	rm -rf build/fedjob
@@ -200,7 +215,7 @@ release-packages: $(VENV)/.dev ## Build the Python distributions into build/pack
 
 # Set-up: a stamp per requirements file, so that a second call takes no time.
 $(BIN)/python:
-	@test -n "$(PYTHON)$(UV)" || { echo "fedjob needs Python 3.11 to 3.15 and found none on PATH; install one or call make with PYTHON=/path/to/python3.14"; exit 1; }
+	@test -n "$(PYTHON)$(UV)" || { echo "fedjob needs Python 3.11 to 3.$(NEWEST)$(if $(INTEL_MAC), on an Intel Mac (Numba has no later wheels for it)) and found none on PATH; install one or call make with PYTHON=/path/to/python3.13"; exit 1; }
 	$(CREATE) $(VENV)
 
 $(VENV)/.run: $(BIN)/python requirements/run.txt $(PROJECTS)
@@ -217,6 +232,11 @@ $(ADAPTERS)/.dev: requirements/adapters.txt $(PROJECTS)
 	@# Only a few of its 12,000 modules are imported, so compile them on demand.
 	$(call INSTALL,$(ADAPTERS)) --no-compile --require-hashes -r requirements/adapters.txt
 	$(call INSTALL,$(ADAPTERS)) --no-build-isolation $(DISTRIBUTIONS:%=-e ./%)
+	@touch $@
+
+.cache/%/.installed: requirements/%.txt
+	$(CREATE) $(@D)
+	$(call INSTALL,$(@D)) --no-compile --require-hashes -r $<
 	@touch $@
 
 $(SEAWEEDFS)/bin/weed:

@@ -101,10 +101,7 @@ jobs:
         env:
           BUILDX_BUILDER: release # the default one cannot attach an SBOM
       - name: Sign the images
-        run: |
-          for image in operator aggregator client client-cuda client-torch server; do
-            cosign sign --yes "$REGISTRY/$image@$(jq -er '."containerimage.digest"' "build/$image.json")"
-          done
+        run: make release-sign
       - name: Push and sign the chart
         run: |
           make release-chart

@@ -1,7 +1,7 @@
 # The client and evaluator of a federated job, and the base image for custom trainers (see README.md in this folder).
 # The context is the repository's root:  docker build -f images/client/Dockerfile --target client -t fedjob.invalid/client:VERSION .
 # --target client-cuda adds NVIDIA GPU support: CUDA comes as Python wheels, the driver from the node.
-# --target client-torch adds PyTorch.
+# --target client-torch adds PyTorch as well, both for CUDA 13: it has the GPU code of all built-in models.
 # BASE is any image with Python 3.11 to 3.15 and its venv and pip; the same one builds and runs.
 ARG BASE=docker.io/library/python:3.11-slim-bookworm
 
@@ -36,6 +36,7 @@ RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /
 COPY --from=packages /opt/fedjob /opt/fedjob
 # COPY a custom trainer to /opt/trainer and install its dependencies with pip, which targets the client's environment.
 # NVIDIA_* makes the container runtime mount the driver's compute libraries if a GPU is requested.
+# GKE mounts them in /usr/local/nvidia instead, and does not tell the loader.
 ENV PATH=/opt/fedjob/bin:$PATH \
     PYTHONPATH=/opt/trainer \
     PYTHONSAFEPATH=1 \
@@ -45,6 +46,7 @@ ENV PATH=/opt/fedjob/bin:$PATH \
     HOME=/home/fedjob \
     NUMBA_CACHE_DIR=/tmp/numba \
     NVIDIA_DRIVER_CAPABILITIES=compute,utility \
+    LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}/usr/local/nvidia/lib64 \
     FEDJOB_HOST=0.0.0.0
 WORKDIR /home/fedjob
 USER 10001:10001
@@ -61,18 +63,26 @@ LABEL org.opencontainers.image.title="fedjob-client" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 
-# Install only the additional packages, into a separate folder that becomes a layer above the client.
-FROM packages AS packages-cuda
-COPY requirements/image-client-cuda.txt requirements/
-RUN /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --prefix /build/cuda \
+# Installed in place: from Python 3.12 on, it replaces NumPy by an older one.
+FROM runtime AS client-cuda
+USER 0:0
+COPY requirements/image-client-cuda.txt /opt/fedjob/requirements/
+# Without BuildKit, the target client-torch passes through this stage; `make image-torch` sets this to save the work.
+ARG SKIP_CLIENT_CUDA=
+RUN if [ -n "$SKIP_CLIENT_CUDA" ]; then exit 0; fi \
+    && cd /opt/fedjob \
+    && HOME=/root pip install --quiet --disable-pip-version-check --root-user-action ignore --no-cache-dir \
       --no-deps --require-hashes -r requirements/image-client-cuda.txt \
-    && find /build/cuda/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} + \
-    && /opt/fedjob/bin/python -m compileall -q -j 0 /build/cuda/lib
-
-FROM client AS client-cuda
-COPY --from=packages-cuda /build/cuda /opt/fedjob
+    && find lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} +
+USER 10001:10001
+COPY --from=programs /build/programs /opt/fedjob
+ARG VERSION=unknown
+ARG REVISION=unknown
 LABEL org.opencontainers.image.title="fedjob-client-cuda" \
-      org.opencontainers.image.description="The client of a FederatedJob for NVIDIA GPUs; without one it computes on the CPU"
+      org.opencontainers.image.description="The client of a FederatedJob for NVIDIA GPUs; without one it computes on the CPU" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="${VERSION}" \
+      org.opencontainers.image.revision="${REVISION}"
 
 # Installed in place: a copy from another stage would store its gigabytes twice.
 FROM runtime AS client-torch

@@ -5,6 +5,8 @@ import subprocess
 from fnmatch import fnmatch
 
 import pytest
+from packaging.markers import Marker
+from packaging.version import Version
 
 from fedjob_operator.build.pods import DATA_FOLDER
 from fedjob_operator.service import HEALTH_PORT
@@ -86,19 +88,34 @@ def test_the_runtime_stage_only_copies_and_runs_as_the_pod_user(image):
     assert "HOME=/home/fedjob" in environment
 
 
-def test_the_gpu_image_is_the_client_image_with_one_more_layer():
+def test_the_default_target_is_the_client_for_the_cpu():
+    assert stages("client")["last"] == [("FROM", "client")]
+
+
+@pytest.mark.parametrize("target", ["client", "client-cuda", "client-torch"])
+def test_clients_find_the_driver_where_gke_mounts_it(target):
     found = stages("client")
-    assert [name for name, _ in found["client-cuda"]] == ["FROM", "COPY", "LABEL"]
-    assert found["client-cuda"][0] == ("FROM", "client")
-    assert found["packages-cuda"][0] == ("FROM", "packages")
-    assert found["last"] == [("FROM", "client")]  # without a target the client for the CPU is built
-    added = " ".join(argument for name, argument in found["packages-cuda"] if name == "RUN")
-    assert re.search(r"--prefix /build/cuda +--no-deps --require-hashes -r requirements/image-client-cuda.txt", added)
+    assert found[target][0] == ("FROM", "runtime")
+    assert re.search(r"LD_LIBRARY_PATH=\S*/usr/local/nvidia/lib64\s", dict(found["runtime"])["ENV"])
 
 
-def pins(name):
+def pins(name, python="3.11"):
+    """Return the versions that an image installs."""
     text = (ROOT / "requirements" / f"{name}.txt").read_text(encoding="utf-8")
-    return dict(re.findall(r"^([a-z0-9-]+)==(\S+)", text, re.MULTILINE))
+    system = {"sys_platform": "linux", "platform_machine": "x86_64", "python_full_version": f"{python}.0"}
+    found = re.findall(r"^([a-z0-9-]+)==(\S+)(?: ; (.+))? \\$", text, re.MULTILINE)
+    return {package: version for package, version, marker in found if not marker or Marker(marker).evaluate(system)}
+
+
+@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14"])
+@pytest.mark.parametrize("name", ["image-client-cuda", "image-client-torch"])
+def test_gpu_images_have_the_compiler_and_a_numpy_that_it_works_with(name, python):
+    assert "numba-cuda" in pins(name, python)
+    assert Version(pins(name, python)["numpy"]) < Version("2.5")
+
+
+def test_the_tested_compiler_is_that_of_the_torch_image():
+    assert pins("cuda13").items() <= pins("image-client-torch").items()
 
 
 def test_the_torch_image_has_the_tested_pytorch_below_our_programs():

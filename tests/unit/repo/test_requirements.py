@@ -98,7 +98,8 @@ def test_the_root_and_cli_are_the_same_distribution_with_all_programs():
 @pytest.mark.parametrize(
     ("extra", "names"),
     [
-        ("cuda", {"numba-cuda"}),
+        ("cuda", {"numba-cuda", "numpy"}),
+        ("cuda13", {"numba-cuda", "numpy"}),
         ("images", {"pillow"}),
         ("kubernetes", {"kopf"}),
         ("plot", {"matplotlib"}),

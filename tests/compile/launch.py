@@ -1,0 +1,50 @@
+"""Runs in an environment with numba-cuda and the stand-in driver, and prints what happened as JSON."""
+
+import json
+import re
+import sys
+
+import numpy as np
+
+from fedjob_client.data.dataset import Split
+
+CASES = [
+    ("linear", 1, 1),
+    ("linear", 100, 1),
+    ("logistic", 32, 1),
+    ("logistic", 33, 1),
+    ("softmax", 64, 10),
+    ("softmax", 784, 128),
+]
+"""Model, features and scores: each model in each layout and size of block."""
+
+
+def kernels():
+    """Compute gradients as a training does, and describe the machine code of each kernel."""
+    from fedjob_client.cuda.gradient import GpuGradient  # noqa: PLC0415
+    from fedjob_client.cuda.kernels import LINKS, gradient_kernel, reduction_kernel, shape_of  # noqa: PLC0415
+
+    assert {link for link, _, _ in CASES} == set(LINKS)
+    launched = [reduction_kernel(16, 64), reduction_kernel(32, 8)]
+    for link, features, scores in CASES:
+        shape = shape_of(features, scores)
+        gradient = GpuGradient(link, Split(x=np.ones((4, features)), y=np.arange(4) % 2), shape)
+        params = {"w": np.zeros((features, scores)), "b": np.zeros(scores)}
+        for rows in (None, np.arange(2)):
+            gradient(params, params, rows)
+            launched.append(gradient_kernel(link, shape, gathers=rows is not None))
+    codes = [bytes(each.library.get_cubin().code) for kernel in launched for each in kernel.overloads.values()]
+    return [[code[1:4].decode(), int(re.search(rb"-arch sm_(\d+)", code)[1])] for code in codes]
+
+
+def answers():
+    """Return what a client without a job says about its device."""
+    from fedjob_client.program.backend import lab_placement  # noqa: PLC0415
+    from fedjob_client.program.lab import SimpleTrainRequest, train_simple  # noqa: PLC0415
+    from fedjob_protocol.config import Device  # noqa: PLC0415
+
+    return [train_simple(SimpleTrainRequest(), index=0, device=Device.AUTO).backend, *lab_placement(Device.AUTO)]
+
+
+if __name__ == "__main__":
+    print(json.dumps({"kernels": kernels, "answers": answers}[sys.argv[1]]()))
