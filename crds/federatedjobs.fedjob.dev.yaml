@@ -1216,6 +1216,17 @@ spec:
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         minLength: 1
                         maxLength: 253
+                      continueFrom:
+                        description: 'The kept PersistentVolumeClaim of a deleted job with the same spec; this job continues
+                          after its last round. With standbys, any of its claims. Default: none.'
+                        type: string
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        minLength: 1
+                        maxLength: 253
+                      readOnly:
+                        description: 'With continueFrom: do not train, only serve the rounds and models on the volume. Default
+                          false.'
+                        type: boolean
                       retentionPolicy:
                         description: 'Retention of the volume. Default: Retain.'
                         type: object
@@ -1240,6 +1251,14 @@ spec:
                       message: is not a valid size
                       reason: FieldValueInvalid
                       fieldPath: .size
+                    - rule: '!has(self.readOnly) || !self.readOnly || has(self.continueFrom)'
+                      message: needs continueFrom
+                      reason: FieldValueInvalid
+                      fieldPath: .readOnly
+                    - rule: '!has(self.continueFrom) || !has(self.claimName)'
+                      message: cannot be combined with claimName; remove that
+                      reason: FieldValueForbidden
+                      fieldPath: .continueFrom
                     - rule: '!has(self.claimName) || !has(self.storageClassName)'
                       message: is only for new volumes, but claimName selects an existing one
                       reason: FieldValueForbidden
@@ -1257,6 +1276,15 @@ spec:
                       message: cannot be changed
                       reason: FieldValueForbidden
                       fieldPath: .claimName
+                    - rule: has(self.continueFrom) == has(oldSelf.continueFrom) && (!has(self.continueFrom) || self.continueFrom
+                        == oldSelf.continueFrom)
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .continueFrom
+                    - rule: has(self.readOnly) == has(oldSelf.readOnly) && (!has(self.readOnly) || self.readOnly == oldSelf.readOnly)
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .readOnly
                     default:
                       size: 1Gi
                       retentionPolicy:
@@ -1913,6 +1941,64 @@ spec:
                       minimum: 0
                       maximum: 9999
                     x-kubernetes-list-type: atomic
+              endedPods:
+                description: Failed pods that are deleted to free their resources. They count like failed pods that are kept.
+                type: array
+                maxItems: 1000
+                items:
+                  description: A failed pod that is deleted because a container in it kept running.
+                  type: object
+                  properties:
+                    role:
+                      description: Role of the pod.
+                      type: string
+                      enum:
+                      - client
+                      - evaluator
+                    index:
+                      description: Index of the client; 0 for the evaluator.
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    ordinal:
+                      description: Last number of the pod's name.
+                      type: integer
+                      minimum: 0
+                      maximum: 1000000
+                    uid:
+                      description: Identity of its program.
+                      type: string
+                      maxLength: 1024
+                    endedAt:
+                      description: Time of the failure.
+                      type: string
+                      format: date-time
+                      maxLength: 64
+                    reason:
+                      description: Machine-readable reason in CamelCase.
+                      type: string
+                      maxLength: 1024
+                    message:
+                      description: Human-readable explanation.
+                      type: string
+                      maxLength: 1024
+                    container:
+                      description: Name of the sidecar that failed; unset if the client did.
+                      type: string
+                      maxLength: 1024
+                    log:
+                      description: End of the failed container's log; only for the three latest failed pods.
+                      type: string
+                      maxLength: 16384
+                  required:
+                  - role
+                  - index
+                  - ordinal
+                  - uid
+                  - endedAt
+                  - reason
+                  - message
+                x-kubernetes-list-type: atomic
               layout:
                 description: Client indices of the groups, fixed when the job is accepted.
                 type: array
@@ -2292,6 +2378,77 @@ spec:
                 required:
                 - round
                 - digest
+              volume:
+                description: The volume of an earlier job, if this one continues it.
+                type: object
+                properties:
+                  claims:
+                    description: Claim of each aggregator.
+                    type: array
+                    minItems: 1
+                    maxItems: 7
+                    items:
+                      type: string
+                      maxLength: 1024
+                    x-kubernetes-list-type: atomic
+                  job:
+                    description: Name of the first job on the volume.
+                    type: string
+                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    minLength: 1
+                    maxLength: 40
+                  jobUid:
+                    description: Its unique id.
+                    type: string
+                    pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                    minLength: 1
+                    maxLength: 63
+                  round:
+                    description: Last round that was found on the volume; absent until the round log has been read.
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  recovery:
+                    description: The earlier job's recovery from a divergence.
+                    type: object
+                    properties:
+                      round:
+                        description: Number of the round.
+                        type: integer
+                        minimum: 0
+                        maximum: 1000000
+                      base:
+                        description: The best model at that time.
+                        type: object
+                        properties:
+                          round:
+                            description: Round of the model.
+                            type: integer
+                            minimum: 0
+                            maximum: 1000000
+                          digest:
+                            description: Digest of its checkpoint.
+                            type: string
+                            pattern: ^sha256:[0-9a-f]{64}$
+                            maxLength: 71
+                          path:
+                            description: Path of the checkpoint on the aggregator's volume, or in the folder of `fedjob run`.
+                            type: string
+                            minLength: 1
+                            maxLength: 4096
+                        required:
+                        - round
+                        - digest
+                      learningRateFactor:
+                        description: Factor of `training.learningRate` from this round on.
+                        type: number
+                    required:
+                    - round
+                    - base
+                required:
+                - claims
+                - job
+                - jobUid
               origin:
                 description: 'With `model.initFrom.federatedJob`: the checkpoint of the other job.'
                 type: object
@@ -2582,7 +2739,7 @@ spec:
                   type: object
                   properties:
                     type:
-                      description: Accepted, ClientsReady, AggregatorReady, Progressing, Suspended, Complete or Failed.
+                      description: Accepted, ClientsReady, AggregatorReady, Progressing, Suspended, Complete, Failed or GpusUsed.
                       type: string
                       pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                       minLength: 1

@@ -136,6 +136,17 @@ _CLIENT_GROUP: Final = (
 _STORAGE: Final = (
     Validation(rule="self.size.matches('^[0-9.]*[1-9]')", message="is not a valid size", field=".size"),
     Validation(
+        rule="!has(self.readOnly) || !self.readOnly || has(self.continueFrom)",
+        message="needs continueFrom",
+        field=".readOnly",
+    ),
+    Validation(
+        rule="!has(self.continueFrom) || !has(self.claimName)",
+        message="cannot be combined with claimName; remove that",
+        field=".continueFrom",
+        reason=FORBIDDEN,
+    ),
+    Validation(
         rule="!has(self.claimName) || !has(self.storageClassName)",
         message="is only for new volumes, but claimName selects an existing one",
         field=".storageClassName",

@@ -44,7 +44,8 @@ def test_the_writes_of_a_job_keep_to_a_budget_and_events_come_after_their_status
         version = event.body["involvedObject"]["resourceVersion"]
         (status,) = [call for call in calls if call.resource == "federatedjobs/status" and call.version == version]
         assert status.at < event.at
-    assert [call for call in calls if call.is_write and call.code >= 400] == []
+    refused = [(call.resource, call.code) for call in calls if call.is_write and call.code >= 400]
+    assert refused in ([], [("federatedjobs/status", 409)]), "one status may cross the annotation of the job"
 
 
 def test_no_event_is_emitted_for_an_unwritten_status(cluster, operators, namespace):

@@ -13,6 +13,7 @@ from fedjob_operator.core.observed import (
     Observed,
     OriginSeen,
     PodCheck,
+    PodLog,
     PodRole,
     PodView,
     ReplicaSeen,
@@ -27,6 +28,7 @@ from fedjob_protocol.aggregator_api import (
     ClientReplacements,
     Member,
     ReplacedClients,
+    RoundLog,
     RoundView,
 )
 from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, SurveyView, TaskView
@@ -64,6 +66,9 @@ class Observations:
             self.update(replicas={key: replica for key, replica in self._seen.replicas.items() if key in running})
         if not running.issuperset(self._seen.infos):
             self.update(infos={key: info for key, info in self._seen.infos.items() if key in running})
+            self.update(rechecked=self._seen.rechecked & running)
+        if not running.issuperset(self._seen.logs):
+            self.update(logs={key: log for key, log in self._seen.logs.items() if key in running})
         self._keep_failures(lambda _, failure: failure.incarnation is None or failure.incarnation in running)
         evaluation = self._seen.evaluation
         if evaluation and evaluation.state is EvaluationState.FAILED and self._evaluator not in running:
@@ -80,6 +85,10 @@ class Observations:
         match action, answer:
             case _, PodCheck():
                 self.update(pod_check=answer)
+            case _, RoundLog():
+                self.update(round_log={action.key: answer})
+            case actions.ReadLog(), PodLog():
+                self.update(logs={**self._seen.logs, action.pod.incarnation: answer.text})
             case _, ModelServersSeen():
                 self.update(model_servers=answer)
             case _, OriginSeen():
@@ -100,6 +109,8 @@ class Observations:
                 self.update(summaries={**known, action.pod.incarnation: view})
             case actions.Dismiss(), ClientInfo():
                 self.update(dismissed=self._seen.dismissed | {action.pod.incarnation})
+            case actions.FetchInfo(), ClientInfo() if action.is_recheck:
+                self._learn_device(action.pod.incarnation, answer)
             case ((actions.FetchInfo() | actions.ConfigureClient()), ClientInfo()):
                 self.update(infos={**self._seen.infos, action.pod.incarnation: answer})
             case Call(), RoundView():
@@ -116,7 +127,7 @@ class Observations:
             code=code,
             message=message,
             since=before.since if before else now,
-            incarnation=action.pod.incarnation if isinstance(action, Call) else None,
+            incarnation=action.pod.incarnation if isinstance(action, Call | actions.ReadLog) else None,
             round=action.round if isinstance(action, (*_ON_ROUNDS, actions.StartTask)) else None,
         )
         self.update(failures={**self._seen.failures, action.key: failure})
@@ -139,6 +150,12 @@ class Observations:
                 key != action.key and (failure.code is not None or answered is None or failure.incarnation != answered)
             )
         )
+
+    def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
+        """Keep the rest of the first answer: weights depend on it."""
+        if first := self._seen.infos.get(incarnation):
+            info = first.model_copy(update={"backend": answer.backend, "device_problem": answer.device_problem})
+            self.update(infos={**self._seen.infos, incarnation: info}, rechecked=self._seen.rechecked | {incarnation})
 
     def _learn_replaced(self, clients: list[ClientReplacements]) -> None:
         requested = {entry.client: entry.generation for entry in clients}

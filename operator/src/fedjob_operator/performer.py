@@ -21,6 +21,7 @@ from fedjob_operator.ports import (
 )
 from fedjob_protocol.concurrency import cancel_all
 from fedjob_protocol.errors import backoff_seconds
+from fedjob_protocol.reasons import Reason
 
 log = logging.getLogger(__name__)
 
@@ -32,6 +33,8 @@ MAX_POD_DELAY_SECONDS = 30.0
 NAME_RETRIES = 20
 NAME_DELAY_SECONDS = 0.25
 """Pause of the first `NAME_RETRIES` for a name of a replaced job: a back-off would nearly double the wait."""
+HANDOVER_SECONDS = 3.0
+"""Pause before a volume that is in use is requested again."""
 RECHECK_SECONDS = 30.0
 """Interval between checks of pods that were refused."""
 ASK_SECONDS = 5.0
@@ -120,7 +123,7 @@ def _pause_after(action: Action, answer: Answer) -> float:
     """Return how long not to repeat a successful action that the decision may request again at once."""
     match action:
         case actions.CheckPods() if isinstance(answer, PodCheck) and answer.problem is not None:
-            return RECHECK_SECONDS
+            return HANDOVER_SECONDS if answer.reason is Reason.VOLUME_IN_USE else RECHECK_SECONDS
         case actions.FindOrigin():
             return ORIGIN_SECONDS
         case actions.ListReplaced():

@@ -65,6 +65,7 @@ class Reason(StrEnum):
     CONVERGED = "Converged", "The strategy Newton has found the estimates."
     CLIENTS_READY = "ClientsReady", "Enough clients are ready."
     AGGREGATOR_READY = "AggregatorReady", "The aggregator is ready."
+    GPUS_USED = "GpusUsed", "The pods that requested a GPU compute on it."
     AGGREGATOR_RELEASED = (
         "AggregatorReleased",
         "The job is finished and its aggregator has no pod; `fedjob model pull` starts it again.",
@@ -158,6 +159,11 @@ class Reason(StrEnum):
         ),
         _FIX | Trait.NO_ROOM | Trait.REPORTED,
     )
+    GPU_UNUSED = (
+        "GpuUnused",
+        "A pod that requested a GPU computes on the CPU; the message has the cause.",
+        "Use an image and a model that work on this GPU, or remove `gpus`. See the guide to GPUs.",
+    )
     QUOTA_EXCEEDED = (
         "QuotaExceeded",
         "The namespace's quota does not allow another pod.",
@@ -179,6 +185,33 @@ class Reason(StrEnum):
         (
             "Build the image `FROM` ours, or include the program. If the container would run as root, end its "
             "Dockerfile with a numeric `USER`, or set `securityContext.runAsUser` in `template`."
+        ),
+        _FIX,
+    )
+    CONFIG_MISSING = (
+        "ConfigMissing",
+        "A container's environment needs a Secret, a ConfigMap or a key that does not exist.",
+        "Create the Secret, ConfigMap or key in the job's namespace. The pod then starts by itself.",
+        _FIX,
+    )
+    WAITING_FOR_CONTAINER = (
+        "WaitingForContainer",
+        "An init container has not finished, or a sidecar is not ready.",
+        "If this takes too long, see what that container waits for: `fedjob logs NAME`.",
+        Trait.UNREADY,
+    )
+    INIT_CONTAINER_FAILED = (
+        "InitContainerFailed",
+        "An init container ended with an error.",
+        "Correct the init container in `template`, or provide what it lacks; `fedjob logs NAME` has its log.",
+        _FIX,
+    )
+    SIDECAR_FAILED = (
+        "SidecarFailed",
+        "A sidecar has ended or keeps crashing, so its pod is not ready.",
+        (
+            "Correct the sidecar in `template`, or in the webhook that adds it; `fedjob logs NAME` has its log. A "
+            "container that is meant to end belongs in `initContainers`."
         ),
         _FIX,
     )
@@ -227,7 +260,7 @@ class Reason(StrEnum):
         "A client was replaced `backoffLimit` times, or an external client sent no heartbeat for 30 s.",
         (
             "See `fedjob logs NAME --role client`. The job continues if `minClients` are left. To replace the client, "
-            "delete its pods. An external client takes part again when it returns."
+            "stop and resume the job. An external client takes part again when it returns."
         ),
     )
     LATE_JOINER = (
@@ -366,10 +399,22 @@ class Reason(StrEnum):
         "Restore the folder or volume, or start a new job with `initFrom`.",
         Trait.NO_MODEL | Trait.REPORTED,
     )
+    CANNOT_CONTINUE = (
+        "CannotContinue",
+        "The job has `storage.continueFrom` or was restored, but the claim is missing, uncertain or of another spec.",
+        "Restore or name the claim as the message says, or create the job again with the spec of the earlier one.",
+        Trait.BEFORE_PODS,
+    )
+    VOLUME_IN_USE = (
+        "VolumeInUse",
+        "The claim that the job continues still belongs to another job, or to its aggregator.",
+        "Delete the other job if its claim is retained; this one starts when the other's aggregator has ended.",
+        Trait.BEFORE_PODS,
+    )
     FOREIGN_VOLUME = (
         "ForeignVolume",
         "The aggregator's folder belongs to another job.",
-        "Use another claim (`storage.claimName`), or with `fedjob run` another `--dir`.",
+        "Use another `storage.claimName` or `--dir`. To continue the other job, use `storage.continueFrom`.",
         _FIX | Trait.NO_MODEL | Trait.REPORTED,
     )
     DIVERGED = (

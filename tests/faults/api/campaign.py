@@ -16,7 +16,7 @@ AT_ONCE: Final = 6
 """Runs that keep processors busy."""
 WAITING_AT_ONCE: Final = 12
 """Runs that wait most of the time."""
-REQUESTS: Final = {(ALL, "write"): 26, (ALL, "call"): 29, (SOME, "write"): 30, (SOME, "call"): 25}
+REQUESTS: Final = {(ALL, "write"): 27, (ALL, "call"): 29, (SOME, "write"): 31, (SOME, "call"): 25}
 """Request counts of an undisturbed run."""
 
 

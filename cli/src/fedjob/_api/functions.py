@@ -5,23 +5,25 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Unpack
 
-from fedjob._api.arguments import ClusterArguments, StrPath, absolute, cluster_of, local_path
+from fedjob._api.arguments import ClusterArguments, StrPath, absolute, cluster_of
 from fedjob._api.records import Records
 from fedjob._api.run import Run
 from fedjob._cluster.doctor import check_cluster
 from fedjob._errors import UsageError
 from fedjob._local import downloads
 from fedjob._local.folder import RunFolder, all_runs
-from fedjob._results.source import source_of
+from fedjob._local.locations import local_path
+from fedjob._results.source import results_of, source_of
 from fedjob_operator.adapters.kube.documents import JOBS
 
 
 def open(target: StrPath, **where: Unpack[ClusterArguments]) -> Run:
     """Return the run in a folder or, with any of the `ClusterArguments`, the job with this name on a cluster.
 
-    `namespace=None` selects the current namespace.
+    `namespace=None` selects the current namespace. `pvc/NAME`, or the name of a deleted job, opens a
+    [kept volume](../operations.md#backup-and-restore).
     """
-    source = source_of(os.fspath(target), cluster_of(where)) if where else RunFolder(local_path(target).absolute())
+    source = results_of(os.fspath(target), cluster_of(where)) if where else RunFolder(local_path(target).absolute())
     source.load()
     return Run(source)
 

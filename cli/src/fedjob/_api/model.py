@@ -33,6 +33,8 @@ class Model(Mapping[str, NDArray[Any]]):
 
     def __init__(self, source: Source, which: str) -> None:
         self._job = source.load()
+        if which == "best" and self._job.status.volume and not self._job.status.best:  # its objective may be unknown
+            which = str(max((record.round for record in source.rounds(self._job) if record.best), default=which))
         self.round = choose_round(self._job, which)
         self._records = source.rounds(self._job)
         known = next((record.digest for record in self._records if record.round == self.round), None)

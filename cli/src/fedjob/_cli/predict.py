@@ -13,7 +13,7 @@ from fedjob._local.code import Code
 from fedjob._local.folder import RunFolder
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import prediction
-from fedjob._results.source import source_of
+from fedjob._results.source import results_of
 from fedjob_protocol.wire import printable
 
 
@@ -29,7 +29,7 @@ def predict_on_cluster(
 ) -> None:
     """Predict with a model of a job on a cluster, and print the result."""
     code = Code(trainer_path.resolve()) if trainer_path else None
-    _show(*prediction(source_of(name, cluster), inputs, which=None if which == "final" else which, code=code))
+    _show(*prediction(results_of(name, cluster), inputs, which=None if which == "final" else which, code=code))
 
 
 def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:

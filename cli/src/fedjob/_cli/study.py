@@ -14,7 +14,7 @@ from fedjob._errors import EXIT_FAILED, EXIT_USAGE, FedjobError, UsageError, fil
 from fedjob._local.locations import Location
 from fedjob._manifest.tables import Request, draft
 from fedjob._manifest.writing import manifest_text
-from fedjob._results.source import source_of
+from fedjob._results.source import results_of
 from fedjob._results.survey import contents, findings
 
 
@@ -91,7 +91,7 @@ def show_survey(file: Path, overrides: tuple[str, ...]) -> int:
 
 def write_report(target: str, cluster: Cluster | None, *, kind: str, file: Location | None) -> None:
     """Write the report of a job: HTML to a file; JSON and CSV to standard output, unless there is a ``file``."""
-    report = Run(source_of(target, cluster)).report()
+    report = Run(results_of(target, cluster)).report()
     if file is None and kind != "html":
         say(report.to_text(kind))
     else:

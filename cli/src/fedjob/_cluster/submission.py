@@ -19,6 +19,7 @@ from fedjob_operator.adapters.kube.documents import JOBS
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_operator.api.types import Document, Phase, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.api.volumes import CLAIM_ANNOTATION, START_ANEW
 from fedjob_operator.core.finished import resume_point
 from fedjob_protocol.group_data import effective_data
 
@@ -62,6 +63,8 @@ def create_job(
     document.pop("status", None)
     document["metadata"] = {name: document["metadata"][name] for name in ("name", "labels", "annotations")}
     document["metadata"]["annotations"].pop(FILES_ANNOTATION, None)
+    if options.replace:
+        document["metadata"]["annotations"][CLAIM_ANNOTATION] = START_ANEW
     document["spec"].pop("code", None)
     if archive := _archive(cluster, job, code, options):
         archive.name_in(document)
@@ -168,5 +171,6 @@ def continuation(job: FederatedJob, checkpoint: str, taken: Collection[str]) -> 
     spec.pop("suspend", None)  # it only released the aggregator of the failed job
     spec["rounds"] = max(job.spec.rounds - job.status.rounds.committed, 1)
     spec["model"]["initFrom"] = {"federatedJob": {"name": job.metadata.name, "checkpoint": checkpoint}}
-    spec.get("aggregator", {}).get("storage", {}).pop("claimName", None)  # it has the rounds of the failed job
+    for field in ("claimName", "continueFrom", "readOnly"):  # that volume has the rounds of the failed job
+        spec["aggregator"]["storage"].pop(field, None)
     return document

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from fedjob._cluster.kept import UNKNOWN
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
@@ -23,9 +24,13 @@ def model_card(
         for item in records
         if item.round <= round_number
     ]
+    kept = status.volume if job.spec.aggregator.storage.read_only else None
+    unknown = (
+        ("seed", "model", "strategy", "rounds", "phase", "isBest") if kept and job.spec.model.name == UNKNOWN else ()
+    )
     return {
-        "job": job.metadata.name,
-        "uid": job.metadata.uid,
+        "job": kept.job if kept else job.metadata.name,
+        "uid": kept.job_uid if kept else job.metadata.uid,
         "seed": job.spec.seed,
         "model": dump(job.spec.model),
         "strategy": job.spec.strategy.name,
@@ -38,7 +43,7 @@ def model_card(
         "examples": record.examples if record else None,
         "tensors": {name: {"dtype": str(array.dtype), "shape": list(array.shape)} for name, array in arrays.items()},
         "chain": chain,
-    }
+    } | dict.fromkeys(unknown)
 
 
 def card_inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord]) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from typing import TypeAlias
 
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.job import ClusterJob
+from fedjob._cluster.kept import serving_job
 from fedjob._local.folder import RunFolder
 
 Source: TypeAlias = RunFolder | ClusterJob
@@ -19,3 +20,8 @@ def source_of(target: str, cluster: Cluster | None) -> Source:
 def passive(source: Source) -> Source:
     """Return a source that starts no aggregator to read from it."""
     return ClusterJob(source.cluster, source.name) if isinstance(source, ClusterJob) else source
+
+
+def results_of(target: str, cluster: Cluster | None) -> Source:
+    """Return the source of a job's results, which may be the kept claim of a deleted job."""
+    return source_of(target if cluster is None else serving_job(cluster, target), cluster)

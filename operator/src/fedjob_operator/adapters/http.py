@@ -14,7 +14,7 @@ from fedjob_operator.core import actions
 from fedjob_operator.core.actions import AnyCall, Call
 from fedjob_operator.ports import CallError
 from fedjob_protocol import routes
-from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundView
+from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundLog, RoundView
 from fedjob_protocol.client_api import ClientInfo, EvaluationView, InitTask, SurveyView, TaskView
 from fedjob_protocol.credentials import credential
 from fedjob_protocol.errors import ErrorCode, ProblemDetails, Refusal
@@ -23,6 +23,7 @@ from fedjob_protocol.wire import Message, printable
 
 WATCH_SECONDS: Final = 5
 """Duration of one long poll of an open round, and so the interval of progress updates."""
+PAGE_ROUNDS: Final = 200
 EVALUATE_WAIT_SECONDS: Final = 25
 APPOINT_SECONDS: Final = 20
 """Additional time for an aggregator to change its role, since it may be writing a checkpoint."""
@@ -119,6 +120,8 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
     match action:
         case actions.ReadState():
             return _HttpCall("GET", routes.STATE_PATH, AggregatorState)
+        case actions.ReadRounds():
+            return _HttpCall("GET", f"{routes.ROUNDS_PATH}?since={action.since}&limit={PAGE_ROUNDS}", RoundLog)
         case actions.ListReplaced():
             method = "GET" if action.groups is None else "POST"
             return _HttpCall(method, routes.CLIENTS_PATH, ReplacedClients, action.groups)

@@ -251,6 +251,10 @@ def _storage(spec: FederatedJobSpec) -> Iterator[Problem]:
     storage, path = spec.aggregator.storage, "spec.aggregator.storage"
     if re.match("[0-9.]*[1-9]", storage.size) is None:
         yield Problem(f"{path}.size", f'"{storage.size}" is not a valid size')
+    if storage.read_only and storage.continue_from is None:
+        yield Problem(f"{path}.readOnly", "needs continueFrom")
+    if storage.continue_from is not None and storage.claim_name is not None:
+        yield Problem(f"{path}.continueFrom", "cannot be combined with claimName; remove that")
     if storage.claim_name is not None and storage.storage_class_name is not None:
         yield Problem(f"{path}.storageClassName", "is only for new volumes, but claimName selects an existing one")
     if storage.claim_name is not None and spec.aggregator.replicas > 1:
@@ -317,6 +321,8 @@ def local_problems(job: FederatedJob, strategies: Collection[str] = STRATEGIES.k
     problems = [*builtin_problems(spec), *_unsupported(spec, strategies)]
     if origin is not None and origin.claim is not None:
         problems.append(Problem("spec.model.initFrom.claim", "is only for clusters; use file or federatedJob"))
+    if spec.aggregator.storage.continue_from:
+        problems.append(Problem("spec.aggregator.storage.continueFrom", "is only for clusters; use --resume"))
     if spec.suspend:
         problems.append(Problem("spec.suspend", "is only for clusters; interrupt the run, and continue with --resume"))
     for index, group in enumerate(spec.client_groups):

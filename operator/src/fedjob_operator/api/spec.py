@@ -243,6 +243,11 @@ class Storage(Message):
     """StorageClass of the volume. Default: the cluster's."""
     claim_name: ObjectName | None = None
     """An existing PersistentVolumeClaim, instead of a new one. Default: none."""
+    continue_from: ObjectName | None = None
+    """The kept PersistentVolumeClaim of a deleted job with the same spec; this job continues after its last round. With
+    standbys, any of its claims. Default: none."""
+    read_only: Bool | None = None
+    """With continueFrom: do not train, only serve the rounds and models on the volume. Default false."""
     retention_policy: RetentionPolicy = RetentionPolicy()
     """Retention of the volume. Default: Retain."""
 

@@ -4,7 +4,7 @@ Models are frozen: use `status.model_copy(update={…})` with snake_case names. 
 instead of lists, and times in UTC.
 """
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field
 
@@ -33,6 +33,9 @@ MAX_RECENT_ROUNDS = 10
 MAX_CONTRIBUTORS = 1000
 """Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
 MAX_WARNINGS = 16
+MAX_ENDED_PODS = 1000
+MAX_LOG = 16_384
+"""Longest log in `status.endedPods`, in characters."""
 MAX_JUDGEMENTS = 10
 """Maximum number of judgements in a row of `status.recentRounds`."""
 
@@ -151,6 +154,29 @@ class ReplacedClient(Answer):
     """Number of requested replacements."""
     first_ordinal: Counter
     """Lowest ordinal, the last number of a pod's name, that counts; earlier pods are deleted."""
+
+
+class EndedPod(Answer):
+    """A failed pod that is deleted because a container in it kept running."""
+
+    role: Literal["client", "evaluator"]
+    """Role of the pod."""
+    index: Index
+    """Index of the client; 0 for the evaluator."""
+    ordinal: Annotated[int, Whole(0, 1_000_000)]
+    """Last number of the pod's name."""
+    uid: Text
+    """Identity of its program."""
+    ended_at: Time
+    """Time of the failure."""
+    reason: Text
+    """Machine-readable reason in CamelCase."""
+    message: Text
+    """Human-readable explanation."""
+    container: Text | None = None
+    """Name of the sidecar that failed; unset if the client did."""
+    log: str | None = Field(default=None, max_length=MAX_LOG)
+    """End of the failed container's log; only for the three latest failed pods."""
 
 
 class Clients(Answer):
@@ -280,6 +306,21 @@ class Divergence(Answer):
     """The round that began from the best model, if any."""
 
 
+class KeptVolume(Answer):
+    """The volume of an earlier job, which this one continues."""
+
+    claims: tuple[Text, ...] = Field(min_length=1, max_length=7)
+    """Claim of each aggregator."""
+    job: Label
+    """Name of the first job on the volume."""
+    job_uid: Identifier
+    """Its unique id."""
+    round: RoundNumber | None = None
+    """Last round that was found on the volume; absent until the round log has been read."""
+    recovery: Recovery | None = None
+    """The earlier job's recovery from a divergence."""
+
+
 class SurveyStatus(Answer):
     """The survey of the clients' tables. The record of round 0 has all of it."""
 
@@ -358,7 +399,7 @@ class Condition(Answer):
     """One aspect of the job's state, as in metav1.Condition."""
 
     type: Identifier
-    """Accepted, ClientsReady, AggregatorReady, Progressing, Suspended, Complete or Failed."""
+    """Accepted, ClientsReady, AggregatorReady, Progressing, Suspended, Complete, Failed or GpusUsed."""
     status: ConditionStatus
     """True, False or Unknown."""
     reason: Text
@@ -392,6 +433,8 @@ class FederatedJobStatus(Answer):
     """Failed attempts at the current round, which maxAttempts limits."""
     clients: Clients = Clients()
     """State of the clients."""
+    ended_pods: tuple[EndedPod, ...] | None = Field(default=None, max_length=MAX_ENDED_PODS)
+    """Failed pods that are deleted to free their resources. They count like failed pods that are kept."""
     layout: tuple[LayoutEntry, ...] = Field(default=(), max_length=MAX_GROUPS)
     """Client indices of the groups, fixed when the job is accepted."""
     startup: Startup | None = None
@@ -414,6 +457,8 @@ class FederatedJobStatus(Answer):
     """State of the detection of divergence; unset before the first evaluation."""
     model: CommittedModel | None = None
     """The newest committed model."""
+    volume: KeptVolume | None = None
+    """The volume of an earlier job, if this one continues it."""
     origin: Origin | None = None
     """With `model.initFrom.federatedJob`: the checkpoint of the other job."""
     survey: SurveyStatus | None = None

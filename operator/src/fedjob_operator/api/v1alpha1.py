@@ -62,6 +62,11 @@ class FederatedJob(Message):
     status: FederatedJobStatus = FederatedJobStatus()
     """Observed state of the job, written by the operator."""
 
+    @property
+    def training_uid(self) -> str:
+        """Unique id by which programs and stored rounds know the job: that of the first job on its volume."""
+        return self.status.volume.job_uid if self.status.volume else self.metadata.uid
+
     @classmethod
     def from_document(cls, document: Mapping[str, Any]) -> Self:
         """Parse an object of a manifest or the API server, with camelCase names only.

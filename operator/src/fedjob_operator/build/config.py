@@ -47,7 +47,7 @@ def client_config(
         data = _table_data(spec, data, spec.evaluation.data if is_evaluator else group.data)
     partition = None if is_evaluator or data.partition is None else _partition(job, data.partition, group, index)
     return ClientConfig(
-        job_uid=job.metadata.uid,
+        job_uid=job.training_uid,
         job_name=job.metadata.name,
         role=Role.EVALUATOR if is_evaluator else Role.TRAINER,
         index=index,

@@ -42,7 +42,15 @@ def claim_name(job: FederatedJob, index: int = 0) -> str:
 
     The name is unique: a volume may outlive its job, and the next job of that name needs an empty one.
     """
+    if job.status.volume and index < len(job.status.volume.claims):
+        return job.status.volume.claims[index]
     return job.spec.aggregator.storage.claim_name or unique_name(job, f"{PodRole.AGGREGATOR}-{index}")
+
+
+def client_claim_name(job: FederatedJob, volume: str, index: int) -> str:
+    """Return the name of a client's claim, under which a restored job finds it again."""
+    first = job.status.volume.job if job.status.volume else job.metadata.name
+    return f"{first}-{job.training_uid[:UID_CHARACTERS]}-{volume}-{index}"
 
 
 def service_name(job: FederatedJob) -> str:

@@ -31,6 +31,7 @@ from fedjob_operator.build.names import (
     SERVER_ROLE,
     TOKEN_KEY,
     claim_name,
+    client_claim_name,
     job_labels,
     key_labels,
     owned,
@@ -57,6 +58,7 @@ from fedjob_protocol.config import (
     TERMINATION_LOG_VARIABLE,
     ClientConfig,
 )
+from fedjob_protocol.process import POD_IPS_VARIABLE
 from fedjob_protocol.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, METRICS_PORT, READY_PATH, model_path
 
@@ -180,7 +182,7 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
         extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
-        name = unique_name(job, f"{volume}-{index}")
+        name = client_claim_name(job, volume, index)
         claim = owned(job, "v1", "PersistentVolumeClaim", name, spec=dict(as_object(template.get("spec"))))
         claims[volume] = merged({"metadata": extra}, claim)
     return claims
@@ -188,11 +190,15 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
 
 def aggregator_service(job: FederatedJob) -> Document:
     """Return the headless Service of all aggregators, for users and dashboards."""
-    return _service(job, service_name(job), PodRole.AGGREGATOR, AGGREGATOR_PORT, {"clusterIP": "None"})
+    extra = {"clusterIP": "None", "ipFamilyPolicy": "PreferDualStack"}
+    return _service(job, service_name(job), PodRole.AGGREGATOR, AGGREGATOR_PORT, extra)
 
 
 def server_service(job: FederatedJob, serving: Serving) -> Document:
-    """Return the Service in front of the job's model servers."""
+    """Return the Service in front of the job's model servers.
+
+    It has only the cluster's primary family: they run the user's image, whose program may not listen on IPv6.
+    """
     return _service(job, serving.service, SERVER_ROLE, CLIENT_PORT, {})
 
 
@@ -290,6 +296,8 @@ def _with_templates(
     """
     own, policy = spec["containers"][0], spec["restartPolicy"]
     own["env"] += credential_variables(job, role, index) + _log_variables(job, role, index, settings)
+    own["env"] = [_literal(variable) for variable in own["env"]]  # those of templates may refer to others
+    own["env"].append({"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}})
     pod = merged(merged({"spec": spec}, _defaults(own["name"], settings)), template or {})
     spec = _required(pod.get("spec"), "template.spec")
     spec["restartPolicy"] = policy
@@ -303,6 +311,11 @@ def _with_templates(
         container["envFrom"] = [*entries(container.get("envFrom")), secret]
     check_allowed(pod, job.metadata.namespace, settings)
     return pod
+
+
+def _literal(variable: Document) -> Document:
+    """Escape a value, in which the kubelet would replace ``$(NAME)`` by a variable and ``$$`` by ``$``."""
+    return {**variable, "value": variable["value"].replace("$", "$$")} if "value" in variable else variable
 
 
 def _defaults(container: str, settings: JobSettings) -> Document:
@@ -362,7 +375,7 @@ def _queue_metadata(job: FederatedJob, action: CreatePod) -> tuple[dict[str, str
 
 
 def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus: int) -> Document:
-    origin = job.spec.model.init_from
+    origin = None if job.status.volume else job.spec.model.init_from
     model_file = None if origin is None else origin.claim.mounted_path if origin.claim else origin.file
     config = client_config(job, role=action.role, index=action.index, model_file=model_file)
     resources = settings.client.resources
@@ -384,7 +397,7 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
 def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Document]:
     """Return the volume with the initial model, if the job has one, and mount it into a container."""
     claim = job.spec.model.init_from.claim if job.spec.model.init_from else None
-    if claim is None:
+    if claim is None or job.status.volume:
         return []
     container["volumeMounts"].append({"name": "init", "mountPath": INIT_FOLDER, "readOnly": True})
     return [{"name": "init", "persistentVolumeClaim": {"claimName": claim.name, "readOnly": True}}]
@@ -418,7 +431,8 @@ def _client_container(
 
 def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Document:
     has_standbys, external, images = job.spec.aggregator.replicas > 1, external_groups(job), job.status.images
-    environment = {"FEDJOB_DIR": DATA_FOLDER, "FEDJOB_JOB_UID": job.metadata.uid}
+    environment = {"FEDJOB_DIR": DATA_FOLDER, "FEDJOB_JOB_UID": job.training_uid}
+    external = None if job.spec.aggregator.storage.read_only else external
     environment |= {"FEDJOB_REPLICA": replica_name(index)} if has_standbys else {}
     environment |= {EXTERNAL_GROUPS_VARIABLE: external.model_dump_json(by_alias=True)} if external else {}
     container = _container(
@@ -431,9 +445,9 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
     container["livenessProbe"] = _probe(HEALTH_PATH, periodSeconds=10, timeoutSeconds=5, failureThreshold=12)
     container["volumeMounts"].append({"name": "data", "mountPath": DATA_FOLDER})
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_name(job, index)}}]
-    if all(group.external is not None for group in job.spec.client_groups):  # a member gets the initial model here
+    if all(group.external for group in job.spec.client_groups):  # a member gets the initial model here
         volumes += _initial_model_volumes(job, container)
-    volumes += _registration_tokens(job, container)
+    volumes += _registration_tokens(job, container) if external else []
     spec = _pod_spec(container, volumes, settings)
     if has_standbys:  # on different nodes, if there are enough
         term = {

@@ -21,6 +21,7 @@ from fedjob_operator.core.conditions import (
     without_pods,
 )
 from fedjob_operator.core.context import Context, Platform, Step
+from fedjob_operator.core.continuation import with_record
 from fedjob_operator.core.inventory import creation_reason
 from fedjob_operator.core.startup import (
     begin_startup,
@@ -79,10 +80,12 @@ def check_pods(context: Context) -> Step | None:
     if check is None or check.generation != generation:
         if failure := context.seen.failures.get(action.key):
             status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
+    elif check.record and status.volume is None:
+        return Step(status=with_record(accepted(context), check.record))
     elif check.problem is None:
         return None
     else:
-        status = judged(context, Reason.INVALID_POD_TEMPLATE, check.problem)
+        status = judged(context, check.reason, check.problem)
     return Step(status=status, actions=(action,))
 
 
@@ -166,7 +169,7 @@ def _layout_problems(job: FederatedJob) -> list[Problem]:
 
 def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str] | None:
     """Return reason and message if the aggregator's folder does not match the status; ``None`` if it does."""
-    status, uid = context.status, context.job.metadata.uid
+    status, uid = context.status, context.job.training_uid
     if state.job_uid not in (None, uid):
         message = f"the aggregator's folder belongs to job {state.job_uid}, not to {uid}; use an empty folder"
         return Reason.FOREIGN_VOLUME, message

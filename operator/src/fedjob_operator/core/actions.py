@@ -53,8 +53,16 @@ class DeletePod(_Keyed):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReadLog(_Keyed):
+    """Read the end of the log of a pod that has failed."""
+
+    KEY = "log/{0.pod.incarnation}"
+    pod: PodView
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CheckPods(_Keyed):
-    """Ask the cluster in a dry run whether it would accept the pods of a spec."""
+    """Ask the cluster in a dry run whether it would accept the pods of a spec, and get a kept volume for them."""
 
     KEY = "check/{0.generation}"
     generation: int
@@ -107,6 +115,8 @@ class FetchInfo(Call):
     """Read a client's ``/v1/info``."""
 
     KEY = "info/{0.pod.role}/{0.pod.index}/{0.pod.incarnation}"
+    is_recheck: bool = False
+    """True if only the device is of interest."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -130,6 +140,14 @@ class ReadState(Call):
     """Read the aggregator's ``/v1/state``."""
 
     KEY = "state/{0.pod.incarnation}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReadRounds(Call):
+    """Read a page of the aggregator's round log."""
+
+    KEY = "rounds/{0.pod.incarnation}/{0.since}"
+    since: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -229,6 +247,7 @@ AnyCall = (
     | ConfigureClient
     | Dismiss
     | ReadState
+    | ReadRounds
     | ListReplaced
     | Appoint
     | OpenRound
@@ -239,5 +258,5 @@ AnyCall = (
     | AskSummary
     | RecordEvaluation
 )
-Action = CreatePod | DeletePod | CheckPods | DeleteJob | FindOrigin | ServeModel | AnyCall
+Action = CreatePod | DeletePod | ReadLog | CheckPods | DeleteJob | FindOrigin | ServeModel | AnyCall
 """All actions."""

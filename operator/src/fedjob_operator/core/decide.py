@@ -34,9 +34,12 @@ from fedjob_operator.core.conditions import (
     refusing_members,
 )
 from fedjob_operator.core.context import LOCAL, Context, Platform, Step
+from fedjob_operator.core.continuation import begin_continuation, replay
 from fedjob_operator.core.csv_columns import compare_columns
 from fedjob_operator.core.divergence import diverges
+from fedjob_operator.core.ended_pods import record_ended, with_recorded
 from fedjob_operator.core.finished import look_after, notify_members, with_resume_hint
+from fedjob_operator.core.gpu_use import device_rechecks
 from fedjob_operator.core.leadership import appointments, lead
 from fedjob_operator.core.observed import Observed, PodPhase, after
 from fedjob_operator.core.pods import listening, plan_pods, release_pods, replace_uncallable
@@ -52,7 +55,7 @@ from fedjob_operator.core.startup import (
 )
 from fedjob_operator.core.stopping import completion
 from fedjob_protocol.client_api import EvaluationState
-from fedjob_protocol.reasons import NO_MODEL, PERMANENT, RAISED, Reason
+from fedjob_protocol.reasons import ACTIONABLE, NO_MODEL, PERMANENT, RAISED, Reason
 from fedjob_protocol.registration import RETURN_SECONDS
 from fedjob_protocol.round import RoundState
 
@@ -73,7 +76,7 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
 
     Actions depend only on intents that are already in ``job.status``.
     """
-    context = Context(job=job, seen=seen, now=now, platform=platform)
+    context = Context(job=job, seen=with_recorded(job.status, seen), now=now, platform=platform)
     if job.metadata.deletion_timestamp is not None:
         return Step(status=job.status)
     if job.status.key_id != platform.key_id:
@@ -84,6 +87,12 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
         running_keys = {pod.key_id for pod in seen.pods if pod.phase in (PodPhase.STARTING, PodPhase.READY)}
         due = after(seen.began_at, patience) if seen.began_at and platform.key_id not in running_keys else now
         return Step(status=job.status, actions=uncallable) if now >= due else Step(status=job.status, wake_at=due)
+    return record_ended(context, seen.pods, _own_job(context))
+
+
+def _own_job(context: Context) -> Step:
+    """Decide about a job whose pods this operator can call."""
+    job, platform = context.job, context.platform
     if is_finished(job.status):
         step = Step(status=job.status, actions=release_pods(context, keep_aggregators=True))
         step = look_after(context) if platform.looks_after_finished else step
@@ -146,7 +155,7 @@ def _train(context: Context) -> Step:
         return Step(status=status)
     if status.startup and status.startup.retry_at:
         return Step(status=status, wake_at=step.wake_at)
-    step = replace(step, status=status, actions=(*context.pods.actions, *step.actions))
+    step = replace(step, status=status, actions=(*context.pods.actions, *step.actions, *device_rechecks(context)))
     return listening(context, step).waking(context.pods.wake_at).waking(_active_until(context, status))
 
 
@@ -170,6 +179,8 @@ def _advance(context: Context) -> Step:
     status = context.status
     if failure := _unrecoverable(context):
         return failed(context, status, *failure)
+    if status.volume and status.volume.round is None:
+        return replay(context, status.volume)
     if context.has_standbys and (electing := lead(context)):
         return electing
     state = context.state
@@ -180,6 +191,8 @@ def _advance(context: Context) -> Step:
         return Step(status=status.model_copy(update={"term": max(state.term, 0) + 1}))
     if failure := contradiction(context, state):
         return failed(context, status, *failure)
+    if status.volume and status.start_time is None:
+        return begin_continuation(context, *may_start(context))
     step = Step(status=status)
     if status.current_round is not None:
         step = drive(context, status.current_round, state)
@@ -272,7 +285,18 @@ def _unrecoverable(context: Context) -> tuple[Reason, str] | None:
     left = len(pods.wanted) - len(causes)
     if causes and left < min_clients(context.spec):
         return causes[0].reason, f"{len(causes)} clients cannot take part; {missing_clients(context)}"
-    return None
+    return _all_given_up(context)
+
+
+def _all_given_up(context: Context) -> tuple[Reason, str] | None:
+    """Return reason and message if a job on a cluster has lost all its clients before its start."""
+    pods = context.pods
+    is_starting = context.platform.has_containers and context.status.start_time is None
+    if not is_starting or not pods.lost or not pods.lost.issuperset(pods.wanted):
+        return None
+    end = pods.clients[min(pods.lost)].exit
+    reason = end.reason if end and end.reason in ACTIONABLE else Reason.QUORUM_LOST
+    return reason, f"all clients are given up; {missing_clients(context)}"
 
 
 def _raised(context: Context) -> tuple[Reason, str] | None:

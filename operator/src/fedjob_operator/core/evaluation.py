@@ -72,7 +72,7 @@ class Result:
 def evaluate(context: Context, record: RoundRecord) -> Step:
     """Collect the metrics of a round and record them; after the time limit without them, unless ``stop`` needs them."""
     task = EvaluateTask(
-        job_uid=context.job.metadata.uid,
+        job_uid=context.job.training_uid,
         base=ModelReference(round=record.round, digest=record.digest),
         model_url=(context.leader.url or "") + model_path(record.round),
         max_model_bytes=context.spec.model.max_bytes,
@@ -138,6 +138,8 @@ def _by_evaluator(context: Context, task: EvaluateTask, limit: datetime) -> Resu
         problem = f"the evaluator is lost: {pod.exit.reason}: {pod.exit.message}"
     elif context.now >= limit:
         problem = f"no evaluation within {context.spec.evaluation.deadline_seconds} s"
+        if (found := context.pods.not_ready.get(EVALUATOR)) and found.reason:
+            problem = f"{problem}; the evaluator: {found.message}"
     is_ready = evaluator is not None and evaluator.is_ready
     actions = (Evaluate(pod=pod, task=with_columns(context, pod, task)),) if pod and is_ready else ()
     return Result(problem=problem, actions=actions)
@@ -257,7 +259,7 @@ def _evaluating(context: Context, number: int, progress: Sequence[str]) -> Feder
         status = status.model_copy(update={"current_round": current})
     reason, message = Reason.EVALUATING, "; ".join([f"round {number} is committed and being evaluated", *progress])
     found = context.pods.not_ready.get(EVALUATOR)
-    if found and found.reason and found.is_actionable:
+    if found and found.reason and (found.is_actionable or found.reason is Reason.WAITING_FOR_CONTAINER):
         reason, message = found.reason, f"round {number} is committed; its evaluator: {found.message}"
     return progressing(context, status, reason, message)
 
@@ -272,7 +274,7 @@ def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) 
     problem = next((result.problem for result in results if result.problem), None)
     spread = next((result.spread for result in results if result.spread), {})
     evaluation = EvaluationReport(
-        job_uid=context.job.metadata.uid,
+        job_uid=context.job.training_uid,
         term=context.status.term,
         digest=record.digest,
         metrics=metrics,

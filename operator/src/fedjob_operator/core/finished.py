@@ -168,7 +168,7 @@ def _final_notice(job: FederatedJob, model_root: str | None = None) -> Dismissal
     model = None
     if model_root and last is not None:
         model = ModelOrigin(model_url=model_root + model_path(last.round), digest=last.digest, round=last.round)
-    return Dismissal(job_uid=job.metadata.uid, reason=job.status.phase, message=message, model=model)
+    return Dismissal(job_uid=job.training_uid, reason=job.status.phase, message=message, model=model)
 
 
 def notify_members(context: Context) -> tuple[Action, ...]:

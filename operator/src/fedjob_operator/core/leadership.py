@@ -70,7 +70,7 @@ def needed_replicas(spec: FederatedJobSpec) -> int:
 
 def lead(context: Context) -> Step | None:
     """Return the next step towards a leader; ``None`` once one leads."""
-    status, replicas, uid = context.status, _replicas(context), context.job.metadata.uid
+    status, replicas, uid = context.status, _replicas(context), context.job.training_uid
     for replica in replicas:
         if replica.state.job_uid not in (None, uid):
             owner = f"belongs to job {replica.state.job_uid}, not to {uid}"
@@ -186,7 +186,7 @@ def _has_committed(replica: _Replica, status: FederatedJobStatus) -> bool:
 def _leadership(context: Context, known: AggregatorStatus) -> Leadership:
     job, pod, model = context.job, context.pods.aggregator, context.status.model
     leadership = Leadership(
-        job_uid=job.metadata.uid,
+        job_uid=job.training_uid,
         term=max(job.status.term, 1),
         replicas=tuple(replica_name(index) for index in range(job.spec.aggregator.replicas)),
         acknowledgement=job.spec.aggregator.replication.ack,

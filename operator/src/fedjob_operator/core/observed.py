@@ -11,7 +11,8 @@ from signal import Signals
 from typing import Final, Self
 
 from fedjob_operator.api.status import Origin
-from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundView
+from fedjob_operator.api.volumes import VolumeRecord
+from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, RoundView
 from fedjob_protocol.client_api import ClientInfo, EvaluationView, SurveyView
 from fedjob_protocol.config import Termination
 from fedjob_protocol.reasons import REPORTED, Reason
@@ -109,6 +110,10 @@ class PodView:
     """While stopping: end of the grace period, if the node has not confirmed the end of the pod."""
     is_kept: bool = False
     """While stopping: nothing runs in the pod any more, and a finalizer keeps the object."""
+    lingers: bool = False
+    """Once exited: one of its containers still runs, so it occupies its node until it is deleted."""
+    failed_sidecar: str | None = None
+    """Once exited: the container whose end made the pod useless, unless that is the program's."""
     pod_group: int | None = None
     """Identity of the group that a queue admits together."""
     gpus_held: int = 0
@@ -125,6 +130,13 @@ def incarnation_of(member: Member) -> str:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PodLog:
+    """Result of `ReadLog`."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PodCheck:
     """Result of `CheckPods`."""
 
@@ -132,6 +144,9 @@ class PodCheck:
     """Generation of the spec that was checked."""
     problem: str | None = None
     """Reason to refuse a pod, with the field of the spec; ``None`` if the cluster would accept all."""
+    reason: Reason = Reason.INVALID_POD_TEMPLATE
+    record: VolumeRecord | None = None
+    """Of the volume that the job has taken over."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -220,6 +235,8 @@ class Observed:
     """Answers of the aggregators by incarnation."""
     infos: Mapping[str, ClientInfo] = field(default_factory=dict)
     """By incarnation of a client or evaluator; members have none before they accept the job."""
+    rechecked: frozenset[str] = frozenset()
+    """Incarnations of clients that have told their device a second time."""
     accepted: Mapping[int, str] = field(default_factory=dict)
     """Key of the last accepted task by client index; after a restart of the operator, tasks are sent again."""
     evaluation: EvaluationView | None = None
@@ -228,7 +245,11 @@ class Observed:
     """Last evaluation by client index."""
     summaries: Mapping[str, SurveyView] = field(default_factory=dict)
     """Last answer to the survey, by incarnation."""
+    logs: Mapping[str, str] = field(default_factory=dict)
+    """Last lines of lingering pods, by incarnation."""
     pod_check: PodCheck | None = None
+    round_log: Mapping[str, RoundLog] = field(default_factory=dict)
+    """The last answer to `ReadRounds`, by its key."""
     origin: OriginSeen | None = None
     model_wanted_at: datetime | None = None
     """Last time at which another job requested this job's model."""

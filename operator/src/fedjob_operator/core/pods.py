@@ -33,6 +33,7 @@ from fedjob_operator.core.clients import (
 from fedjob_operator.core.context import Context, PodPlan, Step
 from fedjob_operator.core.inventory import (
     EVALUATOR,
+    SILENCE,
     Inventory,
     SlotState,
     client_states,
@@ -65,6 +66,8 @@ def plan_pods(context: Context) -> PodPlan:
     job, seen, now = context.job, context.seen, context.now
     inventory = take_inventory(job, seen)
     plan = (plan_on_demand if has_on_demand_pods(job.spec) else _plan_permanent)(context, inventory)
+    if job.status.volume and job.status.volume.round is None:  # its rounds may be complete
+        plan = PodPlan(slots=frozenset(slot for slot in inventory if slot[0] is PodRole.AGGREGATOR))
     lost = frozenset(slot for slot, state in inventory.items() if state.is_lost)
     states, remaining = [state for slot, state in inventory.items() if slot in plan.slots], plan.slots | lost
     pods = {slot: state.pod for slot, state in inventory.items() if state.pod and slot in remaining}
@@ -168,12 +171,13 @@ def _creation_time(context: Context, state: SlotState) -> datetime | None:
         at = unreachable_at(pod)
         # A slot with a volume only wakes the decision, which reports the unreachable node.
         return None if at is not None and at <= context.now and state.has_volume else at
-    if state.is_lost:
+    if state.is_lost or (pod.lingers and state.has_volume):
         return None
     replacements = pod.ordinal - state.first_ordinal
     has_raised = pod.exit is not None and pod.exit.reason in RAISED
     pause = context.platform.retry_pause(replacements) if has_raised else replacement_delay(replacements)
-    return after(pod.since, pause)
+    # The successor may need the GPUs or the quota of a lingering pod, but does not wait for a silent node.
+    return after(pod.since, max(pause, SILENCE) if pod.lingers else pause)
 
 
 def _introduction(seen: Observed, pod: PodView) -> list[Action]:
@@ -197,7 +201,7 @@ def _late_dismissals(context: Context) -> list[Action]:
         return []
     why = "refuses late joiners" if refuses else f"has no free slot: all {slot_count} are taken"
     message = f"{job.metadata.name} started without this client and {why}"
-    notice = Dismissal(job_uid=job.metadata.uid, reason=Reason.LATE_JOINER, message=message)
+    notice = Dismissal(job_uid=job.training_uid, reason=Reason.LATE_JOINER, message=message)
     return [Dismiss(pod=pod, notice=notice) for pod in uninformed(job, seen) if pod.index in unwanted]
 
 
@@ -226,7 +230,7 @@ def kept_pods(context: Context) -> frozenset[str]:
 
 def remaining_pods(context: Context) -> list[PodView]:
     """Return the pods that have to end before a job counts as having none."""
-    kept = kept_pods(context)
+    kept = kept_pods(context) - {pod.incarnation for pod in context.seen.pods if pod.lingers}
     return [pod for pod in context.seen.pods if pod.incarnation not in kept and not is_unreachable(pod, context.now)]
 
 

@@ -382,7 +382,7 @@ def _assign(context: Context, step: Step, current: CurrentRound, index: int, vie
 
 def _report(context: Context, current: CurrentRound, index: int, reason: Reason, message: str) -> ReportFailure:
     report = FailureReport(
-        job_uid=context.job.metadata.uid,
+        job_uid=context.job.training_uid,
         term=context.status.term,
         attempt=current.attempt,
         boot_id=current.boot_id or "-",
@@ -508,7 +508,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
     starts_at_member = is_init and any(pod is not None and pod.relay is not None for pod in pods)
     wanted = 1 if is_init else min(clients_per_round(spec), len(current.selected))
     body = RoundSpec(
-        job_uid=job.metadata.uid,
+        job_uid=job.training_uid,
         term=job.status.term,
         attempt=current.attempt,
         resample=current.resample,
@@ -609,11 +609,11 @@ def start_task(context: Context, current: CurrentRound, *, client: PodView, view
             origin = ModelOrigin(model_url=root + model_path(INITIAL), max_model_bytes=job.spec.model.max_bytes)
         seed = init_seed(seed=job.spec.seed)
         task = InitTask(
-            job_uid=job.metadata.uid, seed=seed, destination=destination, origin=origin, preparation=pooled(context)[1]
+            job_uid=job.training_uid, seed=seed, destination=destination, origin=origin, preparation=pooled(context)[1]
         )
     else:
         task = TrainTask(
-            job_uid=job.metadata.uid,
+            job_uid=job.training_uid,
             base=base,
             config=training_config(job, round_number=number, index=index),
             model_url=root + model_path(base.round),

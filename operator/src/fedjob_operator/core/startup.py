@@ -159,6 +159,8 @@ def await_origin(context: Context) -> Step | None:
     origin, status = context.spec.model.init_from, context.status
     if origin is None or origin.federated_job is None or status.origin or status.start_time or status.model:
         return None
+    if status.volume:
+        return None
     action = FindOrigin(ask=origin.federated_job, attempt=0, origin=None)
     found = found_for(context, 0)
     if found and found.origin:

@@ -103,6 +103,13 @@ def _named(context: Context, clients: Sequence[int]) -> str:
     return shortened([site_name(context.job, index) for index in clients], 5)
 
 
+def recorded_survey(survey: TableSurvey) -> SurveyStatus:
+    """Return the status of a survey in the round log."""
+    digest = f"sha256:{sha256(survey.model_dump_json(by_alias=True).encode()).hexdigest()}"
+    clients = tuple(site.client for site in survey.sites)
+    return SurveyStatus(clients=clients, digest=digest, notes=_first(survey.notes), warnings=_first(survey.warnings))
+
+
 def _first(lines: tuple[str, ...]) -> tuple[str, ...]:
     return lines if len(lines) <= MAX_SHOWN else (*lines[: MAX_SHOWN - 1], "there are more; see `fedjob report`")
 
@@ -133,7 +140,7 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, pending:
     pods, policy, status = context.pods, context.spec.round_policy, context.status
     deadline = after(current.started_at or context.now, policy.deadline_seconds)
     is_late, present = context.now >= deadline, set(pods.wanted) - pods.lost - departed_members(context)
-    task = SurveyTask(job_uid=context.job.metadata.uid, question=question)
+    task = SurveyTask(job_uid=context.job.training_uid, question=question)
     actions = tuple(AskSummary(pod=pods.clients[index], task=task) for index in pending if index in pods.ready)
     # After a pause of the operator the deadline may have passed, so a ready client is late only once a call has failed.
     asked = {action.pod.index for action in actions if action.key not in context.seen.failures}

@@ -106,6 +106,12 @@ class FakeApi:
             raise conflict()
         return self._copy(self._store(kind, {**held, "status": self._copy(status)}, uid=uid_of(held)))
 
+    async def annotate(self, kind, key, name, value, *, is_first):
+        self._called("annotate", kind, key.name)
+        if held := self.find(kind, key.name):
+            annotations = {**held["metadata"].get("annotations", {}), name: value}
+            self._store(kind, {**held, "metadata": {**held["metadata"], "annotations": annotations}}, key.uid)
+
     async def delete(self, kind, namespace, name, *, uid, grace_seconds=None):
         self._called("delete", kind, name)
         held = self.objects.get((kind.plural, namespace, name))

@@ -103,7 +103,7 @@ async def test_a_volume_is_owned_by_its_job_until_it_stores_a_round(api, job_pod
     assert owners(api) == [NEW]
     api.find(CLAIMS, "job-22222222-aggregator-0")["metadata"]["ownerReferences"].append({"uid": "another owner"})
     api.fail("update", conflict())
-    with pytest.raises(CallError, match="cannot remove the job from the owners"):
+    with pytest.raises(CallError, match="cannot record the job"):
         await job_pods.pods.keep_volumes(job())
     await job_pods.pods.keep_volumes(job())
     assert owners(api) == ["another owner"]

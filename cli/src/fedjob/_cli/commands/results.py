@@ -53,9 +53,9 @@ def rounds_command(target: str, events: Path | None, mlflow: str | None, cluster
     """Show the committed rounds of a job. TARGET is the folder of a run or the name of a job on a cluster."""
     from fedjob._api.run import Run
     from fedjob._cli.tables import show_rounds
-    from fedjob._results.source import source_of
+    from fedjob._results.source import results_of
 
-    run = Run(source_of(target, cluster))
+    run = Run(results_of(target, cluster))
     if events is not None or mlflow is not None:
         run.track(tensorboard=events, mlflow=mlflow)
     show_rounds(run.rounds().details)
@@ -72,9 +72,9 @@ def model_group() -> None:
 def model_show_command(target: str, cluster: "Cluster | None") -> None:
     """Show round, digest and tensors of the newest model of a run or job."""
     from fedjob._cli.models import show_model
-    from fedjob._results.source import source_of
+    from fedjob._results.source import results_of
 
-    show_model(source_of(target, cluster))
+    show_model(results_of(target, cluster))
 
 
 @model_group.command("pull")
@@ -98,9 +98,9 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
     The card has the job, seed, rounds, metrics, tensors, and the chain of digests that leads to the model.
     """
     from fedjob._cli.models import pull
-    from fedjob._results.source import source_of
+    from fedjob._results.source import results_of
 
-    pull(source_of(target, cluster), **options)
+    pull(results_of(target, cluster), **options)
 
 
 @cli.command("predict")
@@ -163,6 +163,6 @@ def verify_command(target: str, cluster: "Cluster | None") -> None:
     Exit codes: 0 correct, 1 problems were found.
     """
     from fedjob._cli.models import verify
-    from fedjob._results.source import source_of
+    from fedjob._results.source import results_of
 
-    verify(source_of(target, cluster))
+    verify(results_of(target, cluster))

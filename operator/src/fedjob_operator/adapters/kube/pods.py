@@ -42,9 +42,10 @@ from fedjob_operator.adapters.kube.documents import (
 )
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.adapters.kube.pod_view import EPOCH, HeldUp, held_up, one_line, pod_uid, view
+from fedjob_operator.adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
 from fedjob_operator.api.settings import JobSettings
-from fedjob_operator.api.status import FederatedJobStatus, Serving
-from fedjob_operator.api.types import Document, as_object, entries
+from fedjob_operator.api.status import FederatedJobStatus, KeptVolume, Serving
+from fedjob_operator.api.types import Document, as_object
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
 from fedjob_operator.build.access import (
     READER_SECRET,
@@ -313,6 +314,7 @@ class KubePods:
         self._created: set[tuple[Kind, str]] = set()
         """Kind and name of the objects that pods need."""
         self._keeps_volumes = False
+        self._volumes = Volumes(self.api, self.key)
 
     def pods(self) -> tuple[PodView, ...]:
         """Return the pods of the job as last seen."""
@@ -338,7 +340,7 @@ class KubePods:
         try:
             await self._create_needed(job, action)
             mark = self.cache.mark()
-            self.cache.answered(await self._create(PODS, pod), mark=mark)
+            self.cache.answered(await self._create(PODS, pod, job.status.volume), mark=mark)
         except ApiError as error:
             self.failed()
             raise _call_error(f"pod {name_of(pod)} cannot be created", error) from error
@@ -349,30 +351,20 @@ class KubePods:
         async with self._creating:
             for kind, document in self._needed(job, action):
                 if (kind, name_of(document)) not in self._created or (is_replica and kind is CLAIMS):
-                    await self._create(kind, document)
+                    await self._create(kind, document, job.status.volume)
+                    if is_replica and kind is CLAIMS:
+                        self._volumes.recorded = None
                     self._created.add((kind, name_of(document)))
 
     async def keep_volumes(self, job: FederatedJob) -> None:
-        """Remove the job from the owners of the aggregators' claims, unless the spec says to delete them with it."""
-        if self._keeps_volumes:
-            return
-        async with self._creating:
-            for index in range(job.spec.aggregator.replicas):
-                claim = aggregator_claim(job, index, has_rounds=True)
-                if claim is not None and "ownerReferences" not in claim["metadata"]:
-                    await self._disown(name_of(claim))
-            self._keeps_volumes = True
-
-    async def _disown(self, name: str) -> None:
+        """Prepare the aggregators' claims to outlive the job."""
         try:
-            found = await self.api.get(CLAIMS, self.key.namespace, name)
-            owners = entries(meta(found).get("ownerReferences")) if found else []
-            others = [reference for reference in owners if reference.get("uid") != self.key.uid]
-            if found is not None and others != owners:
-                freed = {**found, "metadata": {**meta(found), "ownerReferences": others}}
-                await self.api.replace(CLAIMS, self.key.namespace, freed)
+            if not self._volumes.is_kept(job):
+                async with self._creating:
+                    await self._volumes.keep(job)
+                    self._keeps_volumes = True
         except ApiError as error:
-            message = f"cannot remove the job from the owners of the volume claim {name}: {error}"
+            message = f"cannot record the job on its volume claim: {error}"
             raise CallError(message, code=Reason.VOLUME_UNAVAILABLE) from error
 
     async def serve(self, job: FederatedJob, serving: Serving) -> None:
@@ -385,8 +377,8 @@ class KubePods:
             await self._create(SECRETS, pod_secret(job, self.job_key, SERVER_ROLE, 0))
             if self.settings.network is not None:
                 await self._create(POLICIES, server_policy(job))
-            await self._create(SERVICES, server_service(job, serving))
-            found = await self._create(DEPLOYMENTS, wanted)
+            await self._create(SERVICES, server_service(job, serving), job.status.volume)
+            found = await self._create(DEPLOYMENTS, wanted, job.status.volume)
             spec = as_object(found.get("spec"))
             template = as_object(spec.get("template"))
             if label(template, KEY_LABEL) != (job.status.key_id or ""):
@@ -413,10 +405,18 @@ class KubePods:
             self.cache.answered(left, mark=mark)
 
     async def check(self, job: FederatedJob) -> PodCheck:
-        """Validate one pod of each kind with a dry run."""
+        """Validate one pod of each kind with a dry run. Then take the volume that a new job continues."""
         answers = await asyncio.gather(*(self._check(job, where, action) for where, action in _samples(job)))
         problem = next((answer for answer in answers if answer), None)
-        return PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
+        check = PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
+        if problem or job.status.volume or job.status.start_time:
+            return check
+        try:
+            return replace(check, record=await self._volumes.take(job))
+        except VolumeRefusedError as error:
+            return replace(check, problem=str(error)[:MAX_MESSAGE], reason=error.reason)
+        except ApiError as error:
+            raise CallError(f"cannot look for a kept volume: {error}", code=Reason.VOLUME_UNAVAILABLE) from error
 
     async def _check(self, job: FederatedJob, where: str, action: CreatePod) -> str | None:
         try:
@@ -456,8 +456,8 @@ class KubePods:
             documents += [(CLAIMS, claim) for claim in client_claims(job, action.index).values()]
         return documents
 
-    async def _create(self, kind: Kind, document: Document) -> Document:
-        """Create an object; return the existing one if it belongs to this job."""
+    async def _create(self, kind: Kind, document: Document, kept: KeptVolume | None = None) -> Document:
+        """Create an object; return the existing one if it belongs to this job, or to the ``kept`` volume."""
         try:
             return await self.api.create(kind, self.key.namespace, document)
         except ApiRefusedError as error:
@@ -467,12 +467,14 @@ class KubePods:
         if kind is SECRETS:
             return document  # its name contains the job's unique id, and there is no permission to read it
         found = await self.api.get(kind, self.key.namespace, name)
-        if found is not None and self._is_ours(found):
+        if found is not None and (self._is_ours(found) or (kept and kind is CLAIMS and job_of(found) is None)):
             if kind is CLAIMS and meta(found).get("deletionTimestamp"):
                 raise CallError(f"the volume claim {name} is still being deleted; trying again")
             return found
         owner = job_of(found) if found else self.key
-        if owner is None or owner.name != self.key.name:
+        if kept and found and is_leftover(found, self.key.name):
+            await self.api.delete(kind, self.key.namespace, name, uid=uid_of(found))
+        elif owner is None or owner.name != self.key.name:
             raise CallError(f"{kind.plural}/{name} belongs to another owner: delete it, or rename the job")
         raise NameInUseError(
             f"{kind.plural}/{name} of the previous job of this name is still being deleted; trying again"
