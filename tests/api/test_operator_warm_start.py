@@ -81,7 +81,9 @@ def test_valid_and_invalid_warm_start_sources(cluster, home):
     # No pod of the job that begins with the other's model has credentials of the other job.
     uid = cluster.job(home, "again")["metadata"]["uid"]
     (aggregator,) = cluster.pods(home, "again", "aggregator")
-    references = [item for item in aggregator["spec"]["containers"][0]["env"] if "valueFrom" in item]
+    references = [
+        item for item in aggregator["spec"]["containers"][0]["env"] if "secretKeyRef" in item.get("valueFrom", {})
+    ]
     assert references
     assert all(item["valueFrom"]["secretKeyRef"]["name"].startswith(f"again-{uid[:8]}-") for item in references)
 

@@ -59,6 +59,8 @@ spec:
         env:
         - name: FEDJOB_OPERATOR_IDENTITY
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: FEDJOB_POD_IPS
+          valueFrom: {fieldRef: {fieldPath: status.podIPs}}
         {{- with .Values.operator.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

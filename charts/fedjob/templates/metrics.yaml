@@ -8,6 +8,7 @@ metadata:
     {{- include "fedjob.labels" . | nindent 4 }}
     app.kubernetes.io/component: metrics
 spec:
+  # One address family, the primary one: with two, Prometheus could scrape each operator twice.
   selector:
     {{- include "fedjob.selector" . | nindent 4 }}
   ports:

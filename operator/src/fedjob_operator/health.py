@@ -63,6 +63,8 @@ class Heart:
 class HealthServer(ThreadedServer):
     """Serves ``/healthz`` and ``/readyz``: 200 or 500, with one line of JSON. Port 0 picks a free one."""
 
+    port_option = "--health-port"
+
     def __init__(self, host: str, port: int, *, alive: Probe, ready: Probe) -> None:
         super().__init__((host, port), _Handler)
         self.probes = {"/healthz": alive, "/readyz": ready}

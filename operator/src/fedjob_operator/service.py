@@ -152,7 +152,7 @@ async def serve(settings: OperatorSettings) -> None:
         scraped = stack.enter_context(serve_metrics(metrics.registry, settings.host, settings.metrics_port))
         stack.callback(scraped.shutdown)
         _ = await stack.enter_async_context(background(heart.run(), "heart"))
-        log.info("health on port %d of %s", health.server_port, settings.host)
+        log.info("health on port %d of %s", health.server_port, health.server_name)
         for client in (api, own_api, lease_api):
             stack.push_async_callback(client.close)
         key = await _fetch_key(own_api, settings)

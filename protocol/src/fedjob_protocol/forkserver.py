@@ -30,6 +30,7 @@ from typing import IO, Any, Final, NoReturn
 
 from fedjob_protocol.config import ONE_THREAD
 from fedjob_protocol.process import LISTENING_VARIABLE
+from fedjob_protocol.system import HAS_FORK_SERVER
 
 MAX_MESSAGE_BYTES: Final = 1024
 PR_SET_PDEATHSIG: Final = 1
@@ -111,7 +112,9 @@ class ForkServer:
         self._outputs: set[int] = set()
 
     def prepare(self) -> None:
-        """Start the forking process, so that it imports its modules meanwhile."""
+        """Start the forking process, so that it imports its modules meanwhile; only on systems that use it."""
+        if not HAS_FORK_SERVER:
+            return
         self._control, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             self._process = subprocess.Popen(  # noqa: S603 - our own program

@@ -25,6 +25,7 @@ from fedjob_protocol.errors import PROBLEM_MEDIA_TYPE, ErrorCode, Refusal, quote
 from fedjob_protocol.metrics import serve_metrics
 from fedjob_protocol.options import ServerSettings
 from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION
+from fedjob_protocol.system import IS_UNIX
 from fedjob_protocol.threaded_server import MAX_HEAD_BYTES
 
 REQUEST_SECONDS: Final = 30.0
@@ -45,6 +46,8 @@ class BoundedProtocol(HttpToolsProtocol):
     @override
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn
         super().connection_made(transport)
+        if self.client and "." in self.client[0]:  # a socket of both families shows IPv4 peers in IPv6 form
+            self.client = self.client[0].removeprefix("::ffff:"), self.client[1]
         self.watch(REQUEST_SECONDS)
 
     @override
@@ -134,6 +137,16 @@ class HttpServer(uvicorn.Server):
         super().__init__(config)
         self._on_started = started
         self._on_stopping = stopping
+
+    @override
+    def run(self, sockets: list[socket.socket] | None = None) -> None:
+        if IS_UNIX:
+            super().run(sockets)
+            return
+        # Windows' default loop reads ahead, and fails if an upload's buffer is full. After one failed accept, it also
+        # closes the listening socket.
+        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+            runner.run(self.serve(sockets))
 
     @override
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:

@@ -4,17 +4,16 @@ import io
 from collections.abc import Iterator, Mapping
 from socketserver import TCPServer
 from typing import Final
-from wsgiref.simple_server import WSGIRequestHandler
+from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
-from prometheus_client import CollectorRegistry, Gauge, start_http_server
+from prometheus_client import CollectorRegistry, Gauge, make_wsgi_app
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector
 from typing_extensions import override
 
-from fedjob_protocol.process import CannotListenError
 from fedjob_protocol.routes import __version__
-from fedjob_protocol.threaded_server import Handler, limit_connections
+from fedjob_protocol.threaded_server import Handler, ThreadedServer
 
 MAX_SHOWN: Final = 10
 """Maximum number of metrics of a model that Prometheus sees."""
@@ -56,13 +55,18 @@ class _Scrape(Handler, WSGIRequestHandler):
     get_stderr = io.StringIO  # an invalid header would put a traceback into the log
 
 
+class _MetricsServer(ThreadedServer, WSGIServer):
+    port_option = "--metrics-port"
+
+    @override
+    def server_bind(self) -> None:
+        super().server_bind()
+        self.setup_environ()
+
+
 def serve_metrics(registry: CollectorRegistry, host: str, port: int) -> TCPServer:
     """Answer scrapes from daemon threads; raise `CannotListenError` if the port cannot be used."""
-    try:
-        server, _ = start_http_server(port, host, registry)
-    except OSError as error:
-        message = f"cannot listen on {host}:{port}: {error.strerror}; choose another port with --metrics-port"
-        raise CannotListenError(message) from error
-    server.RequestHandlerClass = _Scrape
-    limit_connections(server)
+    server = _MetricsServer((host, port), _Scrape)
+    server.set_app(make_wsgi_app(registry))
+    server.start()
     return server

@@ -1,5 +1,6 @@
 """Process conventions shared by the programs: log, listen, announce the address, cache compiled code, exit."""
 
+import errno
 import ipaddress
 import json
 import logging
@@ -30,6 +31,7 @@ from fedjob_protocol.config import (
 )
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.system import IS_UNIX, STOP_SIGNALS
 from fedjob_protocol.wire import Answer, printable_lines
 
 EXIT_FATAL: Final = 1
@@ -42,6 +44,12 @@ INSECURE_VARIABLE: Final = "FEDJOB_INSECURE"
 NUMBA_CACHE_VARIABLE: Final = "NUMBA_CACHE_DIR"
 LISTENING_VARIABLE: Final = "FEDJOB_LISTENING"
 """Environment variable with the file descriptor of a listening socket that a program inherits."""
+POD_IPS_VARIABLE: Final = "FEDJOB_POD_IPS"
+"""Environment variable with the addresses of this pod. If one is IPv6, listening on 0.0.0.0 includes IPv6.
+
+The host itself cannot say so: released programs would fail on ``::`` on a node without IPv6.
+"""
+ALL_IPV4: Final = "0.0.0.0"  # noqa: S104 - only a name
 BACKLOG: Final = 1024
 
 _log = logging.getLogger(__name__)
@@ -106,28 +114,39 @@ class CannotListenError(FedJobError):
     """The address is in use, not local, or not allowed."""
 
 
+def host_and_port(host: str, port: int) -> str:
+    """Write an address as in a URL."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
 def listen(host: str, port: int, *, option: str = "--port") -> socket.socket:
-    """Open a listening socket; port 0 picks a free one.
+    """Open a listening socket; port 0 picks a free one, and host ``::`` accepts both IPv6 and IPv4.
 
     Raises:
         CannotListenError: The message names the address and ``option``, the flag of the port.
     """
+    if host == ALL_IPV4 and ":" in os.environ.get(POD_IPS_VARIABLE, ""):
+        host = "::"
+    problem = f"cannot listen on {host_and_port(host, port)}"
     try:
         family, kind, protocol, _, address = socket.getaddrinfo(
             host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
         opened = socket.socket(family, kind, protocol)
     except OSError as error:
-        raise CannotListenError(f"cannot listen on {host}:{port}: {error.strerror}") from error
+        raise CannotListenError(f"{problem}: {error.strerror}") from error
     try:
         if os.name == "posix":  # on Windows this would let two programs share a port
             opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:  # the default differs between systems
+            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         opened.bind(address)
         opened.listen(BACKLOG)
     except OSError as error:
         opened.close()
-        message = f"cannot listen on {host}:{port}: {error.strerror}; choose another port with {option}"
-        raise CannotListenError(message) from error
+        is_foreign = error.errno == errno.EADDRNOTAVAIL
+        remedy = "choose an address of this machine" if is_foreign else f"choose another port with {option}"
+        raise CannotListenError(f"{problem}: {error.strerror}; {remedy}") from error
     opened.setblocking(False)
     return opened
 
@@ -145,12 +164,19 @@ def check_reach(host: str, problem: str, *, is_insecure: bool) -> None:
         )
 
 
+def loopback_for(host: str) -> str:
+    """Return the loopback address of a host's family. With IPv6 turned off, ``::`` can be bound, but not ``::1``."""
+    if ":" in host:
+        with suppress(OSError), socket.socket(socket.AF_INET6) as trial:
+            trial.bind(("::1", 0))
+            return "::1"
+    return "127.0.0.1"
+
+
 def base_url(listening: socket.socket) -> str:
     """Return the URL of a listening socket for programs on this machine, without a slash at the end."""
     host, port = listening.getsockname()[:2]
-    if listening.family == socket.AF_INET6:
-        return f"http://[{'::1' if host == '::' else host}]:{port}"
-    return f"http://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}"  # noqa: S104 - compared, not bound
+    return "http://" + host_and_port(loopback_for(host) if host in {ALL_IPV4, "::"} else host, port)
 
 
 class Announcement(Answer):
@@ -195,10 +221,7 @@ def stop_on_signals(stop: Callable[[], None]) -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    handled = [signal.SIGTERM, signal.SIGINT]
-    if sys.platform == "win32":
-        handled.append(signal.SIGBREAK)
-    before = {number: signal.signal(number, lambda _number, _frame: stop()) for number in handled}
+    before = {number: signal.signal(number, lambda _number, _frame: stop()) for number in STOP_SIGNALS}
     try:
         yield
     finally:
@@ -218,7 +241,7 @@ def exit_now(code: int) -> NoReturn:
 def compiled_code_folder(environment: Mapping[str, str]) -> Path:
     """Return a folder for compiled kernels that only this user can write, since Numba executes its content."""
     base = environment.get("XDG_CACHE_HOME") or (environment.get("HOME") and f"{environment['HOME']}/.cache")
-    user = os.getuid() if sys.platform != "win32" else "user"
+    user = os.getuid() if sys.platform != "win32" and IS_UNIX else "user"
     folders = [Path(base) / "fedjob" / "numba"] if base else []
     for folder in (*folders, Path(tempfile.gettempdir()) / f"fedjob-numba-{user}"):
         try:
@@ -233,7 +256,7 @@ def compiled_code_folder(environment: Mapping[str, str]) -> Path:
 def _is_ours(folder: Path) -> bool:
     if not os.access(folder, os.W_OK):
         return False
-    if sys.platform == "win32":
+    if sys.platform == "win32" or not IS_UNIX:
         return True
     status = folder.lstat()
     others = stat.S_IWGRP | stat.S_IWOTH

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_protocol.process import BACKLOG
+from fedjob_protocol.process import ALL_IPV4, BACKLOG, listen
 
 MAX_CONNECTIONS: Final = 32
 """Without a limit, any peer could exhaust the threads. Closing the oldest connection lets probes get through."""
@@ -37,6 +37,18 @@ def limit_connections(server: Any) -> None:
 
 class ThreadedServer(ThreadingHTTPServer):
     """Serves in the background, from `start` until `close`."""
+
+    port_option = "--port"
+    """Flag that an error names if the port is in use."""
+
+    @override
+    def server_bind(self) -> None:
+        """Listen like the programs. The base class knows only IPv4, and waits for a reverse lookup of its address."""
+        host, port = self.server_address[:2]
+        self.socket.close()
+        self.socket = listen(str(host) or ALL_IPV4, port, option=self.port_option)
+        self.socket.setblocking(True)
+        self.server_name, self.server_port = self.server_address = self.socket.getsockname()[:2]
 
     def start(self) -> None:
         """Start serving."""

@@ -11,6 +11,7 @@ from fedjob._cli.output import answer
 from fedjob._errors import ProgramError, UsageError
 from fedjob._local.processes import HOST, Program
 from fedjob_protocol.process import CannotListenError, listen
+from fedjob_protocol.system import STOP_SIGNALS
 
 LOOK_SECONDS = 0.5
 
@@ -40,7 +41,7 @@ def run_lab(*, clients: int, client_port: int, aggregator_port: int, metrics_por
         except CannotListenError as error:
             raise ProgramError(str(error)) from error
     stop = threading.Event()
-    for number in (signal.SIGINT, signal.SIGTERM):
+    for number in STOP_SIGNALS:
         signal.signal(number, lambda *_: stop.set())
     with tempfile.TemporaryDirectory(prefix="fedjob-lab-") as scratch, ExitStack() as stack:
 

@@ -36,6 +36,7 @@ from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.reconcile import OnChange
 from fedjob_protocol.forkserver import ForkServer
+from fedjob_protocol.process import host_and_port
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -180,7 +181,7 @@ def _command(options: RunOptions, *arguments: str) -> str:
     """Return the command line of a run, with further arguments."""
     words = [program_name(), "run", str(options.file)]
     if options.listen:
-        words += ["--listen", f"{options.listen[0]}:{options.listen[1]}"]
+        words += ["--listen", host_and_port(*options.listen)]
     for option, variable in (("--tls-cert", "FEDJOB_TLS_CERT"), ("--tls-key", "FEDJOB_TLS_KEY")):
         if file := options.security.environment().get(variable):
             words += [option, file]

@@ -31,6 +31,6 @@ class Security:
 def parse_address(value: str) -> tuple[str, int]:
     """Return the parts of HOST:PORT."""
     host, _, port = value.rpartition(":")
-    if not host or not port.isascii() or not port.isdigit() or int(port) > 65535:
-        raise UsageError(f"{value!r} is not HOST:PORT, such as 127.0.0.1:9000")
+    if host.strip("[]") in {"", ":"} or not port.isascii() or not port.isdigit() or int(port) > 65535:
+        raise UsageError(f"{value!r} is not HOST:PORT, such as 127.0.0.1:9000 or [::1]:9000")
     return host.strip("[]"), int(port)

@@ -2,7 +2,7 @@
 
 Each session is a job with a folder of its own, and starts with the last one's model. Between sessions, an aggregator
 without a job accepts clients and requests. All aggregators inherit the same listening socket, so that the server's
-address is always open.
+address is always open; on Windows each opens it again.
 """
 
 import asyncio
@@ -51,6 +51,7 @@ from fedjob_protocol.registration import (
     SessionSummary,
     TrainingRequest,
 )
+from fedjob_protocol.system import IS_UNIX
 
 WAIT_SECONDS: Final = 20.0
 """Longest time that a request for the next session waits."""
@@ -150,7 +151,8 @@ class SessionServer:
 
         Before that, load the last model, so that an idle server can predict.
         """
-        await self._report()
+        while await self._report() is None and not IS_UNIX:  # noqa: ASYNC110 - another process opens the address
+            await asyncio.sleep(RETRY_SECONDS)
         await self._load_model(self._history)
         self._state = SessionState.IDLE
         if self._finished is not None:

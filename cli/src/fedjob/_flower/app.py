@@ -33,6 +33,7 @@ from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.selection import init_seed
 from fedjob_protocol.forkserver import ForkServer
+from fedjob_protocol.system import FLOWER_NEEDS_FORK, IS_UNIX
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,6 +57,8 @@ class AppOptions:
 def start_app(options: AppOptions, plan: Plan, forks: ForkServer | None = None) -> Runner:
     """Check a Flower app, and start it."""
     check_trackers(plan.events, plan.mlflow)
+    if not IS_UNIX and (options.folder / "pyproject.toml").is_file():  # before the advice to install Flower
+        raise app_error(options.folder, FLOWER_NEEDS_FORK)
     check_app(options.folder)
     if (fields := replacing_server(options.overrides)) and not plan.resume:
         warn(f"warning: with --set {', '.join(fields)} the app runs as a manifest")

@@ -1,5 +1,6 @@
 """Download published data sets."""
 
+import os
 import subprocess
 from pathlib import Path
 from typing import Final
@@ -8,6 +9,7 @@ from fedjob._errors import DataError
 from fedjob._local.processes import module_command
 from fedjob._observer import observer
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.system import UTF8_STREAMS
 
 PUBLISHED: Final = ("cifar10", "mnist")
 """Data sets that the client's program can download."""
@@ -31,7 +33,8 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
         module_command("fedjob_client.data.published", name, *options),
         stdout=subprocess.PIPE,
         stderr=None if observer().has_terminal else subprocess.DEVNULL,
-        text=True,
+        env={**os.environ, **UTF8_STREAMS},
+        encoding="utf-8",
         check=False,
     )
     if done.returncode:

@@ -27,6 +27,7 @@ from fedjob_protocol.aggregator_api import (
     checkpoint_name,
 )
 from fedjob_protocol.stored import MANIFEST_FILE, FolderError, check_format
+from fedjob_protocol.system import retry_while_busy
 
 RUNS = Path("runs")
 """Parent of all runs without ``--dir``, below the current folder."""
@@ -107,7 +108,7 @@ class RunFolder:
             for name in ("logs", "run", "aggregator"):
                 (self.path / name).mkdir(exist_ok=True)
             for stale in (self.path / "run").iterdir():
-                stale.unlink()
+                retry_while_busy(stale.unlink)
             failing.pop_all()
         return lock
 

@@ -53,7 +53,7 @@ async def request(
     form = aiohttp.FormData()
     for name, content in (files or {}).items():
         form.add_field("file", content, filename=name)
-    is_verified = not url.startswith(f"https://{HOST}:")
+    is_verified = not url.startswith((f"https://{HOST}:", "https://[::1]:"))
     try:
         async with (
             aiohttp.ClientSession(connector=connector, timeout=timeout) as session,

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -11,8 +12,9 @@ from pydantic import ValidationError
 from fedjob._errors import ProgramError
 from fedjob._observer import observer
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
-from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE
+from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol.process import Announcement
+from fedjob_protocol.system import DETACHED, IS_UNIX, UTF8_STREAMS
 
 HOST = "127.0.0.1"
 STOP_SECONDS = 3.0
@@ -21,7 +23,8 @@ TASK_SECONDS = 600.0
 
 def module_command(module: str, *arguments: str) -> list[str]:
     """Return a command that runs a module, and ends if this process does."""
-    return [sys.executable, "-P", "-m", "fedjob_protocol.lifeline", module, *arguments]
+    parent = [] if IS_UNIX else [str(os.getpid())]  # a virtual environment puts a launcher in between
+    return [sys.executable, "-P", "-m", "fedjob_protocol.lifeline", *parent, module, *arguments]
 
 
 def run_module(
@@ -46,7 +49,15 @@ def run_module(
     try:
         with observer().waiting(task):
             done = subprocess.run(  # noqa: S603 - our own program
-                command, cwd=folder, input=text, capture_output=True, text=True, timeout=TASK_SECONDS, check=False
+                command,
+                cwd=folder,
+                input=text,
+                capture_output=True,
+                env={**os.environ, **UTF8_STREAMS},
+                encoding="utf-8",
+                errors="replace",
+                timeout=TASK_SECONDS,
+                check=False,
             )
     except subprocess.TimeoutExpired:
         raise ProgramError(f"{task} took longer than {TASK_SECONDS:g} s") from None
@@ -78,15 +89,19 @@ class Program:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=errors,
-                env={**environment, LIFELINE_VARIABLE: LIFELINE_ON_STDIN},
+                env={**environment, **UTF8_STREAMS, LIFELINE_VARIABLE: LIFELINE_ON_STDIN},
                 cwd=folder,
-                start_new_session=True,
+                **DETACHED,
             )
 
     def close(self) -> None:
         """Terminate it, and kill it after `STOP_SECONDS`."""
         with self.process:  # closes its streams
-            self.process.terminate()
+            if not IS_UNIX and self.process.stdin:
+                with suppress(OSError, ValueError):  # it has ended
+                    os.write(self.process.stdin.fileno(), STOP_REQUEST)
+            else:
+                self.process.terminate()
             try:
                 self.process.wait(STOP_SECONDS)
             except subprocess.TimeoutExpired:

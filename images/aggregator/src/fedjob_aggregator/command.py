@@ -27,6 +27,7 @@ from fedjob_protocol.process import (
     leave_termination,
     listen,
     log_to_stderr,
+    loopback_for,
     stop_on_signals,
     utc_now,
 )
@@ -105,7 +106,7 @@ def serve(settings: Settings, listening: socket.socket, metrics: MetricsRecorder
     encrypted, plain = None, listening
     if settings.tls_cert is not None:  # the operator's requests do not leave the machine
         encrypted = Encrypted(listening, settings.tls_cert, settings.tls_key or settings.tls_cert)
-        plain = listen("127.0.0.1", 0)
+        plain = listen(loopback_for(settings.host), 0)
 
     renewing = []  # the event loop keeps no reference to a task
 

@@ -38,8 +38,8 @@ from fedjob_protocol.aggregator_api import checkpoint_name
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE
 from fedjob_protocol.credentials import credential, pod_environment, pod_holder
 from fedjob_protocol.forkserver import Forked, ForkServer, Invocation
-from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE
-from fedjob_protocol.process import LISTENING_VARIABLE, Announcement
+from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
+from fedjob_protocol.process import LISTENING_VARIABLE, Announcement, loopback_for
 from fedjob_protocol.registration import (
     EXTERNAL_GROUPS_VARIABLE,
     MEMBER_TOKENS_VARIABLE,
@@ -47,6 +47,7 @@ from fedjob_protocol.registration import (
     members_variable,
     registration_variable,
 )
+from fedjob_protocol.system import DETACHED, HAS_FORK_SERVER, IS_UNIX, UTF8_STREAMS, allow_open_files, retry_while_busy
 
 log = logging.getLogger(__name__)
 JOB_FILE = "job.json"
@@ -82,13 +83,13 @@ class JobFile:
             file.write(document.encode())
             file.flush()
             os.fsync(file.fileno())
-        fresh.replace(self._path)
+        retry_while_busy(lambda: fresh.replace(self._path))
         self._version = version
         return written
 
     def load(self) -> FederatedJob:
         """Read the resource; raise `ValueError` if it is invalid, for example after an edit."""
-        job = FederatedJob.from_document(json.loads(self._path.read_bytes()))
+        job = FederatedJob.from_document(json.loads(retry_while_busy(self._path.read_bytes)))
         if not job.metadata.resource_version.isdecimal():
             raise ValueError(f"metadata.resourceVersion is {job.metadata.resource_version!r}, not a number")
         self._version = job.metadata.resource_version
@@ -186,6 +187,12 @@ class LocalSettings:
     """Additional flags of an aggregator that accepts training sessions, with which any client may register."""
     members_folder: Path | None = None
     """Folder in which the first aggregator keeps the registered clients; ``None``: its own."""
+    address: tuple[str, int] = ("127.0.0.1", 0)
+    """Taken from `listening`. If a process cannot inherit that, it is closed, and each aggregator binds this."""
+
+    def __post_init__(self) -> None:
+        if self.listening and self.listening.fileno() >= 0:
+            object.__setattr__(self, "address", self.listening.getsockname()[:2])
 
 
 class LocalPods:
@@ -258,6 +265,7 @@ class LocalPods:
         environment = {
             **ONE_THREAD,
             **settings.environment,
+            **UTF8_STREAMS,
             **pod_environment(settings.job_key, action.role, action.index),
             LIFELINE_VARIABLE: LIFELINE_ON_STDIN,
             TERMINATION_LOG_VARIABLE: str(self._termination_log((action.role, action.index, action.ordinal))),
@@ -265,8 +273,12 @@ class LocalPods:
             **extra,
         }
         listening = settings.listening if (action.role, action.index) == (PodRole.AGGREGATOR, 0) else None
+        if listening and not IS_UNIX:
+            listening.close()
+            listening = None
         with self._log(action.role, action.index).open("ab") as errors:
-            if sys.platform != "linux":
+            if not HAS_FORK_SERVER:
+                allow_open_files()
                 return await asyncio.create_subprocess_exec(
                     *(sys.executable, "-P", "-m", module, *arguments),
                     stdin=subprocess.PIPE,
@@ -275,7 +287,7 @@ class LocalPods:
                     env=environment | ({LISTENING_VARIABLE: str(listening.fileno())} if listening else {}),
                     pass_fds=[listening.fileno()] if listening else (),
                     cwd=settings.trainer_path,
-                    start_new_session=True,
+                    **DETACHED,
                 )
             invocation = Invocation(
                 name=_title(action.role, action.index),
@@ -296,7 +308,7 @@ class LocalPods:
         if action.role is PodRole.AGGREGATOR:
             folder = str(settings.folder / _title(action.role, action.index))
             replica = ["--replica", replica_name(action.index)] if job.spec.aggregator.replicas > 1 else []
-            host, port = settings.listening.getsockname()[:2] if settings.listening else ("127.0.0.1", 0)
+            host, port = settings.address
             address = ["--host", host, "--port", str(port and port + action.index), "--dir", folder]
             members = settings.members_folder if action.index == 0 else None
             flags = [*(settings.sessions or ()), *(["--members-dir", str(members)] if members else [])]
@@ -314,7 +326,7 @@ class LocalPods:
             CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True),
             "FEDJOB_STATE_DIR": str(settings.folder / "clients"),
         }
-        return "fedjob_client", ["--host", "127.0.0.1", "--port", "0"], extra
+        return "fedjob_client", ["--host", loopback_for(settings.address[0]), "--port", "0"], extra
 
     def _registration(self, job: FederatedJob) -> dict[str, str]:
         """Return the aggregator's environment for clients that register themselves: groups and tokens."""
@@ -380,7 +392,7 @@ class LocalPods:
         descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             json.dump({"url": url, "token": token}, file)
-        os.replace(new, path)  # noqa: PTH105 - fault runs count Path.replace as a write of the status
+        retry_while_busy(lambda: os.replace(new, path))  # noqa: PTH105 - fault runs count Path.replace as a write of the status
 
     def _remove(self, child: _Child) -> None:
         if self._children.get(child.key) is child:
@@ -428,7 +440,10 @@ async def _stop(process: Process) -> None:
     if process.returncode is not None:
         return
     try:
-        process.terminate()
+        if not IS_UNIX and isinstance(process, asyncio.subprocess.Process) and process.stdin:
+            process.stdin.write(STOP_REQUEST)
+        else:
+            process.terminate()
         async with asyncio.timeout(STOP_SECONDS):
             await process.wait()
     except TimeoutError:

@@ -140,7 +140,9 @@ def test_a_pod_gets_its_own_credentials_from_a_secret(action):
     pod = build_pod(job, action, SETTINGS)
     secret = pod_secret(job, "very-secret", action.role, action.index)
     sources = {
-        item["name"]: item["valueFrom"]["secretKeyRef"] for item in container_of(pod)["env"] if "valueFrom" in item
+        item["name"]: item["valueFrom"]["secretKeyRef"]
+        for item in container_of(pod)["env"]
+        if "secretKeyRef" in item.get("valueFrom", {})
     }
     assert {source["name"] for source in sources.values()} == {secret["metadata"]["name"]}
     values = {name: secret["stringData"][source["key"]] for name, source in sources.items()}

@@ -23,6 +23,7 @@ from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 from fedjob_aggregator.uploads import SMALL_BODY_BYTES, Reception
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.http_server import BoundedProtocol
+from fedjob_protocol.system import IS_UNIX
 
 BODY_EXTENSION: Final = "fedjob.body"
 """Key in the request's ``extensions``: ``{"body": DirectBody}`` if the body is large."""
@@ -219,8 +220,8 @@ class Encrypted:
 
 def max_connections() -> int:
     """Return the connection limit: half of the process's limit of open files."""
-    if sys.platform == "win32":
-        return 10_000  # sockets are not files on Windows
+    if sys.platform == "win32" or not IS_UNIX:
+        return 256  # `select` takes 512 sockets on Windows
     import resource  # noqa: PLC0415 - not available on Windows
 
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2

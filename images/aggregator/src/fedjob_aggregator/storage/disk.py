@@ -13,6 +13,8 @@ from typing import IO, Final
 
 import numpy as np
 
+from fedjob_protocol.system import IS_UNIX, retry_while_busy
+
 TEMPORARY_SUFFIX: Final = ".tmp"
 MEMORY_BLOCK_BYTES: Final = 4 << 20
 """Bytes that are verified at a time while the rest is still arriving."""
@@ -51,11 +53,11 @@ class Disk:
 
     def rename(self, temporary: Path, path: Path) -> None:
         """Replace a file by another one."""
-        temporary.replace(path)
+        retry_while_busy(lambda: temporary.replace(path))
 
     def _sync_folder(self, folder: Path) -> None:
         """Make the names in a folder durable."""
-        if os.name == "posix":  # Windows has no such call and does not need it
+        if IS_UNIX:  # Windows cannot open a folder
             descriptor = os.open(folder, os.O_RDONLY)
             try:
                 self.sync(descriptor)

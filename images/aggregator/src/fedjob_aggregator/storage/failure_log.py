@@ -10,6 +10,7 @@ from fedjob_protocol.aggregator_api import (
     FAILURE_LOG_NAME,
     LoggedFailure,
 )
+from fedjob_protocol.system import retry_while_busy
 
 _log = logging.getLogger(__name__)
 MAX_FAILURES: Final = 100
@@ -35,7 +36,7 @@ class FailureLog:
         new = self._file.with_name(self._file.name + TEMPORARY_SUFFIX)
         try:
             new.write_bytes(b"".join(line + b"\n" for line in self._lines))
-            new.replace(self._file)
+            retry_while_busy(lambda: new.replace(self._file))
         except OSError as error:
             _log.warning("cannot write %s: %s", self._file, error)
 

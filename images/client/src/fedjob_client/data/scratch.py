@@ -12,6 +12,8 @@ from typing import Final
 
 from filelock import FileLock
 
+from fedjob_protocol.system import DETACHED, IS_UNIX
+
 PREFIX: Final = "fedjob-objects-"
 _REMOVER: Final = "import shutil, sys; sys.stdin.read(); shutil.rmtree(sys.argv[1], ignore_errors=True)"
 
@@ -34,11 +36,13 @@ class Scratch:
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            start_new_session=True,
+            **DETACHED,
         )
         atexit.register(self._close)
 
     def _close(self) -> None:
+        if not IS_UNIX:
+            self._lock.release()  # an open file cannot be removed
         with suppress(subprocess.TimeoutExpired):  # a child of the trainer may hold the pipe
             self._remover.communicate(timeout=1)
 
@@ -46,8 +50,9 @@ class Scratch:
 def _remove_abandoned() -> None:
     for folder in Path(tempfile.gettempdir()).glob(f"{PREFIX}*"):
         with suppress(OSError):  # it is in use, or gone
-            is_ours = sys.platform == "win32" or folder.lstat().st_uid == os.getuid()
+            is_ours = sys.platform == "win32" or not IS_UNIX or folder.lstat().st_uid == os.getuid()
             # Without the mark, its owner may be about to take the lock.
             if is_ours and (folder / "locked").exists():
                 with FileLock(folder / "lock", blocking=False):
-                    shutil.rmtree(folder, ignore_errors=True)
+                    pass  # its owner is gone; Windows cannot remove a lock that is held
+                shutil.rmtree(folder, ignore_errors=True)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from fedjob_client.errors import explained
 from fedjob_client.flower.manifest import job_of
+from fedjob_protocol.system import FLOWER_NEEDS_FORK, IS_UNIX
 
 
 def main() -> None:
@@ -17,6 +18,8 @@ def main() -> None:
     parser.add_argument("--clients", type=int)
     parser.add_argument("--replace-aggregation", action="store_true")
     given = parser.parse_args()
+    if not IS_UNIX:
+        sys.exit(FLOWER_NEEDS_FORK)
     output = os.dup(1)
     os.dup2(2, 1)  # the app may print
     folder = Path.cwd()

@@ -24,6 +24,8 @@ from types import FunctionType, ModuleType
 from typing import Any, Final, TypeVar
 from unittest.mock import MagicMock, patch
 
+from fedjob_protocol.system import FLOWER_NEEDS_FORK, IS_UNIX
+
 T = TypeVar("T")
 
 SECONDS: Final = 120
@@ -64,8 +66,10 @@ def call(function: Callable[[], T], holders: Iterable[object] = ()) -> T:
     """Return the result of a function that does not raise. Attributes of ``holders`` may be trackers.
 
     Raises:
-        ScratchError: The process ended or hung.
+        ScratchError: The process ended or hung, or this system cannot fork.
     """
+    if not IS_UNIX:
+        raise ScratchError(FLOWER_NEEDS_FORK)
     with TemporaryDirectory(prefix="fedjob-probe-", ignore_cleanup_errors=True) as folder, warnings.catch_warnings():
         warnings.simplefilter("ignore")  # about a fork with threads; strategies cannot be pickled for a new process
         reading, writing = os.pipe()

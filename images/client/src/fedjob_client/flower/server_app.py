@@ -27,6 +27,7 @@ from fedjob_client.flower.nodes import Nodes, Refused
 from fedjob_client.flower.project import read_project
 from fedjob_client.flower.stage import Stages
 from fedjob_client.flower.start import load_app, run_server
+from fedjob_protocol.lifeline import take_stdin
 
 
 def serve(ask: Callable[..., Any], run_config: Sequence[str]) -> None:
@@ -61,8 +62,7 @@ def serve(ask: Callable[..., Any], run_config: Sequence[str]) -> None:
 
 def _end_with_parent() -> None:
     """End this process and those that the app started when standard input closes, which the app does not get."""
-    lifeline = os.dup(0)
-    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    lifeline = take_stdin()
 
     def watch() -> None:
         os.read(lifeline, 1)

@@ -30,6 +30,7 @@ from fedjob_protocol.options import Port, program
 from fedjob_protocol.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
 from fedjob_protocol.registration import REGISTRATION_TOKEN_VARIABLE
 from fedjob_protocol.routes import CLIENT_PORT, MEMBER_PORT, SERVER_URL
+from fedjob_protocol.system import escape_unencodable_output
 
 _log = logging.getLogger(__name__)
 
@@ -104,6 +105,7 @@ def check(manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions()) -> 
     prepare_environment(os.environ)
     from fedjob_client.checks.member import disclosures  # noqa: PLC0415 - imports NumPy
 
+    escape_unencodable_output()
     has_problem = False
     try:
         site = policy.read()
