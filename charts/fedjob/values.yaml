@@ -85,6 +85,8 @@ rbac:
   create: true
   # ClusterRoles that add permissions for FederatedJobs to the built-in view, edit and admin.
   userRoles: true
+  # Let the operator read logs, to save that of a failed pod with a sidecar before it deletes the pod.
+  podLogs: true
 
 # A ValidatingAdmissionPolicy that lets the operator's ServiceAccount write only objects of FederatedJobs, never in kube-*.
 admissionPolicy:

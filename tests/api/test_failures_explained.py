@@ -66,3 +66,19 @@ def test_every_view_shows_the_cause_and_the_next_step(cluster, home, call, folde
             assert explained(shown), shown
             with call.started("watch", name, "-n", home) as watched:
                 assert any(re.search(failure.cause, line) for line in watched), name
+
+
+def test_refusals_in_the_api_servers_words_lead_to_their_repair(cluster, home, call):
+    repairs = {
+        "Create the PriorityClass absent": {"priorityClassName": "absent"},
+        "Create the RuntimeClass absent": {"runtimeClassName": "absent"},
+        "give the container fetch": {"initContainers": [{"name": "fetch", "image": "x"}]},
+    }
+    for number, spec in enumerate(repairs.values()):
+        cluster.submit(home, a_job(f"j{number}", group=in_template(**spec)))
+    for number, remedy in enumerate(repairs):
+
+        def described(name: str = f"j{number}") -> str:
+            return call("describe", name, "-n", home).stdout
+
+        wait_until(lambda remedy=remedy: remedy in described(), described)

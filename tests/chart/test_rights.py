@@ -23,6 +23,7 @@ ALLOWED = {"fedjob": "allowed"}
 
 RARELY_USED = {
     ("get", "pods"),
+    ("get", "pods/log"),
     ("get", "services"),
     ("get", "persistentvolumeclaims"),
     ("get", "networkpolicies"),
@@ -31,7 +32,7 @@ RARELY_USED = {
     ("list", "events"),
 }
 """Needed only if an object already exists (covered by `tests/api`) or a pod does not start (covered by
-`tests/e2e/test_reasons.py`)."""
+`tests/e2e/test_reasons.py`), or fails beside a sidecar (`tests/e2e/test_sidecars.py`)."""
 
 
 def rules(rendered: Rendered) -> set[tuple[str, str]]:

@@ -15,7 +15,7 @@ def wait_for_reason(kubectl: Kubectl, name: str, reason: str) -> str:
     described = fedjob("describe", name, "-n", kubectl.namespace, "-o", "json", cwd=Path.cwd())
     info = json.loads(described.stdout)
     assert info["cause"]
-    assert info["remedy"] == Reason(info["reason"]).remedy.replace("NAME", f"{name} -n {kubectl.namespace}")
+    assert info["remedy"].startswith(Reason(info["reason"]).remedy.replace("NAME", f"{name} -n {kubectl.namespace}"))
     return status["message"]
 
 

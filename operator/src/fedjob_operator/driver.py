@@ -17,6 +17,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from typing import Any, Final
 
 import aiohttp
@@ -28,6 +29,7 @@ from fedjob_operator.adapters.kube.client import KubeClient, Login
 from fedjob_operator.adapters.kube.documents import JOBS, JobKey, job_of, meta, name_of, text, uid_of, version_of
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError, ApiUnavailableError
 from fedjob_operator.adapters.kube.nesting import MAX_DEPTH, UPPER_LEVELS, cut
+from fedjob_operator.adapters.kube.pod_logs import read_log
 from fedjob_operator.adapters.kube.pods import WATCHED, HoldUps, KubePods, PodCache
 from fedjob_operator.adapters.kube.store import KubeJobStore
 from fedjob_operator.api.status import FederatedJobStatus
@@ -288,6 +290,8 @@ class Dependencies:
     on_change: OnChange
     want_model: Callable[[str], tuple[PodView, ...]]
     """Called with the unique id of a job whose model another one is about to fetch; returns the job's pods."""
+    login: Login | None = None
+    """Reads the logs of failed pods; without it, only their ends are recorded."""
     refusing: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while the refusal of an invalid spec is written."""
     without_room: set[str] = field(default_factory=set)
@@ -322,6 +326,7 @@ class JobDriver:
             on_pass=metrics.PASS_DURATIONS.observe,
             platform=shared.platform,
             others_lack_room=lambda: bool(shared.without_room),
+            read_log=partial(read_log, shared.login, key) if shared.login else None,
         )
         self._stale = asyncio.Event()
 

@@ -8,11 +8,11 @@ from typing import Protocol
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import AnyCall, CreatePod, DeletePod, FindOrigin
-from fedjob_operator.core.observed import ModelServersSeen, OriginSeen, PodCheck, PodView
+from fedjob_operator.core.observed import ModelServersSeen, OriginSeen, PodCheck, PodLog, PodView
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.wire import Message
 
-Answer = Message | OriginSeen | PodCheck | ModelServersSeen | None
+Answer = Message | OriginSeen | PodCheck | PodLog | ModelServersSeen | None
 """Result of an action; ``None`` for pods."""
 
 

@@ -7,7 +7,7 @@ answers that it remembers: after a restart all programs are asked again, and eve
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from datetime import datetime
 
@@ -24,7 +24,9 @@ from fedjob_operator.core.observed import (
     Direction,
     ModelServersSeen,
     Observed,
+    PodLog,
     PodRole,
+    PodView,
 )
 from fedjob_operator.core.startup import claimed
 from fedjob_operator.observations import Observations
@@ -93,6 +95,8 @@ class Reconciler:
     platform: Platform = LOCAL
     others_lack_room: Callable[[], bool] = lambda: False
     """Returns whether a pod of any job waits for resources that others hold."""
+    read_log: Callable[[PodView], Awaitable[PodLog]] | None = None
+    """Returns the end of a pod's log; only pods with several containers need it."""
     direct: Callable[[FederatedJob, Observed], Direction] | None = None
     """Called before each decision if another program directs the rounds."""
 
@@ -194,6 +198,8 @@ class Reconciler:
             case actions.DeletePod():
                 await self.pods.delete(action)
                 return None
+            case actions.ReadLog():
+                return await self.read_log(action.pod) if self.read_log else PodLog(text="")
             case actions.CheckPods():
                 return await self.pods.check(as_accepted(job, self.platform))
             case actions.ServeModel():

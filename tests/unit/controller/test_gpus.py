@@ -23,9 +23,9 @@ def test_gpus_are_counted_over_groups_and_evaluator():
     assert status.summary.gpus == "3/5"
 
 
-def test_a_terminated_pod_holds_no_gpus():
+def test_an_exited_pod_counts_while_its_node_counts_it():
     ended = pod(index=0, phase=PodPhase.EXITED, gpus_held=2)
-    assert gpus(MIXED, seen().pod(ended)).gpus.held == 0
+    assert gpus(MIXED, seen().pod(ended)).gpus.held == 2
 
 
 def test_nothing_is_reported_if_no_gpus_are_requested_or_assigned():

@@ -22,7 +22,9 @@ from fedjob_protocol.stored import FORMAT
 LEASE: Final = "fedjob-operator"
 OLD_LEASE: Final = timedelta(seconds=30)
 """Time without a renewal after which no operator is running."""
-INSTALL: Final = "Install the Helm chart: helm install fedjob charts/fedjob."
+INSTALL: Final = (
+    "Install the Helm chart: helm install fedjob charts/fedjob --namespace fedjob-system --create-namespace"
+)
 SMALL_JOB: Final = {
     "apiVersion": API_VERSION,
     "kind": KIND,
@@ -102,8 +104,12 @@ def _resource(cluster: Cluster) -> Finding:
 
 
 def _operator(cluster: Cluster) -> Finding:
-    leases = cluster.items(LEASES.path(None), fieldSelector=f"metadata.name={LEASE}")
-    return operator_finding(leases, utc_now())
+    return operator_finding(operator_leases(cluster), utc_now())
+
+
+def operator_leases(cluster: Cluster) -> list[Document]:
+    """Return the Leases of the operators that the chart has installed."""
+    return cluster.items(LEASES.path(None), fieldSelector=f"metadata.name={LEASE}")
 
 
 def operator_finding(leases: list[Document], now: datetime) -> Finding:
@@ -133,14 +139,15 @@ def _images(cluster: Cluster) -> Finding:
     pods = cluster.items(PODS.path(None), labelSelector=OURS)
     missing = sorted({image for pod in pods for image in unavailable_images(pod)})
     if not missing:
-        return Finding(check="images", found=", ".join(sorted(used)))
+        return Finding(check="images", found=", ".join(sorted(used)) or "not checked: no operator is installed")
     remedy = "Push them to your registry, and set it as the chart's registry. On kind, run `kind load docker-image`."
     return Finding(check="images", found=f"cannot be pulled: {', '.join(missing)}", remedy=remedy)
 
 
 def unavailable_images(pod: Document) -> list[str]:
     """Return the images that a pod waits for."""
-    containers = pod.get("status", {}).get("containerStatuses") or []
+    status = pod.get("status", {})
+    containers = [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
     return [item["image"] for item in containers if item["state"].get("waiting", {}).get("reason") in IMAGE_REASONS]
 
 

@@ -12,9 +12,11 @@ from fedjob._errors import ClusterError, FedjobError
 from fedjob._local.logs import LOOK_SECONDS, LogLine, ProgramFilter
 from fedjob._observer import observed_thread, warn
 from fedjob_operator.adapters.kube.documents import PODS
-from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.status import EndedPod, FederatedJobStatus
 from fedjob_operator.api.types import Document, Phase
-from fedjob_operator.api.v1alpha1 import ROLE_LABEL
+from fedjob_operator.api.v1alpha1 import ROLE_LABEL, FederatedJob
+from fedjob_operator.build.names import AGGREGATOR_CONTAINER, CLIENT_CONTAINER
+from fedjob_operator.core.clients import pod_name
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.aggregator_api import LoggedFailure
@@ -26,13 +28,16 @@ def pod_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator
     """Yield the last lines of each pod, and the tracebacks of failed clients."""
     job = source.load()
     failures: list[LoggedFailure] = []
-    reads_failures = which.role in (None, PodRole.CLIENT) and _has_failures(job.status)
-    if reads_failures or (is_finished(job.status) and which.role in (None, PodRole.AGGREGATOR)):
+    reads_failures = which.role in (None, PodRole.CLIENT)
+    needs_aggregator = reads_failures or (is_finished(job.status) and which.role == PodRole.AGGREGATOR)
+    if needs_aggregator and job.status.start_time is not None:
         try:
             source.start_aggregator(job)
             failures = source.failures(job) if reads_failures else []
         except (FedjobError, ValueError) as error:  # the logs of other pods can still be read
-            warn(f"fedjob: {'cannot read the log of failures: ' if reads_failures else ''}{error}")
+            if is_finished(job.status) or _has_failures(job.status):
+                warn(f"fedjob: {'cannot read the log of failures: ' if reads_failures else ''}{error}")
+    yield from saved_logs(job, which, tail=tail)
     yield from container_logs(source, which, tail=tail)
     for failure in failures:
         if which.index in (None, failure.client):
@@ -41,22 +46,46 @@ def pod_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator
 
 def container_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:
     """Yield the last lines of each pod."""
-    for pod in filter(_has_started, source.cluster.pods(which.selector())):
-        with _tolerated(pod), source.cluster.stream("GET", _url(source, pod, tail)) as response:
-            yield from _lines(pod, response)
+    for pod in source.cluster.pods(which.selector()):
+        for container in shown_containers(pod):
+            yield from container_log(source, pod, container, tail=tail)
+
+
+def container_log(source: ClusterJob, pod: Document, container: str, *, tail: int) -> Iterator[LogLine]:
+    """Yield the last lines of one container."""
+    with _tolerated(pod), source.cluster.stream("GET", _url(source, pod, container, tail)) as response:
+        yield from _lines(pod, container, response)
+
+
+def saved_logs(job: FederatedJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:
+    """Yield the last lines of the failed pods that the operator has deleted."""
+    for record in job.status.ended_pods or ():
+        if which.role in (None, record.role) and which.index in (None, record.index):
+            yield from saved_log(job, record, tail=tail)
+
+
+def saved_log(job: FederatedJob, record: EndedPod, *, tail: int) -> list[LogLine]:
+    """Return why a deleted pod ended, and its last lines."""
+    name = pod_name(job.metadata.name, PodRole(record.role), record.index, record.ordinal)
+    program, lines = f"pod/{name}/{record.container or CLIENT_CONTAINER}, deleted", (record.log or "").splitlines()
+    lines = lines[max(len(lines) - tail, 0) :] if tail >= 0 else lines
+    return [LogLine(program, line) for line in (f"{record.reason}: {record.message}", *lines)]
 
 
 def followed_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:
     """Yield new lines until the job is finished, including those of pods that start later."""
     lines = queue.SimpleQueue[LogLine]()
-    followers: dict[str, _Follower] = {}
+    followers: dict[tuple[str, str], _Follower] = {}
     try:
-        is_over = False
+        is_over, is_first = False, True
         while not is_over:
-            is_over = is_finished(source.load().status)
-            for pod in filter(_has_started, source.cluster.pods(which.selector())):
-                if pod["metadata"]["uid"] not in followers:
-                    followers[pod["metadata"]["uid"]] = _Follower(source, pod, tail, lines.put)
+            job = source.load()
+            yield from saved_logs(job, which, tail=tail) if is_first else ()
+            is_over, is_first = is_finished(job.status), False
+            for pod in source.cluster.pods(which.selector()):
+                for container in shown_containers(pod):
+                    if (key := (pod["metadata"]["uid"], container)) not in followers:
+                        followers[key] = _Follower(source, pod, container, tail, lines.put)
             is_over &= not any(follower.is_awaited() for follower in followers.values())
             deadline = time.monotonic() + LOOK_SECONDS
             with suppress(queue.Empty):
@@ -68,19 +97,22 @@ def followed_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Ite
 
 
 class _Follower:
-    """Reads the log of one pod in a thread."""
+    """Reads the log of one container in a thread."""
 
-    def __init__(self, source: ClusterJob, pod: Document, tail: int, put: Callable[[LogLine], None]) -> None:
-        self._pod, self._is_closed = pod, False
+    def __init__(
+        self, source: ClusterJob, pod: Document, container: str, tail: int, put: Callable[[LogLine], None]
+    ) -> None:
+        self._pod, self._container, self._is_closed = pod, container, False
+        url = f"{_url(source, pod, container, tail)}&follow=true"
         self._shutdown: Callable[[], None] = lambda: None
-        self._thread = observed_thread(lambda: self._read(source, f"{_url(source, pod, tail)}&follow=true", put))
+        self._thread = observed_thread(lambda: self._read(source, url, put))
         self._thread.start()
 
     def _read(self, source: ClusterJob, url: str, put: Callable[[LogLine], None]) -> None:
         try:
             with source.cluster.stream("GET", url, seconds=None) as response:
                 self._shutdown = response.shutdown
-                for line in _lines(self._pod, () if self._is_closed else response):
+                for line in _lines(self._pod, self._container, () if self._is_closed else response):
                     put(line)
         except ClusterError as error:
             if not self._is_closed and error.reason != "NotFound":
@@ -109,17 +141,27 @@ def _tolerated(pod: Document) -> Iterator[None]:
             warn(f"fedjob: cannot read the log of pod {pod['metadata']['name']}: {error}")
 
 
-def _container(pod: Document) -> str:
-    return str(pod["metadata"].get("annotations", {}).get(DEFAULT_CONTAINER) or pod["spec"]["containers"][0]["name"])
+def main_container(pod: Document) -> str:
+    """Return the name of our container; a webhook may have put another one first."""
+    names = [container["name"] for container in pod["spec"]["containers"]]
+    own = next((name for name in names if name in (CLIENT_CONTAINER, AGGREGATOR_CONTAINER)), names[0])
+    return str(pod["metadata"].get("annotations", {}).get(DEFAULT_CONTAINER) or own)
 
 
-def _url(source: ClusterJob, pod: Document, tail: int) -> str:
-    query = {"container": _container(pod), **({"tailLines": str(tail)} if tail >= 0 else {})}
+def shown_containers(pod: Document) -> list[str]:
+    """Return the started containers whose logs matter: ours, and those that have failed or are not ready."""
+    status, main = pod.get("status", {}), main_container(pod)
+    started = filter(_has_started, (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())))
+    return [item["name"] for item in started if item["name"] == main or not item.get("ready")]
+
+
+def _url(source: ClusterJob, pod: Document, container: str, tail: int) -> str:
+    query = {"container": container, **({"tailLines": str(tail)} if tail >= 0 else {})}
     return f"{source.cluster.path(PODS, pod['metadata']['name'])}/log?{urlencode(query)}"
 
 
-def _lines(pod: Document, raw: Iterable[bytes]) -> Iterator[LogLine]:
-    program = f"pod/{pod['metadata']['name']}/{_container(pod)}"
+def _lines(pod: Document, container: str, raw: Iterable[bytes]) -> Iterator[LogLine]:
+    program = f"pod/{pod['metadata']['name']}/{container}"
     return (LogLine(program, line.decode(errors="replace").rstrip("\n")) for line in raw)
 
 
@@ -136,7 +178,6 @@ def failure_lines(failure: LoggedFailure) -> list[LogLine]:
     return [LogLine(where, line) for line in (f"{failure.reason}: {failure.message}", *failure.traceback.splitlines())]
 
 
-def _has_started(pod: Document) -> bool:
-    containers = pod.get("status", {}).get("containerStatuses", [])
-    states = [container.get(name, {}) for container in containers for name in ("state", "lastState")]
+def _has_started(container: Document) -> bool:
+    states = [container.get(name, {}) for name in ("state", "lastState")]
     return any("running" in state or "terminated" in state for state in states)

@@ -8,9 +8,10 @@ from typing import Any, Final
 
 from fedjob._errors import ManifestError, ProgramError, UsageError
 from fedjob._local.processes import module_command, run_module
+from fedjob._manifest.admission import cluster_demands
 from fedjob._manifest.checks import missing_paths, problems_here
 from fedjob._manifest.reading import with_layout
-from fedjob._observer import option
+from fedjob._observer import option, warn
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -34,6 +35,8 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
     here, on_cluster = problems_here(job), unsupported_on_cluster(job.spec)
     if nowhere := [problem for problem in here if problem in on_cluster]:
         raise ManifestError(nowhere)
+    for demand in cluster_demands(job):
+        warn(f"warning: a cluster refuses {demand}")
     here += missing_paths(job, home)
     trainers: dict[str, int] = {}
     for index, group in enumerate(job.spec.client_groups):

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
-from fedjob._results.description import description, timeline
+from fedjob._results.description import description, timeline, with_operator
 from fedjob._results.models import choose_round
 from fedjob._results.report.assembly import read_study, report_of
 from fedjob._results.report.webpage import as_html
@@ -74,7 +74,7 @@ class JobPage:
                 "name": job.metadata.name,
                 "uid": self._uid,
                 "target": source.target,
-                **asdict(found),
+                **asdict(with_operator(source, job, found)),
                 "total": job.spec.rounds,
                 "committed": max(status.rounds.committed, 0),
                 "objective": dump(job.spec.objective) if job.spec.objective else None,

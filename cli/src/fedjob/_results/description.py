@@ -1,15 +1,17 @@
 """Explain the state of a job: its cause, the next step and the timeline."""
 
 import re
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
+from fedjob._cluster.evidence import missing_operator, telling_log
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
 from fedjob._results.progress import rounded, seconds_left, slow_round
+from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
@@ -18,7 +20,7 @@ from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import LoggedFailure
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.process import utc_now
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol.reasons import HEALTHY, Reason
 
 UNSEEN_AFTER: Final = timedelta(seconds=20)
 """Time for the operator to react to a new job."""
@@ -56,7 +58,9 @@ class Description:
     seconds_left: float | None
     """Estimated time until the last round is committed."""
     warnings: tuple[str, ...] = ()
-    """Differences between the tables of the sites, and warnings about the result."""
+    """Differences between the tables of the sites, and warnings about the result and the pods."""
+    log: tuple[str, ...] = ()
+    """Last lines of the container that has failed or is awaited."""
 
 
 def description(
@@ -72,8 +76,8 @@ def description(
         continuation: Command that continues the run, if it is interrupted or has failed.
     """
     status = job.status
-    state, reason, cause = str(status.phase), status.reason, status.message or ""
-    remedy = Reason(reason).remedy if reason in set(Reason) else ""
+    state, reason, cause = str(status.phase), status.reason, _cause(job)
+    remedy = remedy_for(job, reason, cause, target)
     if not is_finished(status) and not is_running:
         state, reason, cause = (
             "Interrupted",
@@ -85,14 +89,11 @@ def description(
         cause, remedy = "no operator has read this job", "Find out why: `fedjob doctor`."
     elif slow := slow_round(status, now):
         cause = f"{cause}; {slow}"
-        waiting = _WAITING.search(cause)
-        index = f" --index {waiting[1]}" if waiting else ""
-        remedy = f"See what the client does: `fedjob logs NAME --role client{index}`."
+        remedy = remedy or _slow_remedy(job, target, now)
     elif not remedy:
-        remedy = _NEXT.get(status.phase, "")
+        remedy = _NEXT.get(status.phase, "").replace("NAME", target)
     if status.survey and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
-        remedy = f"Write the report: `fedjob report NAME`. {remedy}"
-    remedy = remedy.replace("NAME", target)
+        remedy = f"Write the report: `fedjob report {target}`. {remedy}"
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
         remedy = f"{remedy} Continue: `{continuation}`.".strip()
     tables = status.survey or status.columns
@@ -102,15 +103,63 @@ def description(
         cause=cause,
         remedy=remedy,
         seconds_left=seconds_left(job) if is_running and not slow_round(status, now) else None,
-        warnings=(*(tables.warnings if tables else ()), *(item.message for item in status.warnings or ())),
+        warnings=(
+            *(tables.warnings if tables else ()),
+            *(item.message for item in status.warnings or ()),
+            *(f"{text.rstrip('.')}. {remedy_for(job, why, text, target)}" for why, text in _pod_problems(job)),
+        ),
     )
+
+
+def _cause(job: FederatedJob) -> str:
+    """Return the job's message; that of an open round lacks the container that a participant waits for."""
+    message, clients = job.status.message or "", job.status.condition(ConditionType.CLIENTS_READY)
+    if clients is None or root_cause(job.status.reason, message) is not Reason.ROUND_IN_PROGRESS:
+        return message
+    is_held_up = root_cause(clients.reason, clients.message) is Reason.WAITING_FOR_CONTAINER
+    return f"{message}; {clients.message}" if is_held_up else message
+
+
+def _slow_remedy(job: FederatedJob, target: str, now: datetime) -> str:
+    """Return the next step for a round that is slow for no known reason."""
+    current, waiting = job.status.current_round, _WAITING.search(job.status.message or "")
+    if job.status.images and current and current.deadline and now - current.deadline > UNSEEN_AFTER:
+        return "No operator has reacted to the deadline. Find out why: `fedjob doctor`."
+    index = f" --index {waiting[1]}" if waiting else ""
+    return f"See what the client does: `fedjob logs {target} --role client{index}`."
+
+
+def _pod_problems(job: FederatedJob) -> Iterator[tuple[Reason, str]]:
+    """Yield the problems of pods that do not stop a job on a cluster."""
+    status = job.status
+    if (use := status.condition(ConditionType.GPUS_USED)) and use.reason == Reason.GPU_UNUSED:
+        yield Reason.GPU_UNUSED, use.message
+    clients = status.condition(ConditionType.CLIENTS_READY) if status.phase in WITH_CLIENTS else None
+    if clients and clients.reason == Reason.CLIENTS_READY and (missing := clients.message.partition("; ")[2]):
+        yield Reason.WAITING_FOR_CLIENTS, missing
+    for row in status.recent_rounds[-1:] if status.images else ():
+        if "the evaluator" in (row.evaluation_problem or ""):
+            yield Reason.EVALUATION_FAILED, f"round {row.number}: {row.evaluation_problem}"
 
 
 def describe_source(source: Source, job: FederatedJob) -> Description:
     """Explain a job as it is now."""
-    return description(
+    found = description(
         job, source.target, utc_now(), is_running=source.is_running(), continuation=source.continuation()
     )
+    if not isinstance(source, RunFolder) and (found.reason not in HEALTHY or any(_pod_problems(job))):
+        found = replace(found, log=telling_log(source, job, "; ".join((found.cause, *found.warnings))))
+    return with_operator(source, job, found)
+
+
+def with_operator(source: Source, job: FederatedJob, found: Description) -> Description:
+    """Put a missing operator first in a description: without it, the status is out of date."""
+    if isinstance(source, RunFolder) or not (operator := missing_operator(source, job)):
+        return found
+    message = job.status.message or ""
+    cause = f"no operator is running; its last report: {message}" if message else "no operator is running"
+    remedy = f"{operator.remedy}; then run `fedjob doctor`. {remedy_for(job, found.reason, message, source.target)}"
+    return replace(found, cause=cause, remedy=remedy.strip(), seconds_left=None)
 
 
 def read_timeline(source: Source, job: FederatedJob) -> list[Moment]:
@@ -153,6 +202,9 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
     for failure in failures:
         text = f"client {failure.client} failed in round {failure.round}: {failure.reason}: {failure.message}"
         found.append(Moment(at=failure.at, text=text, is_warning=True))
+    for pod in status.ended_pods or ():
+        text = f"pod {pod.ordinal} of {pod.role} {pod.index} failed and was deleted: {pod.reason}: {pod.message}"
+        found.append(Moment(at=pod.ended_at, text=text, is_warning=True))
     found += [moment for event in events if (moment := _moment(event))]
     return sorted(found, key=lambda moment: moment.at)
 
@@ -173,7 +225,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
     summary = status.summary or Summary()
     best = f" (best: {rounded(status.best.value)} in round {status.best.round})" if status.best else ""
     left = "" if found.seconds_left is None else f", about {timedelta(seconds=round(found.seconds_left))} left"
-    lost = f"; lost: {shortened(status.clients.lost_indices, 10)}" if status.clients.lost_indices else ""
+    lost = f"; lost: client {shortened(status.clients.lost_indices, 10)}" if status.clients.lost_indices else ""
     return [
         ("job", job.metadata.name),
         ("state", found.state if found.reason in {None, found.state} else f"{found.state} ({found.reason})"),
@@ -185,4 +237,5 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("GPUs", summary.gpus),
         ("model", f"round {status.model.round}, {status.model.digest}" if status.model else ""),
         *(("warning", warning) for warning in found.warnings),
+        *(("log", line) for line in found.log),
     ]

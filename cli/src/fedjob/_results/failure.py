@@ -3,13 +3,14 @@
 import itertools
 import json
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from fedjob._cluster.logs import container_logs
+from fedjob._cluster.logs import container_logs, saved_logs
 from fedjob._errors import FedjobError, JobFailedError
 from fedjob._local.folder import RunFolder
-from fedjob._local.logs import ProgramFilter, run_logs
+from fedjob._local.logs import LogLine, ProgramFilter, run_logs
 from fedjob._results.description import describe_source
 from fedjob._results.source import Source, passive
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -22,8 +23,9 @@ _START: Final = "Traceback (most recent call last):"
 def failure_of(source: Source, job: FederatedJob) -> JobFailedError:
     """Return the error of a failed job, with the last traceback of its clients."""
     found, traceback = describe_source(source, job), ""
-    with suppress(FedjobError, ValueError):  # the failure matters more than its details
-        traceback = _reported(source, job) or _logged(source, job)
+    for read in (_reported, _logged):
+        with suppress(FedjobError, ValueError):  # the failure matters more than its details
+            traceback = traceback or read(source, job)
     message = f"job {job.metadata.name} failed: {found.cause}"
     return JobFailedError(message, reason=found.reason or "", remedy=found.remedy, traceback=traceback)
 
@@ -39,15 +41,21 @@ def _logged(source: Source, job: FederatedJob) -> str:
     for role in (PodRole.CLIENT, PodRole.EVALUATOR):
         which = ProgramFilter(job=job.metadata.name, role=role)
         if isinstance(source, RunFolder):
-            lines = run_logs(source, which, follow=False, tail=TAIL_LINES)
+            found = _traceback(run_logs(source, which, follow=False, tail=TAIL_LINES))
         else:
-            lines = container_logs(source, which, tail=TAIL_LINES)
-        for _, own in itertools.groupby(lines, key=lambda line: line.program):
-            text = "\n".join(_unpacked(line.line) for line in own)
-            if found := re.findall(
-                rf"{re.escape(_START)}.*?(?=\n\d{{4}}-\d\d-\d\d|\n\d\d:\d\d|\n\{{|\Z)", text, re.DOTALL
-            ):
-                return str(found[-1])
+            found = _traceback(saved_logs(job, which, tail=TAIL_LINES))
+            found = found or _traceback(container_logs(source, which, tail=TAIL_LINES))
+        if found:
+            return found
+    return ""
+
+
+def _traceback(lines: Iterable[LogLine]) -> str:
+    """Return the last traceback of the first program that has one."""
+    for _, own in itertools.groupby(lines, key=lambda line: line.program):
+        text = "\n".join(_unpacked(line.line) for line in own)
+        if found := re.findall(rf"{re.escape(_START)}.*?(?=\n\d{{4}}-\d\d-\d\d|\n\d\d:\d\d|\n\{{|\Z)", text, re.DOTALL):
+            return str(found[-1])
     return ""
 
 

@@ -73,13 +73,14 @@ class OperatorMetrics(Collector):
             for state in PodPhase:
                 pods.add_metric([role.value, state.value], states[role, state])
         yield pods
-        yield from _unfinished([job for job in self.jobs() if not is_finished(job.status)])
+        yield from _by_name(list(self.jobs()))
         leading = int(self.is_leading())
         yield GaugeMetricFamily("fedjob_leading", "1 if this operator runs the jobs, otherwise 0.", value=leading)
 
 
-def _unfinished(jobs: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
-    """Yield the metrics of jobs by name."""
+def _by_name(every: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
+    """Yield the metrics of unfinished jobs, and the GPUs that finished ones still hold."""
+    jobs = [job for job in every if not is_finished(job.status)]
     labels = ["namespace", "job_name"]  # Prometheus itself uses the label "job"
     info = GaugeMetricFamily(
         "fedjob_job_info", "Always 1; phase and reason are labels.", labels=[*labels, "phase", "reason"]
@@ -105,7 +106,11 @@ def _unfinished(jobs: list[FederatedJob]) -> Iterator[GaugeMetricFamily]:
     yield gauge("rounds", "Rounds in the job's spec.", lambda job: job.spec.rounds)
     yield gauge("clients_ready", "Clients of the job that are ready to train.", lambda job: job.status.clients.ready)
     yield gauge("clients", "Clients in the job's spec.", lambda job: job.status.clients.desired)
-    yield gauge("gpus_held", "GPUs of the job's scheduled pods.", lambda job: (job.status.gpus or Gpus()).held)
+    held = gauge("gpus_held", "GPUs of the job's scheduled pods.", lambda job: (job.status.gpus or Gpus()).held)
+    for job in every:
+        if is_finished(job.status) and job.status.gpus and job.status.gpus.held:
+            held.add_metric([job.metadata.namespace, job.metadata.name], job.status.gpus.held)
+    yield held
     meaning = "GPUs of the job's pods that are not scheduled yet."
     yield gauge("gpus_waiting", meaning, lambda job: (job.status.gpus or Gpus()).waiting)
     meaning = "Time of the last committed round; before round 0, the job's creation."

@@ -119,6 +119,7 @@ class ConditionType(StrEnum):
     SUSPENDED = "Suspended"
     COMPLETE = "Complete"
     FAILED = "Failed"
+    GPUS_USED = "GpusUsed"
 
 
 class ConditionStatus(StrEnum):

@@ -1,6 +1,7 @@
 """Count the GPUs that a job requests, holds and uses."""
 
 import re
+from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
@@ -23,24 +24,40 @@ from fedjob_protocol.reasons import Reason
 GPU_RESOURCE: Final = "nvidia.com/gpu"
 """The extended resource that ``gpus`` is short for."""
 _VENDOR: Final = "nvidia.com"
-"""All its extended resources are GPUs: ``gpu``, ``gpu.shared``, ``mig-1g.5gb``."""
+"""All its extended resources belong to GPUs: ``gpu``, ``gpu.shared``, ``mig-1g.5gb``."""
+_AMOUNT: Final = re.compile(r"mem|core|priority|tiles")
+"""Part of the names of resources that measure a share of a device, such as ``nvidia.com/gpumem``."""
 _NAME: Final = re.compile(r"[\w.-]+/[\w.-]*\w")
 
 
 def is_gpu(resource: str) -> bool:
-    """Return whether an extended resource, such as ``amd.com/gpu``, is a GPU or a part of one."""
+    """Return whether an extended resource, such as ``amd.com/gpu``, counts GPUs or slices, not memory or cores."""
+    return _belongs_to_gpu(resource) and not _AMOUNT.search(resource.partition("/")[2])
+
+
+def _belongs_to_gpu(resource: str) -> bool:
     domain, _, name = resource.partition("/")
     return bool(name) and (domain == _VENDOR or "gpu" in re.split(r"[.-]", domain) or "gpu" in re.split(r"[.-]", name))
 
 
 def names_gpu(message: str) -> bool:
     """Return whether a message of a scheduler or a kubelet names a GPU."""
-    return any(is_gpu(found) for found in _NAME.findall(message))
+    return any(_belongs_to_gpu(found) for found in _NAME.findall(message))
 
 
 def gpus_of(pod: object) -> int:
-    """Return the number of GPUs in the limits of a pod or PodTemplateSpec; malformed parts count as none."""
-    return sum(_count(value) for _, value in _gpus(pod, "limits"))
+    """Return the number of GPUs that a node counts for a pod or PodTemplateSpec; malformed parts count as none."""
+    spec, running, peak = as_object(as_object(pod).get("spec")), Counter[str](), Counter[str]()
+    for container in entries(spec.get("initContainers")):
+        peak |= running + _limits(container)
+        if container.get("restartPolicy") == "Always":  # other init containers pass their devices on
+            running += _limits(container)
+    return (sum(map(_limits, entries(spec.get("containers"))), running) | peak).total()
+
+
+def _limits(container: Mapping[str, object]) -> Counter[str]:
+    limits = as_object(as_object(container.get("resources")).get("limits"))
+    return Counter({name: _count(str(value)) for name, value in limits.items() if is_gpu(name)})
 
 
 def gpu_limits(pod: object) -> Mapping[str, str]:
@@ -60,8 +77,8 @@ def _count(text: str) -> int:
 
 def count_gpus(context: Context) -> Gpus | None:
     """Return the GPUs of a job; ``None`` if it neither requests nor holds any."""
-    requests, pods = _requests(context), context.seen.pods
-    held = sum(pod.gpus_held for pod in pods if pod.phase is not PodPhase.EXITED)
+    requests, pods = gpu_requests(context), context.seen.pods
+    held = sum(pod.gpus_held for pod in pods)
     unscheduled = (pod for pod in pods if pod.phase is PodPhase.STARTING and pod.gpus_held == 0)
     waiting = sum(requests.get((pod.role, pod.index), 0) for pod in unscheduled)
     is_partial = has_on_demand_pods(context.spec)
@@ -71,7 +88,7 @@ def count_gpus(context: Context) -> Gpus | None:
 
 def missing_gpus(context: Context) -> str | None:
     """Return a message with the number of GPUs that the cluster lacks for the job; ``None`` if it lacks none."""
-    requests = _requests(context)
+    requests = gpu_requests(context)
     blocked = (pod for pod in context.seen.pods if pod.waiting and pod.waiting.reason is Reason.GPU_UNAVAILABLE)
     count = sum(requests.get((pod.role, pod.index), 0) for pod in blocked)
     return f"{count} GPU{'s are' if count > 1 else ' is'} missing" if count else None
@@ -79,7 +96,7 @@ def missing_gpus(context: Context) -> str | None:
 
 def clients_on_cpu(context: Context) -> str | None:
     """Return a message about ready clients that requested GPUs and compute on the CPU; ``None`` if there are none."""
-    requests, pods, infos = _requests(context), context.pods, context.seen.infos
+    requests, pods, infos = gpu_requests(context), context.pods, context.seen.infos
     requesting = (index for index in sorted(pods.ready) if requests.get((PodRole.CLIENT, index)))
     slow = [index for index in requesting if infos[pods.clients[index].incarnation].backend == "cpu"]
     if not slow:
@@ -87,7 +104,7 @@ def clients_on_cpu(context: Context) -> str | None:
     return f"requested a GPU but computing on the CPU: client {shortened(slow, 3)}"
 
 
-def _requests(context: Context) -> dict[PodSlot, int]:
+def gpu_requests(context: Context) -> dict[PodSlot, int]:
     """Return the number of GPUs of each slot that requests any; without containers, none does."""
     job = context.job
     if not context.platform.has_containers:

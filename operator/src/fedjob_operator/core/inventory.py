@@ -212,7 +212,7 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
         first, existing = firsts.get(slot, 0), (members if is_external else pods).get(slot, [])
         has_volume = bool(group.volume_claim_templates) if group else slot != EVALUATOR
         counted = [pod for pod in existing if pod.ordinal >= first]
-        running = [pod for pod in existing if pod.phase is not PodPhase.EXITED]
+        running = [pod for pod in existing if pod.phase is not PodPhase.EXITED or pod.lingers]
         is_blocked = has_volume and not counted and len(running) > 0
         pod = next(reversed(running if is_blocked else counted), None)
         inventory[slot] = SlotState(

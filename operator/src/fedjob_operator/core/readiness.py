@@ -14,6 +14,7 @@ from fedjob_operator.core.conditions import (
     with_counts,
 )
 from fedjob_operator.core.context import Context
+from fedjob_operator.core.gpu_use import with_gpu_use
 from fedjob_operator.core.gpus import clients_on_cpu, missing_gpus
 from fedjob_operator.core.leadership import leadership_condition, with_standbys
 from fedjob_operator.core.observed import PodPhase, PodRole
@@ -26,7 +27,7 @@ def observe(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     pods, now = context.pods, context.now
     lost = tuple(sorted(pods.lost | (pods.disconnected & pods.clients.keys())))
     clients = {"ready": len(pods.ready), "lost": len(lost), "lost_indices": lost}
-    status = with_counts(context, status, clients, _aggregators(context, status))
+    status = with_gpu_use(context, with_counts(context, status, clients, _aggregators(context, status)))
     holds, reason, message = _clients_condition(context, status)
     status = set_condition(status, ConditionType.CLIENTS_READY, reason, message, holds=holds, now=now)
     holds, reason, message = _aggregator_condition(context)
@@ -62,6 +63,9 @@ def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bo
         return True, Reason.TOKEN_SHARED, f"{counted}; two programs used the token of {names}; the newer one takes part"
     if slow := clients_on_cpu(context):
         return True, Reason.GPU_UNAVAILABLE, f"{counted}; {slow}"
+    causes = (found.reason for (role, _), found in pods.not_ready.items() if role is PodRole.CLIENT)
+    if context.platform.has_containers and any(causes):
+        counted = f"{counted}; {missing_clients(context)}"
     return True, Reason.CLIENTS_READY, counted
 
 

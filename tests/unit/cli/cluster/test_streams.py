@@ -8,8 +8,10 @@ import pytest
 
 import fedjob
 from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION
+from fedjob_protocol.aggregator_api import LoggedFailure
 from fedjob_protocol.threaded_server import Handler, ThreadedServer
-from tests.support.builders import a_job, decided, seen
+from tests.support.builders import EPOCH, a_job, decided, seen
 from tests.support.cluster.access import Access
 
 LAST = a_job().committed(2).build()
@@ -65,3 +67,55 @@ def test_a_wait_ends_when_the_job_is_deleted(scripted):
     answers["federatedjobs"] = [{"type": "DELETED", "object": RUNNING}]
     with pytest.raises(fedjob.ClusterError, match="was deleted"):
         run.wait()
+
+
+def with_status(**fields):
+    return {**RUNNING, "status": {**RUNNING["status"], "observedGeneration": 1, **fields}}
+
+
+def test_describe_and_logs_show_the_log_of_a_failed_init_container(scripted):
+    run, answers = scripted
+    broken = pod("a", "waiting")
+    broken["status"]["initContainerStatuses"] = [{"name": "fetch", "state": {"terminated": {"exitCode": 1}}}]
+    job = with_status(
+        reason="InitContainerFailed", message="client 0: InitContainerFailed: container fetch: exit code 1"
+    )
+    answers.update(job=[job], pods=[{"items": [broken]}], log=["AccessDenied"])
+    assert run.describe().log == tuple(map(str, run.iter_logs(follow=False))) == ('[pod/a/fetch] "AccessDenied"',)
+
+
+def test_the_log_of_a_deleted_pod_reaches_logs_describe_and_the_exception(scripted):
+    run, answers = scripted
+    log, when = "Traceback (most recent call last):\nValueError: no", "2026-01-01T00:00:00Z"
+    record = {"role": "client", "index": 0, "ordinal": 1, "uid": "u", "reason": "Crashed", "message": "m", "log": log}
+    failed = {"type": "Failed", "status": "True", "reason": "QuorumLost", "lastTransitionTime": when}
+    job = with_status(phase="Failed", conditions=[failed], startTime=None, endedPods=[{**record, "endedAt": when}])
+    answers.update(job=[job], pods=[{"items": []}])
+    last = "[pod/job-client-0-1/client, deleted] ValueError: no"
+    assert run.describe().log[-1] == str(list(run.iter_logs(follow=False))[-1]) == last
+    with pytest.raises(fedjob.JobFailedError) as raised:
+        run.wait()
+    assert raised.value.traceback == log
+
+
+def test_logs_have_an_exception_of_which_the_status_has_no_trace(scripted):
+    run, answers = scripted
+    aggregator = pod("a", "waiting")
+    aggregator["metadata"]["annotations"] = {READER_SECRET_ANNOTATION: "reader"}
+    aggregator["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
+    healed = LoggedFailure(
+        client=0, reason="TrainerError", message="m", round=2, attempt=1, at=EPOCH, traceback="reset"
+    )
+    answers.update(
+        pods=[{"items": [aggregator]}], reader=[{"data": {"token": "dA=="}}], failures=[{"failures": [dump(healed)]}]
+    )
+    assert [line.line for line in run.iter_logs(role="client", follow=False)] == ["TrainerError: m", "reset"]
+
+
+def test_describe_looks_at_the_lease_if_it_may(scripted):
+    run, answers = scripted
+    lease = {"metadata": {"namespace": "system"}, "spec": {"holderIdentity": "a", "renewTime": "2020-01-01T00:00:00Z"}}
+    answers.update(job=[with_status(reason="RoundInProgress", message="round 1")], leases=[403, {"items": [lease]}])
+    assert run.describe().cause == "round 1"
+    assert run.describe().cause == "no operator is running; its last report: round 1"
+    assert "kubectl get pods -n system" in run.describe().remedy

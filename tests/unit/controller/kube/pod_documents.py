@@ -118,3 +118,14 @@ def ended(code, reason="Error", message=""):
 def unscheduled(message):
     conditions = [condition("PodScheduled", "False", reason="Unschedulable", message=message)]
     return pod(status={"phase": "Pending", "conditions": conditions})
+
+
+def with_container(document, kind, state, **status):
+    """Add a container whose name is its kind: ``sidecar``, ``native`` or ``init``."""
+    declared, reported = ("initContainers", "initContainerStatuses")
+    if kind == "sidecar":
+        declared, reported = "containers", "containerStatuses"
+    policy = {"restartPolicy": "Always"} if kind == "native" else {}
+    document["spec"].setdefault(declared, []).insert(0, {"name": kind, **policy})
+    document["status"].setdefault(reported, []).insert(0, {"name": kind, "state": state, "ready": False, **status})
+    return document

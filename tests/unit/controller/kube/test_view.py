@@ -137,7 +137,7 @@ CPU = "0/1 nodes are available: 1 Insufficient cpu. no new claims to deallocate,
         (waiting("ImagePullBackOff", f"{BACK_OFF}: ErrImagePull: {PULL}"), Reason.IMAGE_PULL_FAILED, PULL_FAILED),
         (waiting("InvalidImageName", "couldn't parse"), Reason.IMAGE_PULL_FAILED, "cannot pull fedjob/x:1: couldn't"),
         (waiting("ErrImagePull"), Reason.IMAGE_PULL_FAILED, "cannot pull fedjob/x:1: ErrImagePull"),
-        (waiting("CreateContainerConfigError", 'secret "t" not found'), Reason.CONTAINER_CANNOT_RUN, 'secret "t"'),
+        (waiting("CreateContainerConfigError", 'secret "t" not found'), Reason.CONFIG_MISSING, 'secret "t"'),
         (waiting("CreateContainerError", "no command"), Reason.CONTAINER_CANNOT_RUN, "no command"),
         (waiting("RunContainerError", "exec failed"), Reason.CONTAINER_CANNOT_RUN, "exec failed"),
     ],
@@ -237,7 +237,7 @@ def test_the_pod_termination_reason_is_reported(document, reason, words):
 def test_a_failed_init_container_is_reported():
     document = waiting("PodInitializing", phase="Failed")
     document["status"]["initContainerStatuses"] = [{"name": "fetch", "state": {"terminated": ended(4)}}]
-    assert view(document).exit == Cause(reason=Reason.CRASHED, message="container fetch: exit code 4")
+    assert view(document).exit == Cause(reason=Reason.INIT_CONTAINER_FAILED, message="container fetch: exit code 4")
 
 
 def test_a_client_has_ended_even_if_a_sidecar_keeps_running():

@@ -14,7 +14,7 @@ from fedjob_operator.adapters.kube.client import KubeClient
 from fedjob_operator.adapters.kube.documents import EVENTS
 from fedjob_operator.adapters.kube.errors import ApiError
 from fedjob_operator.api.status import FederatedJobStatus
-from fedjob_operator.api.types import Document, Phase
+from fedjob_operator.api.types import ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator.build.names import MANAGER
 from fedjob_protocol.errors import shortened
@@ -59,6 +59,9 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
     if now and then and now.number == then.number and (now.attempt, now.resample) > (then.attempt, then.resample):
         text = f"retrying round {now.number}: attempt {now.attempt}, resample {now.resample}"
         found.append(Change(reason="RoundRetried", message=text, is_warning=True))
+    use, earlier = (status.condition(ConditionType.GPUS_USED) for status in (after, before))
+    if use and use.reason == Reason.GPU_UNUSED and (earlier is None or earlier.reason != use.reason):
+        found.append(Change(reason=use.reason, message=use.message, is_warning=True))
     return tuple(found)
 
 

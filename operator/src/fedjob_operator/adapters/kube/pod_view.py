@@ -5,7 +5,7 @@ A program's termination message comes from a peer: its length and its possible r
 
 import ipaddress
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from types import MappingProxyType
 from typing import Final
@@ -53,6 +53,7 @@ _CANNOT_PULL: Final = re.compile(
 )
 _CANNOT_START: Final = re.compile(r"^((Create|Run)Container\w*Error|StartError|ContainerCannotRun|P\w+HookError)$")
 """Reasons of a kubelet for a container that cannot start."""
+_NO_CONFIG: Final = re.compile(r"""(secret|configmap)s? "[^"]*" not found|couldn't find key """)
 _TOO_OLD: Final = Cause(
     reason=Reason.PROTOCOL_MISMATCH,
     message="the client in this image cannot unpack submitted code; rebuild the image on the current client image, or "
@@ -86,6 +87,24 @@ class _Pod:
         self.state = as_object(self.container.get("state"))
         self.terminated = as_object(self.state.get("terminated"))
         self.last_terminated = _last_terminated(self.container)
+        self.restarts = self.spec.get("restartPolicy") == "Always"
+        self.sidecars = [item for item in entries(self.status.get("containerStatuses")) if item is not self.container]
+        """Statuses of the other regular containers."""
+
+    def is_init(self, container: Document) -> bool:
+        """Return whether a status is that of an init container that runs to its end, unlike a native sidecar."""
+        declared = _first(self.spec.get("initContainers"), "name", text(container.get("name")))
+        is_listed = container in entries(self.status.get("initContainerStatuses"))
+        return is_listed and declared.get("restartPolicy") != "Always"
+
+    def ended_sidecar(self) -> Document:
+        """Return the status of a sidecar that ended for good before the program: the pod is never ready again."""
+        ended = () if self.restarts or self.terminated else filter(_terminated, self.sidecars)
+        return next(iter(ended), {})
+
+    def lingers(self) -> bool:
+        """Return whether a container keeps the pod from ending. The kubelet stops native sidecars by itself."""
+        return not self.is_over and not all(map(_terminated, (self.container, *self.sidecars)))
 
     def condition(self, kind: str) -> Document:
         """Return a condition of the pod."""
@@ -94,6 +113,10 @@ class _Pod:
 
 def _first(items: object, key: str, value: str) -> Document:
     return next((item for item in entries(items) if item.get(key) == value), {})
+
+
+def _terminated(container: Document) -> Document:
+    return as_object(as_object(container.get("state")).get("terminated"))
 
 
 def _last_terminated(container: Document) -> Document:
@@ -109,7 +132,7 @@ def view(document: Document) -> PodView | None:
     pod = _Pod(document, role)
     phase, end = _phase(pod)
     # A pod holds its GPUs from scheduling to its end, also while it is being deleted.
-    holds_gpus = phase is not PodPhase.EXITED and bool(pod.spec.get("nodeName")) and not pod.is_over
+    holds_gpus = bool(pod.spec.get("nodeName")) and not pod.is_over
     return PodView(
         role=role,
         index=index,
@@ -122,6 +145,8 @@ def view(document: Document) -> PodView | None:
         waiting=_waiting(pod) if phase is PodPhase.STARTING and end is None else None,
         silent_since=_silent_since(pod) if phase is PodPhase.STOPPING else None,
         is_kept=phase is PodPhase.STOPPING and pod.is_over and bool(pod.meta.get("finalizers")),
+        lingers=phase is PodPhase.EXITED and role is not PodRole.AGGREGATOR and pod.lingers(),
+        failed_sidecar=text(pod.ended_sidecar().get("name")) or None,
         pod_group=_number(label(document, POD_GROUP_LABEL), most=MAX_POD_GROUP),
         key_id=label(document, KEY_LABEL) or None,
         gpus_held=gpus_of(document) if holds_gpus else 0,
@@ -189,11 +214,8 @@ def _phase(pod: _Pod) -> tuple[PodPhase, Cause | None]:
     """Return the pod's phase, and why the program ended, for good or the last time."""
     if pod.meta.get("deletionTimestamp"):
         return PodPhase.STOPPING, None
-    if pod.is_over:
+    if pod.is_over or (pod.terminated and not pod.restarts) or pod.ended_sidecar():
         return PodPhase.EXITED, _end(pod)
-    if pod.terminated and pod.spec.get("restartPolicy") != "Always":
-        # Containers that a template added may still run; ours does not restart.
-        return PodPhase.EXITED, _exit(pod, pod.terminated)
     if pod.state.get("running") and pod.condition("Ready").get("status") == "True":
         return PodPhase.READY, None
     last = pod.terminated or pod.last_terminated
@@ -209,7 +231,7 @@ def _since(pod: _Pod, phase: PodPhase) -> datetime:
             end = time(pod.meta.get("deletionTimestamp")) or created
             return end - timedelta(seconds=integer(pod.meta.get("deletionGracePeriodSeconds")) or 0)
         case PodPhase.EXITED:
-            return time(pod.terminated.get("finishedAt")) or readiness or created
+            return time((pod.terminated or _terminated(pod.ended_sidecar())).get("finishedAt")) or readiness or created
         case PodPhase.READY:
             return readiness or created
         case PodPhase.STARTING:
@@ -245,10 +267,21 @@ def _waiting(pod: _Pod) -> Cause | None:
     scheduled = pod.condition("PodScheduled")
     if scheduled.get("status") == "False":
         return _unscheduled(one_line(text(scheduled.get("message")) or text(scheduled.get("reason"))))
-    for container in (*entries(pod.status.get("initContainerStatuses")), *entries(pod.status.get("containerStatuses"))):
-        if found := _container_waiting(container):
-            return found
-    return None
+    containers = (*entries(pod.status.get("initContainerStatuses")), *entries(pod.status.get("containerStatuses")))
+    causes = (check(pod, container) for check in (_container_waiting, _awaited) for container in containers)
+    return next(filter(None, causes), None)
+
+
+def _awaited(pod: _Pod, container: Document) -> Cause | None:
+    """Return the cause if the pod waits for an added container that runs."""
+    if container is pod.container or not as_object(container.get("state")).get("running"):
+        return None
+    name = one_line(text(container.get("name")), 63)
+    if pod.is_init(container):
+        return Cause(reason=Reason.WAITING_FOR_CONTAINER, message=f"init container {name} has not finished")
+    if container.get("ready"):
+        return None
+    return Cause(reason=Reason.WAITING_FOR_CONTAINER, message=f"sidecar {name} is not ready")
 
 
 def _lost_node(pod: _Pod) -> bool:
@@ -272,20 +305,26 @@ def _waiting_reason(state: Document) -> str:
     return text(as_object(state.get("waiting")).get("reason"))
 
 
-def _container_waiting(container: Document) -> Cause | None:
+def _container_waiting(pod: _Pod, container: Document) -> Cause | None:
     """Return why a container does not start."""
     state = as_object(container.get("state"))
     reason, message = _waiting_reason(state), text(as_object(state.get("waiting")).get("message"))
-    last = _last_terminated(container)
-    if last and reason == "CrashLoopBackOff":
-        return _exit_of(last, container=text(container.get("name")))
+    last = _terminated(container) or _last_terminated(container)
+    is_done = pod.is_init(container) and not integer(last.get("exitCode"))
+    if last and reason in ("", "CrashLoopBackOff") and not is_done and not container.get("ready"):
+        return _added_exit(pod, container, last)
     if _CANNOT_PULL.match(reason):
         # The kubelet gives the same reasons for a failed pull and for the back-off. The image is in quotes.
         cause = one_line(message.rpartition('": ')[2], MAX_PULL_CAUSE) or reason
+        if secrets := ", ".join(text(item.get("name")) for item in entries(pod.spec.get("imagePullSecrets"))):
+            cause += f" (pull secrets: {secrets})"
         message = one_line(f"cannot pull {text(container.get('image'))}: {cause}")
         return Cause(reason=Reason.IMAGE_PULL_FAILED, message=message)
+    prefix = "" if container is pod.container else f"container {text(container.get('name'))}: "
+    if reason == "CreateContainerConfigError" and _NO_CONFIG.search(message):
+        return Cause(reason=Reason.CONFIG_MISSING, message=one_line(prefix + message))
     if _CANNOT_START.match(reason):
-        return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(_joined(reason, message)))
+        return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
     return None
 
 
@@ -300,14 +339,22 @@ def _end(pod: _Pod) -> Cause:
         cause = Reason.GPU_UNAVAILABLE if names_gpu(f"{reason} {message}") else Reason.POD_REFUSED
         return Cause(reason=cause, message=one_line(f"{reason}: {message}"))
     for container in entries(pod.status.get("initContainerStatuses")):
-        terminated = as_object(as_object(container.get("state")).get("terminated"))
-        if integer(terminated.get("exitCode")):
-            return _exit_of(terminated, container=text(container.get("name")))
+        if pod.is_init(container) and integer(_terminated(container).get("exitCode")):
+            return _added_exit(pod, container, _terminated(container))
+    if sidecar := pod.ended_sidecar():
+        return _added_exit(pod, sidecar, _terminated(sidecar))
     if pod.terminated:
         return _exit(pod, pod.terminated)
     return Cause(
         reason=Reason.CRASHED, message=one_line(f"{reason}: {message}" if reason else message or "the pod ended")
     )
+
+
+def _added_exit(pod: _Pod, container: Document, terminated: Document) -> Cause:
+    """Return why an init container or a sidecar ended."""
+    cause = _exit_of(terminated, container=text(container.get("name")))
+    reason = Reason.INIT_CONTAINER_FAILED if pod.is_init(container) else Reason.SIDECAR_FAILED
+    return cause if cause.reason is Reason.OOM_KILLED else replace(cause, reason=reason)
 
 
 def _exit(pod: _Pod, terminated: Document) -> Cause:

@@ -1,0 +1,57 @@
+"""Look beyond the status of a job: at its operator, and at the log of the container that holds it up."""
+
+import re
+from contextlib import suppress
+from typing import Final
+
+from fedjob._cluster.doctor import Finding, operator_finding, operator_leases
+from fedjob._cluster.job import ClusterJob
+from fedjob._cluster.logs import container_log, main_container, saved_log, shown_containers
+from fedjob._errors import FedjobError
+from fedjob._local.logs import LogLine, ProgramFilter
+from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator.build.names import ORDINAL_LABEL
+from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol.process import utc_now
+from fedjob_protocol.wire import printable
+
+LINES: Final = 10
+WIDTH: Final = 500
+_CULPRIT: Final = re.compile(
+    r"(?P<role>client|evaluator|aggregator)(?:[ -](?P<index>\d+))?(?: is lost)?: "
+    r"(?:Crashed|InitContainerFailed|SidecarFailed|WaitingForContainer): "
+    r"(?:(?:init container|container|sidecar) (?P<container>[a-z0-9-]+))?"
+)
+"""The part of a job's message about a container whose log has the cause."""
+
+
+def missing_operator(source: ClusterJob, job: FederatedJob) -> Finding | None:
+    """Return the finding that no operator runs an unfinished job; ``None`` if one does, or you may not see it."""
+    with suppress(FedjobError, KeyError, ValueError):
+        leases = [] if is_finished(job.status) else operator_leases(source.cluster)
+        # Without one, an operator may still hold a Lease of another name.
+        if leases and (found := operator_finding(leases, utc_now())).remedy:
+            return found
+    return None
+
+
+def telling_log(source: ClusterJob, job: FederatedJob, message: str) -> tuple[str, ...]:
+    """Return the last lines of the container that a message names, or else of the last pod that was deleted."""
+    records, lines = list(job.status.ended_pods or ()), list[LogLine]()
+    if found := _CULPRIT.search(message):
+        index = int(found["index"]) if found["index"] else None
+        which = ProgramFilter(job=job.metadata.name, role=found["role"], index=index)
+        records = [record for record in records if record.role == which.role and index in (None, record.index)]
+        with suppress(FedjobError):  # the description matters more than its details
+            lines = _newest_log(source, f"{which.selector()},{JOB_UID_LABEL}={job.metadata.uid}", found["container"])
+    if not lines and records:
+        lines = saved_log(job, max(records, key=lambda record: record.ended_at), tail=LINES)
+    return tuple(printable(str(line)[:WIDTH]) for line in lines)
+
+
+def _newest_log(source: ClusterJob, selector: str, container: str | None) -> list[LogLine]:
+    pods = source.cluster.pods(selector)
+    for pod in sorted(pods, key=lambda pod: -int(pod["metadata"]["labels"].get(ORDINAL_LABEL, 0))):
+        if (name := container or main_container(pod)) in shown_containers(pod):
+            return list(container_log(source, pod, name, tail=LINES))
+    return []

@@ -1,0 +1,133 @@
+"""Choose the next step for a reason and its message. Pure.
+
+One reason can have several repairs, which only the words of Kubernetes tell apart.
+"""
+
+import re
+from typing import Final
+
+from fedjob_operator.api.types import as_object, entries
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol.reasons import ACTIONABLE, Reason
+
+_CONSEQUENCES: Final = frozenset(
+    {
+        Reason.WAITING_FOR_CLIENTS,
+        Reason.WAITING_FOR_STANDBYS,
+        Reason.AGGREGATOR_STARTING,
+        Reason.QUORUM_LOST,
+        Reason.EVALUATION_FAILED,
+        Reason.STARTUP_DEADLINE_EXCEEDED,
+        Reason.PROVISIONING,
+        Reason.ROUND_IN_PROGRESS,
+    }
+)
+"""Reasons whose message may name the reason of a pod."""
+_CAUSE: Final = re.compile(rf": ({'|'.join(sorted({*ACTIONABLE, Reason.WAITING_FOR_CONTAINER}))}): ")
+_REFUSALS: Final = {
+    r'serviceaccount "(\S+)" not found': (
+        "Create the ServiceAccount {0}, or correct `template.spec.serviceAccountName`."
+    ),
+    r"no PriorityClass with name (\S+)": "Create the PriorityClass {0}, or correct `template.spec.priorityClassName`.",
+    r'RuntimeClass "(\S+)" not found': "Create the RuntimeClass {0}, or correct `template.spec.runtimeClassName`.",
+    r'admission webhook "(\S+)" denied': "Change `template` as the webhook {0} demands, or ask its owner.",
+    r"ValidatingAdmissionPolicy '(\S+)'": "Change `template` as the policy {0} demands, or ask its owner.",
+    r'failed calling webhook "(\S+)"': "Ask an administrator to repair the webhook {0}. The operator keeps trying.",
+    r"failed quota: (\S+): must specify": (
+        "Set the resources that the quota {0} demands on each container in `template`."
+    ),
+    r"\[(\S+)\]\.securityContext\.(?:allowPrivilegeEscalation|capabilities\.drop) must": (
+        "In `template`, give the container {0} "
+        "`securityContext: {{allowPrivilegeEscalation: false, capabilities: {{drop: [ALL]}}}}`."
+    ),
+}
+_SPECIFIC: Final[dict[str, dict[str, str]]] = {
+    Reason.INVALID_POD_TEMPLATE: _REFUSALS,
+    Reason.POD_REFUSED: _REFUSALS,
+    Reason.UNSCHEDULABLE: {
+        r"Insufficient|Too many pods": Reason.UNSCHEDULABLE.remedy,  # some node would do if it had room
+        r"scheduling gates|SchedulingGated": (
+            "Wait for the queue to admit the pods; with Kueue: `kubectl get workloads`."
+        ),
+        r"volume node affinity|PersistentVolume's node": "Allow the pod on a node that can reach its volume.",
+        r"untolerated taint.*affinity/selector|affinity/selector.*untolerated taint": (
+            "Correct `nodeSelector`, `affinity` or `tolerations` in `template`; see `kubectl describe nodes`."
+        ),
+        r"affinity/selector": (
+            "Correct `nodeSelector` or `affinity` in `template`; see `kubectl get nodes --show-labels`."
+        ),
+        r"were unschedulable": "Open a node for pods again: `kubectl uncordon NODE`.",
+        r"untolerated taint": "Add the node's taint to `template.spec.tolerations`; see `kubectl describe nodes`.",
+    },
+    Reason.IMAGE_PULL_FAILED: {
+        r"\(pull secrets: ([^)]+)\)": (
+            "Correct the name of the image, or check that the job's namespace has a valid pull secret: {0}."
+        ),
+    },
+    Reason.CONFIG_MISSING: {
+        r"couldn't find key (\S+) in (\w+) ([\w./-]+)": (
+            "Add the key {0} to the {1} {2}. The pod then starts by itself."
+        ),
+        r'secret "(\S+)" not': "Create the Secret {0} in the job's namespace. The pod then starts by itself.",
+        r'configmap "(\S+)" not': "Create the ConfigMap {0} in the job's namespace. The pod then starts by itself.",
+    },
+    Reason.CONTAINER_CANNOT_RUN: {
+        r'no runtime for "(\S+)"': "Install the runtime {0} on the node, or correct `template.spec.runtimeClassName`.",
+        r"FailedCreatePodSandBox": "Ask an administrator to check the node's network plugin and container runtime.",
+        r"runAsNonRoot": "Give the container a `securityContext.runAsUser` above 0 in `template`.",
+        r'exec: "(?!fedjob-(?:client|aggregator)")([^"]+)"': (
+            "Correct `command` in `template`: the image cannot run {0}."
+        ),
+    },
+    Reason.EVICTED: {
+        r'EmptyDir volume "(\S+)" exceeds': "Raise `emptyDir.sizeLimit` of the volume {0} in `template.spec.volumes`.",
+        r"ephemeral (?:local )?storage (?:usage exceeds|limit)": (
+            "Raise the limit of `ephemeral-storage` in `template`."
+        ),
+    },
+    Reason.TRAINER_ERROR: {
+        r"there is no module ([\w.]+) \(looked in the installed packages": (
+            "The group has a trainer, but no image with the module {0}. Build one and set it as the group's `image`, "
+            "or send your files with `fedjob submit --code`."
+        ),
+    },
+}
+_NEVER_SERVED: Final = re.compile(r"Crashed: |(?::| is) starting")
+
+
+def root_cause(reason: str | None, message: str) -> Reason | None:
+    """Return the reason of the pod that a job waits for, or else the job's; ``None`` if it is unknown."""
+    if reason in _CONSEQUENCES and (found := _CAUSE.search(message)):
+        return Reason(found[1])
+    return Reason(reason) if reason in set(Reason) else None
+
+
+def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str) -> str:
+    """Return the next step, with `target` as the job in its commands; empty if nothing is wrong."""
+    cause, status = root_cause(reason, message), job.status
+    if cause is None:
+        return ""
+    matches = ((re.search(pattern, message), text) for pattern, text in _SPECIFIC.get(cause, {}).items())
+    specific = (text.format(*found.groups()) for found, text in matches if found)
+    remedy = next(specific, cause.remedy.replace("NAME", target))
+    if not remedy or status.images is None:  # the rest is about accepted jobs on a cluster
+        return remedy
+    if status.start_time is None and _NEVER_SERVED.search(message) and _replaces_command(job):
+        remedy += " Check that `command` and `args` in `template` start fedjob's program."
+    if is_finished(status):
+        return remedy if status.model else f"{remedy} Then submit the job again, with `--replace`."
+    if "`template" in remedy:
+        return f"{remedy} To change the pods: `fedjob stop {target}`, apply the manifest, `fedjob resume {target}`."
+    if "(given up)" in message:
+        return f"{remedy} To try lost clients again: `fedjob stop {target}`, then `fedjob resume {target}`."
+    return remedy
+
+
+def _replaces_command(job: FederatedJob) -> bool:
+    templates = (job.spec.aggregator.template, *(group.template for group in job.spec.client_groups))
+    return any(
+        container.get("name") in ("client", "aggregator") and container.keys() & {"command", "args"}
+        for template in templates
+        for container in entries(as_object(as_object(template).get("spec")).get("containers"))
+    )
