@@ -1,7 +1,6 @@
 """Runs in an environment with numba-cuda and the stand-in driver, and prints what happened as JSON."""
 
 import json
-import re
 import sys
 
 import numpy as np
@@ -34,7 +33,8 @@ def kernels():
             gradient(params, params, rows)
             launched.append(gradient_kernel(link, shape, gathers=rows is not None))
     codes = [bytes(each.library.get_cubin().code) for kernel in launched for each in kernel.overloads.values()]
-    return [[code[1:4].decode(), int(re.search(rb"-arch sm_(\d+)", code)[1])] for code in codes]
+    # The architecture is a byte of the ELF header's flags: the first, or from version 8 of CUDA's ABI the second.
+    return [[code[1:4].decode(), code[49 if code[8] >= 8 else 48]] for code in codes]
 
 
 def answers():

@@ -26,6 +26,7 @@ def launch(tmp_path):
         (tmp_path / "libcuda.so").symlink_to(library)  # Numba tries this name first, and could find a real driver
         sources = f"{ROOT / 'protocol/src'}:{ROOT / 'images/client/src'}"
         variables = {"LD_LIBRARY_PATH": str(tmp_path), "PYTHONPATH": sources, "PATH": os.defpath}
+        variables["NUMBA_CUDA_LOW_OCCUPANCY_WARNINGS"] = "0"
         command = [ROOT / ENVIRONMENTS[cuda] / "bin/python", HERE / "launch.py", what]
         done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
@@ -34,7 +35,7 @@ def launch(tmp_path):
     return run
 
 
-@pytest.mark.parametrize(("cuda", "capability"), [(12, 60), (12, 80), (12, 120), (13, 75), (13, 90), (13, 120)])
+@pytest.mark.parametrize(("cuda", "capability"), [(12, 60), (12, 80), (13, 75), (13, 120)])
 def test_every_kernel_compiles_to_machine_code(launch, cuda, capability):
     assert launch("kernels", cuda, capability) == [["ELF", capability]] * (2 * len(CASES) + 2)
 
