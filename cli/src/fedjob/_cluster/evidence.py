@@ -10,7 +10,6 @@ from fedjob._cluster.logs import container_log, main_container, saved_log, shown
 from fedjob._errors import FedjobError
 from fedjob._local.logs import LogLine, ProgramFilter
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
-from fedjob_operator.build.names import ORDINAL_LABEL
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.wire import printable
@@ -51,7 +50,7 @@ def telling_log(source: ClusterJob, job: FederatedJob, message: str) -> tuple[st
 
 def _newest_log(source: ClusterJob, selector: str, container: str | None) -> list[LogLine]:
     pods = source.cluster.pods(selector)
-    for pod in sorted(pods, key=lambda pod: -int(pod["metadata"]["labels"].get(ORDINAL_LABEL, 0))):
+    for pod in sorted(pods, key=lambda pod: pod["metadata"].get("creationTimestamp", ""), reverse=True):
         if (name := container or main_container(pod)) in shown_containers(pod):
             return list(container_log(source, pod, name, tail=LINES))
     return []

@@ -15,7 +15,6 @@ from fedjob_operator.adapters.kube.documents import PODS
 from fedjob_operator.api.status import EndedPod, FederatedJobStatus
 from fedjob_operator.api.types import Document, Phase
 from fedjob_operator.api.v1alpha1 import ROLE_LABEL, FederatedJob
-from fedjob_operator.build.names import AGGREGATOR_CONTAINER, CLIENT_CONTAINER
 from fedjob_operator.core.clients import pod_name
 from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.observed import PodRole
@@ -67,7 +66,7 @@ def saved_logs(job: FederatedJob, which: ProgramFilter, *, tail: int) -> Iterato
 def saved_log(job: FederatedJob, record: EndedPod, *, tail: int) -> list[LogLine]:
     """Return why a deleted pod ended, and its last lines."""
     name = pod_name(job.metadata.name, PodRole(record.role), record.index, record.ordinal)
-    program, lines = f"pod/{name}/{record.container or CLIENT_CONTAINER}, deleted", (record.log or "").splitlines()
+    program, lines = f"pod/{name}/{record.container or PodRole.CLIENT}, deleted", (record.log or "").splitlines()
     lines = lines[max(len(lines) - tail, 0) :] if tail >= 0 else lines
     return [LogLine(program, line) for line in (f"{record.reason}: {record.message}", *lines)]
 
@@ -144,7 +143,7 @@ def _tolerated(pod: Document) -> Iterator[None]:
 def main_container(pod: Document) -> str:
     """Return the name of our container; a webhook may have put another one first."""
     names = [container["name"] for container in pod["spec"]["containers"]]
-    own = next((name for name in names if name in (CLIENT_CONTAINER, AGGREGATOR_CONTAINER)), names[0])
+    own = next((name for name in names if name in (PodRole.CLIENT, PodRole.AGGREGATOR)), names[0])
     return str(pod["metadata"].get("annotations", {}).get(DEFAULT_CONTAINER) or own)
 
 

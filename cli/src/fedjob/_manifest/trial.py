@@ -8,10 +8,10 @@ from typing import Any, Final
 
 from fedjob._errors import ManifestError, ProgramError, UsageError
 from fedjob._local.processes import module_command, run_module
-from fedjob._manifest.admission import cluster_demands
 from fedjob._manifest.checks import missing_paths, problems_here
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import option, warn
+from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_operator.api.v1alpha1 import FederatedJob

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob._manifest.admission import cluster_demands
 from fedjob._results.description import description, facts
+from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.adapters.kube.pod_view import view
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.reasons import HEALTHY, Reason

@@ -2,20 +2,21 @@
 
 from collections.abc import Iterator
 
-from fedjob._manifest.reading import with_layout
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.pod_security import violations
 from fedjob_operator.build.pods import build_pod
+from fedjob_operator.core.acceptance import as_accepted
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.clients import groups_of, needs_evaluator
+from fedjob_operator.core.context import Platform
 from fedjob_operator.core.observed import PodRole
 
 
 def cluster_demands(job: FederatedJob) -> Iterator[Problem]:
     """Yield all that each template has to change."""
-    job = with_layout(job)
+    job = as_accepted(job, Platform())
     for field, role, index in _templates(job):
         try:
             pod = build_pod(job, CreatePod(role=role, index=index, ordinal=0), JobSettings(pod_security="privileged"))
