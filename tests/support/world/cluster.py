@@ -296,7 +296,7 @@ class SimulatedCluster:
             return Login(configuration, None)
 
         def health(*_: Any, alive: Any, ready: Any) -> Any:
-            self.health = SimpleNamespace(server_port=0, close=lambda: None, alive=alive, ready=ready)
+            self.health = SimpleNamespace(server_port=0, server_name="", close=lambda: None, alive=alive, ready=ready)
             return self.health
 
         def watches(_log_in: Any, supervisor: Supervisor, **_: Any) -> _Watches:

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from fedjob._manifest.reading import check_document
 from fedjob._results.description import description, facts
 from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.adapters.kube.pod_view import view
@@ -12,6 +13,7 @@ from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.reasons import HEALTHY, Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import CLUSTER, EPOCH, a_job, at, seen, settled
+from tests.support.runs import manifest
 from tests.unit.controller.kube.pod_documents import (
     RUNNING,
     ended,
@@ -118,7 +120,10 @@ def test_a_refused_pod_leads_to_its_repair(refusal, remedy):
 def test_validate_lists_all_demands_on_an_added_container():
     def demands(**fields):
         template = {"spec": {"initContainers": [{"name": "fetch", "image": "x", **fields}]}}
-        return [str(problem) for problem in cluster_demands(a_job().clients(1, template=template).build())]
+        return [
+            str(problem)
+            for problem in cluster_demands(check_document(manifest("j", **a_job().clients(1, template=template).spec)))
+        ]
 
     (found,) = demands()
     assert "[fetch].securityContext.allowPrivilegeEscalation must be false" in found

@@ -16,7 +16,8 @@ from fedjob_operator.core.observed import PodRole
 
 def cluster_demands(job: FederatedJob) -> Iterator[Problem]:
     """Yield all that each template has to change."""
-    job = as_accepted(job, Platform())
+    metadata = job.metadata.model_copy(update={"uid": job.metadata.uid or "unsubmitted"})
+    job = as_accepted(job.model_copy(update={"metadata": metadata}), Platform())
     for field, role, index in _templates(job):
         try:
             pod = build_pod(job, CreatePod(role=role, index=index, ordinal=0), JobSettings(pod_security="privileged"))
