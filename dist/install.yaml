@@ -202,6 +202,18 @@ spec:
                         minLength: 1
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         type: string
+                      continueFrom:
+                        description: 'The kept PersistentVolumeClaim of a deleted
+                          job with the same spec; this job continues after its last
+                          round. With standbys, any of its claims. Default: none.'
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        type: string
+                      readOnly:
+                        description: 'With continueFrom: do not train, only serve
+                          the rounds and models on the volume. Default false.'
+                        type: boolean
                       retentionPolicy:
                         default:
                           whenDeleted: Retain
@@ -242,6 +254,14 @@ spec:
                       message: is not a valid size
                       reason: FieldValueInvalid
                       rule: self.size.matches('^[0-9.]*[1-9]')
+                    - fieldPath: .readOnly
+                      message: needs continueFrom
+                      reason: FieldValueInvalid
+                      rule: '!has(self.readOnly) || !self.readOnly || has(self.continueFrom)'
+                    - fieldPath: .continueFrom
+                      message: cannot be combined with claimName; remove that
+                      reason: FieldValueForbidden
+                      rule: '!has(self.continueFrom) || !has(self.claimName)'
                     - fieldPath: .storageClassName
                       message: is only for new volumes, but claimName selects an existing
                         one
@@ -262,6 +282,16 @@ spec:
                       reason: FieldValueForbidden
                       rule: has(self.claimName) == has(oldSelf.claimName) && (!has(self.claimName)
                         || self.claimName == oldSelf.claimName)
+                    - fieldPath: .continueFrom
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: has(self.continueFrom) == has(oldSelf.continueFrom) &&
+                        (!has(self.continueFrom) || self.continueFrom == oldSelf.continueFrom)
+                    - fieldPath: .readOnly
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: has(self.readOnly) == has(oldSelf.readOnly) && (!has(self.readOnly)
+                        || self.readOnly == oldSelf.readOnly)
                   template:
                     description: 'PodTemplateSpec, merged strategically over the generated
                       one; the container is called `aggregator`. May be changed while
@@ -2252,7 +2282,7 @@ spec:
                       type: string
                     type:
                       description: Accepted, ClientsReady, AggregatorReady, Progressing,
-                        Suspended, Complete or Failed.
+                        Suspended, Complete, Failed or GpusUsed.
                       maxLength: 63
                       minLength: 1
                       pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -2394,6 +2424,68 @@ spec:
                     minimum: 0
                     type: integer
                 type: object
+              endedPods:
+                description: Failed pods that are deleted to free their resources.
+                  They count like failed pods that are kept.
+                items:
+                  description: A failed pod that is deleted because a container in
+                    it kept running.
+                  properties:
+                    container:
+                      description: Name of the sidecar that failed; unset if the client
+                        did.
+                      maxLength: 1024
+                      type: string
+                    endedAt:
+                      description: Time of the failure.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    index:
+                      description: Index of the client; 0 for the evaluator.
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    log:
+                      description: End of the failed container's log; only for the
+                        three latest failed pods.
+                      maxLength: 16384
+                      type: string
+                    message:
+                      description: Human-readable explanation.
+                      maxLength: 1024
+                      type: string
+                    ordinal:
+                      description: Last number of the pod's name.
+                      maximum: 1000000
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason in CamelCase.
+                      maxLength: 1024
+                      type: string
+                    role:
+                      description: Role of the pod.
+                      enum:
+                      - client
+                      - evaluator
+                      type: string
+                    uid:
+                      description: Identity of its program.
+                      maxLength: 1024
+                      type: string
+                  required:
+                  - role
+                  - index
+                  - ordinal
+                  - uid
+                  - endedAt
+                  - reason
+                  - message
+                  type: object
+                maxItems: 1000
+                type: array
+                x-kubernetes-list-type: atomic
               failedAttempts:
                 description: Failed attempts at the current round, which maxAttempts
                   limits.
@@ -2932,6 +3024,80 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              volume:
+                description: The volume of an earlier job, if this one continues it.
+                properties:
+                  claims:
+                    description: Claim of each aggregator.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 7
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  job:
+                    description: Name of the first job on the volume.
+                    maxLength: 40
+                    minLength: 1
+                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  jobUid:
+                    description: Its unique id.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                    type: string
+                  recovery:
+                    description: The earlier job's recovery from a divergence.
+                    properties:
+                      base:
+                        description: The best model at that time.
+                        properties:
+                          digest:
+                            description: Digest of its checkpoint.
+                            maxLength: 71
+                            pattern: ^sha256:[0-9a-f]{64}$
+                            type: string
+                          path:
+                            description: Path of the checkpoint on the aggregator's
+                              volume, or in the folder of `fedjob run`.
+                            maxLength: 4096
+                            minLength: 1
+                            type: string
+                          round:
+                            description: Round of the model.
+                            maximum: 1000000
+                            minimum: 0
+                            type: integer
+                        required:
+                        - round
+                        - digest
+                        type: object
+                      learningRateFactor:
+                        description: Factor of `training.learningRate` from this round
+                          on.
+                        type: number
+                      round:
+                        description: Number of the round.
+                        maximum: 1000000
+                        minimum: 0
+                        type: integer
+                    required:
+                    - round
+                    - base
+                    type: object
+                  round:
+                    description: Last round that was found on the volume; absent until
+                      the round log has been read.
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                required:
+                - claims
+                - job
+                - jobUid
+                type: object
               warnings:
                 description: Warnings about the result, one of each kind.
                 items:
@@ -3013,7 +3179,7 @@ metadata:
 rules:
 - apiGroups: [fedjob.dev]
   resources: [federatedjobs]
-  verbs: [get, list, watch, delete]
+  verbs: [get, list, watch, patch, delete]
 - apiGroups: [fedjob.dev]
   resources: [federatedjobs/status]
   verbs: [patch]
@@ -3021,17 +3187,20 @@ rules:
   resources: [pods]
   verbs: [create, get, list, watch, delete]
 - apiGroups: [""]
+  resources: [pods/log]
+  verbs: [get]
+- apiGroups: [""]
   resources: [services]
-  verbs: [create, get]
+  verbs: [create, get, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [create, get, update]
+  verbs: [create, get, list, update]
 - apiGroups: [""]
   resources: [secrets]
   verbs: [create]
 - apiGroups: [apps]
   resources: [deployments]
-  verbs: [create, get, update]
+  verbs: [create, get, update, delete]
 - apiGroups: [""]
   resources: [events]
   verbs: [create, list]
@@ -3184,6 +3353,7 @@ metadata:
     app.kubernetes.io/instance: fedjob
     app.kubernetes.io/component: metrics
 spec:
+  # One address family, the primary one: with two, Prometheus could scrape each operator twice.
   selector:
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/instance: fedjob
@@ -3242,6 +3412,8 @@ spec:
         env:
         - name: FEDJOB_OPERATOR_IDENTITY
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - name: FEDJOB_POD_IPS
+          valueFrom: {fieldRef: {fieldPath: status.podIPs}}
         ports:
         - {name: health, containerPort: 8080, protocol: TCP}
         - {name: metrics, containerPort: 9090, protocol: TCP}

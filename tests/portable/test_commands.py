@@ -64,6 +64,15 @@ def test_a_killed_run_leaves_no_program_and_logs_in_utf8(laptop, tmp_path):
     assert "Łódź" in Folder(tmp_path / "run").log("client-0")
 
 
+def test_a_trial_trains(laptop, tmp_path):
+    assert "train: 10 examples" in laptop.fedjob("try", held_job(tmp_path, {"replicas": 1})).ends()
+
+
+def test_a_name_outside_the_code_page_is_printed(laptop, tmp_path):
+    (tmp_path / "Łódź.yaml").write_bytes(MINIMAL.read_bytes())
+    assert "minimal is valid" in laptop.fedjob("validate", "Łódź.yaml").ends()
+
+
 def test_the_lab_serves_and_stops(laptop):
     client, aggregator, metrics = free_ports(3)
     ports = ("--client-port", client, "--aggregator-port", aggregator, "--metrics-port", metrics)

@@ -28,7 +28,7 @@ from fedjob_protocol.forkserver import ForkServer
 file, folder = pathlib.Path({str(ROOT / "examples/01-minimal.yaml")!r}), pathlib.Path("run")
 unset = dict(resume=False, events=None, mlflow=None, listen=None, run_config=(), opens_page=False)
 assert run(RunOptions(file=file, overrides=("spec.rounds=1",), folder=folder, **unset), ForkServer(os.environ)) == 0
-describe.describe("run", None)
+describe.describe("run", kubectl=None)
 try:
     manifest.load_manifest(file, ["spec.rounds=0"])
 except CommandError as error:

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING
 
 from fedjob._cli.commands.root import PLUGIN, cli
+from fedjob_protocol.system import escape_unencodable_output
 
 if TYPE_CHECKING:
     pass
@@ -10,6 +11,7 @@ if TYPE_CHECKING:
 
 def main(program: str = "fedjob") -> None:
     """Run the command line."""
+    escape_unencodable_output()
     cli(prog_name=program)
 
 

@@ -37,6 +37,11 @@ LOG_FIELDS_VARIABLE = "FEDJOB_LOG_FIELDS"
 """Environment variable with a JSON object: the fields ``job``, ``role`` and ``index`` of each line."""
 TERMINATION_LOG_VARIABLE = "FEDJOB_TERMINATION_LOG"
 """Environment variable with the file to which a failing program writes its `Termination`."""
+POD_IPS_VARIABLE: Final = "FEDJOB_POD_IPS"
+"""Environment variable with the addresses of this pod. If one is IPv6, listening on 0.0.0.0 includes IPv6.
+
+The host itself cannot say so: released programs would fail on ``::`` on a node without IPv6.
+"""
 MAX_TERMINATION_MESSAGE = 2048
 ONE_THREAD: Final = dict.fromkeys(
     ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "NUMBA_NUM_THREADS"), "1"

@@ -1,5 +1,6 @@
 """Keep the import paths of earlier releases working. Every program imports this first, so it imports little."""
 
+import functools
 import importlib
 import sys
 from collections.abc import Sequence
@@ -21,7 +22,7 @@ MOVED: Final = {
     "fedjob.engine": "._engine.listening ._cli.signals ._engine.loop",
     "fedjob.folder": "._local.folder",
     "fedjob.init": "._manifest.flower ._manifest.template ._cli.init",
-    "fedjob.kubectl": "._cluster.client ._cluster.job ._cli.released ._results.source",
+    "fedjob.kubectl": "._cli.released ._cluster.client ._cluster.job ._results.source",
     "fedjob.logs": "._local.logs ._cli.logs ._cli.released",
     "fedjob.manifest": (
         "._manifest.reading fedjob_protocol.yaml_files ._errors ._manifest.writing ._manifest.overrides"
@@ -137,8 +138,21 @@ def moved(name: str, attribute: str) -> Any:
     if not attribute.startswith("_") and not is_submodule:
         for successor in map(importlib.import_module, _successors(name)):
             if attribute in vars(successor):
-                return vars(successor)[attribute]
+                return _with_old_arguments(vars(successor)[attribute])
     raise AttributeError(f"module {name!r} has no attribute {attribute!r}")
+
+
+def _with_old_arguments(value: Any) -> Any:
+    """Let a function take ``cluster`` under its released name."""
+    code = getattr(value, "__code__", None)
+    if code is None or "cluster" not in code.co_varnames[: code.co_argcount]:
+        return value
+
+    @functools.wraps(value)
+    def call(*arguments: Any, **named: Any) -> Any:
+        return value(*arguments, **{"cluster" if name == "kubectl" else name: each for name, each in named.items()})
+
+    return call
 
 
 def install() -> None:

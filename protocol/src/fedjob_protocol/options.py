@@ -57,7 +57,7 @@ class ServerSettings(CommandSettings):
     """Settings of client and aggregator."""
 
     host: str = "127.0.0.1"
-    """Address to listen on; 0.0.0.0 for all."""
+    """Address to listen on; 0.0.0.0 for all of IPv4, :: for IPv6 too."""
     port: Port
     metrics_port: Port | None = None
     """TCP port for Prometheus, without authentication; 0 picks a free one. [default: none]"""

@@ -26,6 +26,7 @@ from fedjob_protocol.config import (
     LOG_FIELDS_VARIABLE,
     LOG_FORMAT_VARIABLE,
     MAX_TERMINATION_MESSAGE,
+    POD_IPS_VARIABLE,
     TERMINATION_LOG_VARIABLE,
     Termination,
 )
@@ -44,11 +45,6 @@ INSECURE_VARIABLE: Final = "FEDJOB_INSECURE"
 NUMBA_CACHE_VARIABLE: Final = "NUMBA_CACHE_DIR"
 LISTENING_VARIABLE: Final = "FEDJOB_LISTENING"
 """Environment variable with the file descriptor of a listening socket that a program inherits."""
-POD_IPS_VARIABLE: Final = "FEDJOB_POD_IPS"
-"""Environment variable with the addresses of this pod. If one is IPv6, listening on 0.0.0.0 includes IPv6.
-
-The host itself cannot say so: released programs would fail on ``::`` on a node without IPv6.
-"""
 ALL_IPV4: Final = "0.0.0.0"  # noqa: S104 - only a name
 BACKLOG: Final = 1024
 

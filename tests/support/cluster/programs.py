@@ -13,6 +13,7 @@ from typing import Any
 import aiohttp
 
 from fedjob_protocol.forkserver import Forked, ForkServer, Invocation
+from tests.support.expansion import expand
 
 Document = dict[str, Any]
 
@@ -76,8 +77,10 @@ def environment(container: Document, secrets: dict[str, Document], sandbox: Sand
         MissingReferenceError: A reference is missing. Carries the kubelet's message.
     """
     values = {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
+    declared: dict[str, str] = {}
     for item in container.get("env", []):
-        values[item["name"]] = sandbox.localised(_value(item, secrets))
+        declared[item["name"]] = expand(item["value"], declared) if "value" in item else _value(item, secrets)
+    values |= {name: sandbox.localised(value) for name, value in declared.items()}
     home = sandbox.folder / "home"
     home.mkdir(exist_ok=True)
     return values | {

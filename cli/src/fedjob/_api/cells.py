@@ -104,9 +104,9 @@ class _Module:
         if isinstance(value, PurePath):
             self.imports.add("import pathlib as _pathlib")
             return f"_pathlib.Path({str(value)!r})"
-        if isinstance(value, np.integer | np.floating | np.bool_) and (text := self._constant(value.item())):
+        if isinstance(value, np.integer | np.floating | np.bool_) and (item := self._constant(value.item())):
             self.imports.add("import numpy as _numpy")
-            return f"_numpy.dtype({value.dtype.name!r}).type({text})"
+            return f"_numpy.dtype({value.dtype.name!r}).type({item})"
         if kind.__module__ == "torch" and kind.__name__ in {"device", "dtype"}:
             self.imports.add("import torch as _torch")
             return f"_torch.device({str(value)!r})" if kind.__name__ == "device" else f"_{value}"

@@ -10,6 +10,7 @@ from fedjob._cli.run import load_for_here
 from fedjob._errors import ManifestError
 from fedjob._manifest.checks import home_of
 from fedjob._manifest.trial import TRIAL, trial_settings
+from fedjob_protocol.system import replace_process
 
 
 def validate(file: Path, overrides: tuple[str, ...]) -> None:
@@ -38,4 +39,4 @@ def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     program = [sys.executable, "-P", "-m", TRIAL, "json" if wants_json() else "text", training]
     sys.stdout.flush()
     os.chdir(home_of(file))
-    os.execve(sys.executable, program, environment)  # noqa: S606 - our own program
+    replace_process(program, environment)

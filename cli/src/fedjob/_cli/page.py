@@ -1,11 +1,12 @@
 """``fedjob open``, and ``stop`` through the page."""
 
 import signal
+import time
 import webbrowser
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
-from threading import Event, Thread
+from threading import Thread
 
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
@@ -55,4 +56,5 @@ def open_page(targets: Sequence[str], cluster: Cluster | None, *, has_browser: b
             open_browser(server.url)
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with suppress(KeyboardInterrupt):
-            Event().wait()
+            while True:
+                time.sleep(60)  # on Windows, Ctrl-C does not end the wait for a lock

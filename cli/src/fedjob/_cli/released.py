@@ -12,6 +12,7 @@ from typing import Final
 
 from fedjob._cli.output import answer, wants_json
 from fedjob._cli.terminal import waiting
+from fedjob._cluster import job
 from fedjob._cluster.client import ANSWER_SECONDS, Cluster, parsed, with_permission
 from fedjob._cluster.logs import failure_lines
 from fedjob._errors import ClusterError, FedjobError, UsageError
@@ -119,6 +120,13 @@ class Kubectl(Cluster):
             finally:
                 child.terminate()
                 child.wait()
+
+
+class ClusterJob(job.ClusterJob):
+    """A job on a cluster; ``proxy`` is ignored."""
+
+    def __init__(self, kubectl: Cluster, name: str, proxy: Path, *, starts_aggregator: bool = False) -> None:  # noqa: ARG002
+        super().__init__(kubectl, name, starts_aggregator=starts_aggregator)
 
 
 @contextmanager

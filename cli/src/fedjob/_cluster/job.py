@@ -6,7 +6,6 @@ import time
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
-from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -60,7 +59,6 @@ class ClusterJob:
     Args:
         cluster: The cluster.
         name: The job.
-        proxy: Ignored.
         starts_aggregator: Start the aggregator of a finished job to read its data.
     """
 
@@ -68,7 +66,6 @@ class ClusterJob:
         self,
         cluster: Cluster,
         name: str,
-        proxy: Path | None = None,  # noqa: ARG002 - released
         *,
         starts_aggregator: bool = False,
     ) -> None:

@@ -20,6 +20,7 @@ from fedjob_operator.core.clients import client_indices
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.rounds import training_config
 from fedjob_protocol.config import CONFIG_VARIABLE
+from fedjob_protocol.system import UTF8_STREAMS
 
 TRIAL: Final = "fedjob_client.checks.trial"
 NOT_INSTALLED: Final = 3
@@ -79,7 +80,8 @@ def run_trial(job: FederatedJob, index: int, home: Path, import_path: str) -> di
     done = subprocess.run(  # noqa: S603 - our own program
         module_command(TRIAL, "json", training),
         cwd=home,
-        env=environment,
+        env={**environment, **UTF8_STREAMS},
+        encoding="utf-8",
         input="",
         capture_output=True,
         errors="replace",

@@ -54,11 +54,11 @@ from fedjob_protocol.config import (
     LOG_FIELDS_VARIABLE,
     LOG_FORMAT_VARIABLE,
     ONE_THREAD,
+    POD_IPS_VARIABLE,
     STOPPED_EXIT_CODE_VARIABLE,
     TERMINATION_LOG_VARIABLE,
     ClientConfig,
 )
-from fedjob_protocol.process import POD_IPS_VARIABLE
 from fedjob_protocol.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, METRICS_PORT, READY_PATH, model_path
 

@@ -114,7 +114,7 @@ def _located(*, is_needed: bool) -> Callable[[Function], Function]:
             target = next(iter(given.get("targets", ())), given.get("target"))
             if target is not None:
                 local_path(target)  # refuses a URL
-            is_cluster |= str(target).startswith(("pvc/", "persistentvolumeclaim/")) and not Path(target).exists()
+            is_cluster |= str(target).startswith(("pvc/", "persistentvolumeclaim/")) and not Path(str(target)).exists()
             if is_cluster or target is None or "/" in target or Path(target).exists():
                 command(**given, cluster=Cluster(namespace=namespace, context=context) if is_cluster else None)
                 return

@@ -33,8 +33,7 @@ def _programs() -> Iterator["ForkServer"]:
     from fedjob_protocol.forkserver import ForkServer
 
     forks = ForkServer(os.environ)
-    if sys.platform == "linux":
-        forks.prepare()
+    forks.prepare()
     try:
         yield forks
     finally:
@@ -96,7 +95,7 @@ def lab_command(**options: Any) -> None:
     "--host",
     envvar="FEDJOB_HOST",
     default="127.0.0.1",
-    help="Address to listen on; 0.0.0.0 for all.",
+    help="Address to listen on; 0.0.0.0 for all of IPv4, :: for IPv6 too.",
 )
 @security_options
 @click.option(

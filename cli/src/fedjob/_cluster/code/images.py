@@ -22,7 +22,9 @@ _STOCK: Final = """
     xxhash yaml yarl
 """
 """Modules of requirements/image-client.txt; a test compares them."""
-_TORCH: Final = "cuda fsspec functorch jinja2 markupsafe mpmath networkx nvidia setuptools sympy torch torchgen triton"
+_TORCH: Final = (
+    "cuda fsspec functorch jinja2 markupsafe mpmath networkx numba_cuda nvidia setuptools sympy torch torchgen triton"
+)
 _ADAPTERS: Final = {"fedjob_client.torch": "torch", "safetensors.torch": "torch", FLOWER_PACKAGE: "flwr"}
 _PACKAGES: Final = {"sklearn": "scikit-learn", "skimage": "scikit-image", "cv2": "opencv-python-headless"}
 

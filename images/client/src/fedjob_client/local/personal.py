@@ -19,6 +19,7 @@ from typing_extensions import override
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol.errors import Refusal
+from fedjob_protocol.system import retry_while_busy
 from fedjob_protocol.tensors import decode, encode
 
 SUFFIX: Final = ".safetensors"
@@ -59,7 +60,7 @@ class Folder(Store):
                 stream.write(encode(values))
                 stream.flush()
                 os.fsync(stream.fileno())
-            new.replace(file)
+            retry_while_busy(lambda: new.replace(file))
         except OSError as error:
             raise DataError(f"cannot write the personal layers to {file}: {error}") from error
 

@@ -172,7 +172,9 @@ class TaskRunner:
     def _train_once(self, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask) -> EncodedUpdate:
         self._backend = trainer_backend(trainer)
         check_epochs(self._site, task.config.epochs)
-        return train(trainer, base, round_number, task, self._progress)
+        update = train(trainer, base, round_number, task, self._progress)
+        self._backend = trainer_backend(trainer)  # the training may have shown that it uses the CPU
+        return update
 
 
 def _now() -> float:
