@@ -48,7 +48,7 @@ EVENT_SECONDS = 0.05
 AFTERMATH_SECONDS = 0.5
 """Extra time for them to finish: aiohttp does not wait for the cancelled task that writes a body."""
 OWN_TASKS = frozenset({"operator", "heart", "events", "lease", "key"})
-AGGREGATOR_TASKS = ("Service.", "SimulatedAggregator.")
+AGGREGATOR_TASKS = ("RoundService.", "Service.", "SimulatedAggregator.")
 """Prefixes of the names of coroutines that belong to aggregators."""
 """Tasks that may run while the Lease is not held."""
 
