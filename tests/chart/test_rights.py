@@ -29,6 +29,8 @@ RARELY_USED = {
     ("get", "networkpolicies"),
     ("get", "deployments"),
     ("update", "deployments"),
+    ("delete", "deployments"),
+    ("delete", "services"),
     ("list", "events"),
 }
 """Needed only if an object already exists (covered by `tests/api`) or a pod does not start (covered by
@@ -209,6 +211,17 @@ def test_the_operators_account_cannot_change_or_delete_unrelated_objects(cluster
     assert "with the label" in refusal(as_admin, "DELETE", theirs)
     assert refusal(as_admin, "PATCH", ours, {"metadata": {"annotations": {"a": "b"}}}) == ""
     assert refusal(as_admin, "DELETE", ours) == ""
+
+
+def test_the_operators_account_can_annotate_a_job_and_delete_its_restored_pod(cluster, as_admin):
+    cluster.submit("jobs", a_job("marked", suspend=True))
+    job = path("federatedjobs", "jobs", "marked")
+    assert refusal(as_admin, "PATCH", job, {"metadata": {"annotations": {"a": "b"}}}) == ""
+    assert "may not change the spec" in refusal(as_admin, "PATCH", job, {"spec": {"rounds": 9}})
+    cluster.delete("jobs", "marked")
+    cluster.api.create("pods", "jobs", a_pod(name="restored", ownerReferences=[]))
+    assert refusal(as_admin, "DELETE", path("pods", "jobs", "restored")) == ""
+    cluster.api.delete("pods", "jobs", "restored")
 
 
 def test_an_operator_of_some_namespaces_is_refused_in_others(cluster):

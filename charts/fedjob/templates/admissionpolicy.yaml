@@ -16,16 +16,19 @@ spec:
     resourceRules:
     - {apiGroups: ["*"], apiVersions: ["*"], resources: ["*/*"], operations: ["*"], scope: "*"}
     excludeResourceRules:
-    - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: ["*/*"], operations: ["*"], scope: "*"}
+    - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: [federatedjobs/status], operations: ["*"], scope: "*"}
+    - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: [federatedjobs], operations: [DELETE], scope: "*"}
     - {apiGroups: [""], apiVersions: ["*"], resources: [events], operations: [CREATE], scope: "*"}
   variables:
   - name: isOwn
     expression: >-
-      request.namespace == "{{ $.Release.Namespace }}" &&
+      request.resource.group == "fedjob.dev" || request.namespace == "{{ $.Release.Namespace }}" &&
       [request.resource.resource, request.name] in [["leases", "fedjob-operator"], ["secrets", "fedjob-operator-key"]]
   - name: objects
     expression: "[object, oldObject].filter(item, item != null)"
   validations:
+  - expression: request.resource.group != "fedjob.dev" || (oldObject != null && object.spec == oldObject.spec)
+    message: the operator may not change the spec of a job
   - expression: >-
       variables.isOwn || (namespaceObject != null && !namespaceObject.metadata.name.startsWith("kube-") &&
       {{ toJson .namespaceLabels }}.all(key, namespaceObject.metadata.?labels[?key].orValue("") == {{ toJson .namespaceLabels }}[key]))
@@ -36,9 +39,10 @@ spec:
       variables.isOwn || variables.objects.all(item,
       item.metadata.?labels[?"app.kubernetes.io/managed-by"].orValue("") == "fedjob-operator")
     message: the operator may only write objects with the label app.kubernetes.io/managed-by=fedjob-operator
-  # A volume claim may outlive its job.
+  # A volume claim may outlive its job, and objects from a backup have no owner.
   - expression: >-
       variables.isOwn || request.resource.resource == "persistentvolumeclaims" || variables.objects.all(item,
+      (request.operation == "DELETE" && !has(item.metadata.ownerReferences)) ||
       item.metadata.?ownerReferences.orValue([]).exists(owner, owner.apiVersion.startsWith("fedjob.dev/") &&
       owner.kind == "FederatedJob" && owner.?controller.orValue(false)))
     message: the operator may only write objects that a FederatedJob controls

@@ -159,6 +159,7 @@ async def serve(settings: OperatorSettings) -> None:
         images = Images(client=settings.jobs.client.image, aggregator=settings.jobs.aggregator.image)
         shared: Dependencies = Dependencies(
             api=api,
+            login=login,
             programs=await stack.enter_async_context(_programs(settings, login)),
             job_key=partial(job_key, key),
             platform=Platform(

@@ -29,6 +29,7 @@ def test_the_target_is_a_folder_unless_a_cluster_is_given_or_kubectl_is_the_call
     monkeypatch.chdir(tmp_path)
     (tmp_path / "j").mkdir()
     asked = []
+    monkeypatch.setattr("fedjob._results.source.serving_job", lambda _, name: name)
     monkeypatch.setattr("fedjob._cli.models.pull", lambda source, **_: asked.append(isinstance(source, ClusterJob)))
     done = CliRunner().invoke(cli, ["model", "pull", "j", *arguments], prog_name=program)
     assert done.exit_code == 0, done.output

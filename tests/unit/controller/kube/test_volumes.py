@@ -1,5 +1,7 @@
 """The volume that a new job gets."""
 
+import re
+
 import pytest
 
 from fedjob_operator.adapters.kube.documents import CLAIMS, PODS, SERVICES
@@ -60,3 +62,12 @@ async def test_a_claim_of_another_namespace_is_refused_and_unchanged(api):
 async def test_a_claim_is_not_taken_while_the_earlier_aggregator_exists(api):
     await JobPods(api, OLD).pods.create(job(OLD), AGGREGATOR)
     assert (await checked(api, f"job/{CLAIM}")).reason is Reason.VOLUME_IN_USE
+
+
+async def test_a_users_own_claim_is_not_written_until_it_is_labelled(api):
+    claim = api.put(CLAIMS, {"metadata": {"name": "mine", "namespace": "lab"}})
+    await JobPods(api, OLD).pods.keep_volumes(job(OLD, aggregator={"storage": {"claimName": "mine"}}))
+    assert api.find(CLAIMS, "mine") is claim
+    advice = re.findall(r"(\S+/\S+)=([\w-]+)", (await checked(api, "job/mine")).problem.replace("UID", OLD))
+    claim["metadata"] |= {"labels": dict(advice[:3]), "annotations": dict(advice[3:4])}
+    assert (await checked(api, "job/mine")).record.volume.job_uid == OLD

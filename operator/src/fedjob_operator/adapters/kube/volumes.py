@@ -7,7 +7,6 @@ are gone. All jobs take the claims of standbys in the same order, so the first c
 import logging
 from collections.abc import Iterable
 from functools import partial
-from http import HTTPStatus
 from typing import Final
 
 from fedjob_operator.adapters.kube.client import KubeClient
@@ -31,6 +30,7 @@ from fedjob_operator.api.volumes import (
     HOLDER_ANNOTATION,
     RECORD_ANNOTATION,
     START_ANEW,
+    VOUCHED_ANNOTATION,
     VolumeRecord,
     holder_of,
     mismatch,
@@ -86,7 +86,8 @@ class Volumes:
             late_indices=status.clients.late_indices,
         )
         for claim in await self._existing(names):
-            await self._hold(job, claim, record, may_own=True)
+            if label(claim, MANAGED_BY_LABEL) == MANAGER:  # the chart's admission policy protects all others
+                await self._hold(job, claim, record, may_own=True)
         await self._mark(job, names[0])
         self.recorded = job.metadata.generation, recovery
 
@@ -97,7 +98,7 @@ class Volumes:
         try:
             await self._api.annotate(JOBS, self._key, CLAIM_ANNOTATION, mark, is_first=not annotations)
         except ApiRefusedError as error:
-            if error.status != HTTPStatus.FORBIDDEN:
+            if error.is_conflict:
                 raise
             log.warning("cannot annotate the job, so a restore may need storage.continueFrom: %s", error)
 
@@ -156,7 +157,11 @@ class Volumes:
                 f"the annotation {RECORD_ANNOTATION} of claim {name} is damaged, or of a newer fedjob"
             ) from error
         if record is None:
-            raise refusal(f"claim {name} lacks the labels and annotations of an aggregator's claim; restore them")
+            labels = f"{MANAGED_BY_LABEL}={MANAGER} {JOB_LABEL}={self._key.name} {JOB_UID_LABEL}=UID"
+            raise refusal(
+                f"claim {name} has no record of a job; if it has the rounds of one with this spec, label it {labels}, "
+                f"with the jobUid in its manifest.json, and annotate it {VOUCHED_ANNOTATION}={self._key.name}"
+            )
         if problem := mismatch(job, claim, record):
             raise refusal(problem)
         count, names = job.spec.aggregator.replicas, record.volume.claims
@@ -190,12 +195,11 @@ class Volumes:
         return [claim for name in names if (claim := await self._api.get(CLAIMS, self._key.namespace, name))]
 
     async def _hold(self, job: FederatedJob, claim: Document, record: VolumeRecord, *, may_own: bool) -> None:
-        """Write holder and record. A job owns a claim only if it trains on it, and the operator has made the claim."""
+        """Write holder and record. A job owns a claim only if it trains on it."""
         key, storage, metadata = self._key, job.spec.aggregator.storage, dict(meta(claim))
         notes = {HOLDER_ANNOTATION: f"{key.name}/{key.uid}"}
         if not storage.read_only:
             notes[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()
-        if not storage.read_only and label(claim, MANAGED_BY_LABEL) == MANAGER:
             own = owned(job, "v1", "PersistentVolumeClaim", name_of(claim))["metadata"]
             owners = [each for each in entries(metadata.get("ownerReferences")) if each.get("kind") != KIND]
             if may_own and storage.retention_policy.when_deleted is WhenDeleted.DELETE and not storage.claim_name:
