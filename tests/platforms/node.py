@@ -16,7 +16,7 @@ class GatedKubelet(Kubelet):
         uid = pod["metadata"]["uid"]
         if uid in self._lives:
             super()._see(pod)
-        elif not pod["spec"].get("schedulingGates"):
+        elif not pod["spec"].get("schedulingGates") or pod["metadata"].get("deletionTimestamp"):
             life = _FinalizedPod(self, pod)
             task = asyncio.create_task(life.run(), name=pod["metadata"]["name"])
             task.add_done_callback(self._ended)
@@ -24,7 +24,14 @@ class GatedKubelet(Kubelet):
 
 
 class _FinalizedPod(PodLife):
-    """A pod that reports its exit when it is deleted. Kueue's finalizer keeps it until then."""
+    """A pod that reports its exit when it is deleted. Kueue's finalizer keeps it until then.
+
+    On a real cluster, the pod garbage collector does this for pods that have no node.
+    """
+
+    async def _live(self) -> None:
+        if not self._deleting.is_set():
+            await super()._live()
 
     async def _remove(self) -> None:
         code = exit_code(await self._process.wait()) if self._process else 137

@@ -1,4 +1,4 @@
-// Runs the health rule in the first argument on the JSON object from standard input, and prints status and message.
+// Runs the health rule in the first argument on the JSON object from standard input, and prints its result.
 //
 // The interpreter is that of Argo CD, which by default gives rules neither the string nor the math library.
 package main
