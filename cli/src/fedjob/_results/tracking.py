@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from importlib.util import find_spec
@@ -13,7 +14,7 @@ from typing import Any, Final, TypeAlias
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
-from fedjob._observer import observed_thread, warn
+from fedjob._observer import observed_thread, observer, warn
 from fedjob_operator.api.types import Phase, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
@@ -28,7 +29,9 @@ MAX_PARAMETERS: Final = 100
 MAX_METRICS: Final = 1000
 """Maximum number of metrics in a request; these are MLflow's own limits."""
 LAST_SECONDS: Final = 30.0
-"""Timeout for the last rounds and the model, after the job has ended."""
+"""Timeout for the last rounds and the model, after the job was interrupted."""
+QUIET_SECONDS: Final = 5.0
+"""Time after the end of the job until the user is told what is being waited for."""
 
 
 class EventFile:
@@ -37,6 +40,7 @@ class EventFile:
     def __init__(self, folder: Path) -> None:
         from tensorboardX import SummaryWriter, record_writer  # noqa: PLC0415 - optional
 
+        self.destination = str(folder)
         self._storage = _Storage()
         record_writer.register_writer_factory("fedjob", self._storage)
         with file_errors(Path("/dev/shm"), exit_code=EXIT_USAGE):  # noqa: S108 - the semaphores of the writer's queue
@@ -94,11 +98,24 @@ class MlflowRun:
     """
 
     def __init__(self, uri: str, job: FederatedJob, name: str) -> None:
-        os.environ.setdefault("MLFLOW_HTTP_REQUEST_MAX_RETRIES", "2")  # by default it tries for minutes
-        os.environ.setdefault("MLFLOW_HTTP_REQUEST_TIMEOUT", "10")
+        self.destination = uri or "MLflow"
         self._uri, self._job, self._name = uri, job, name
         self._client: Any = None
         self._run = ""
+
+    def _probe(self) -> None:
+        """Raise soon if the server is gone. MLflow's client retries for minutes, which only suits a slow server."""
+        from mlflow import get_tracking_uri  # noqa: PLC0415 - optional
+        from mlflow.utils.credentials import get_default_host_creds  # noqa: PLC0415 - optional
+        from mlflow.utils.rest_utils import http_request  # noqa: PLC0415 - optional
+
+        uri = self._uri or get_tracking_uri()
+        if uri.startswith(("http://", "https://")):
+            limits = {"max_retries": 2, "timeout": 10}
+            unset = {
+                key: value for key, value in limits.items() if f"MLFLOW_HTTP_REQUEST_{key.upper()}" not in os.environ
+            }
+            http_request(get_default_host_creds(uri), "/health", "GET", **unset)
 
     def _start(self) -> None:
         from mlflow import MlflowClient  # noqa: PLC0415 - optional
@@ -135,21 +152,32 @@ class MlflowRun:
         with self._named():
             if status.model:
                 self._client.set_tag(self._run, "digest", status.model.digest)
-            if model:
-                self._client.log_artifact(self._run, str(model), "model")
             ended = {Phase.COMPLETE: "FINISHED", Phase.FAILED: "FAILED"}.get(status.phase, "KILLED")
+            try:
+                if model:
+                    self._client.log_artifact(self._run, str(model), "model")
+            except Exception as error:  # noqa: BLE001 - the library has no common class
+                command = f"mlflow artifacts log-artifact -r {self._run} -a model -l {shlex.quote(str(model))}"
+                warn(
+                    f"fedjob: {self.destination} did not store the model: {_reason(error)}; upload it with `{command}`"
+                )
+                self._probe()
             self._client.set_terminated(self._run, ended)
 
     @contextmanager
     def _named(self) -> Iterator[None]:
         """Create the run if there is none, and convert any error of the library, which has no common class for them."""
         try:
+            self._probe()
             if self._client is None:
                 self._start()
             yield
         except Exception as error:
-            reason = "it does not answer" if "Max retries exceeded" in str(error) else str(error).partition("\n")[0]
-            raise FedjobError(f"{self._uri or 'MLflow'} cannot record the job: {reason}") from error
+            raise FedjobError(f"{self.destination} cannot record the job: {_reason(error)}") from error
+
+
+def _reason(error: Exception) -> str:
+    return "it does not answer" if "Max retries exceeded" in str(error) else str(error).partition("\n")[0]
 
 
 Tracker: TypeAlias = EventFile | MlflowRun
@@ -207,16 +235,36 @@ class Tracking:
     def __init__(self, folder: RunFolder, trackers: Iterable[Tracker]) -> None:
         self._folder, self._trackers = folder, list(trackers)
         self._known = 1  # the initial model has no metrics
-        self._has_ended = Flag()
+        self._has_ended, self._is_abandoned = Flag(), Flag()
         self._thread = observed_thread(self._run)
         if self._trackers:
             self._thread.start()
 
+    def wait(self) -> None:
+        """Pass on the last rounds and the result, however long that takes, or until `abandon` is called."""
+        if self._is_busy_after(QUIET_SECONDS):
+            observer().notify(f"waiting for {self._destinations()} to store the results; Ctrl-C gives up")
+        while self._is_busy_after(LOOK_SECONDS) and not self._is_abandoned.is_set():
+            pass
+
+    def abandon(self) -> None:
+        """End the waiting, from any thread."""
+        self._is_abandoned.set()
+
     def close(self) -> None:
-        """Pass on the last rounds and the result."""
+        """Pass on the last rounds and the result for a limited time, and warn if that is not enough."""
+        if self._is_busy_after(LAST_SECONDS):
+            found = f"stopped waiting for {self._destinations()}: the last rounds or the model may be missing there"
+            warn(f"fedjob: {found}; get them from {self._folder.path} with `fedjob rounds` and `fedjob model pull`")
+
+    def _is_busy_after(self, seconds: float) -> bool:
         self._has_ended.set()
-        if self._thread.is_alive():
-            self._thread.join(LAST_SECONDS)
+        if self._thread.is_alive() and not self._is_abandoned.is_set():
+            self._thread.join(seconds)
+        return self._thread.is_alive()
+
+    def _destinations(self) -> str:
+        return " and ".join(tracker.destination for tracker in self._trackers)
 
     def _run(self) -> None:
         while not self._has_ended.wait(LOOK_SECONDS):
