@@ -14,6 +14,7 @@ DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
 WEED ?= $(SEAWEEDFS)/bin/weed
+TRAEFIK ?= .cache/traefik/bin/traefik
 MAMBA ?= $(shell command -v micromamba || command -v mamba || command -v conda)
 DOCKER ?= docker
 # A registry name that cannot exist, so that a missing image is never pulled from a third party.
@@ -127,8 +128,8 @@ soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS
 test-api: $(VENV)/.dev ## Run the tests on a real API server (etcd and kube-apiserver in KUBEBUILDER_ASSETS)
 	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api $(ARGS)
 
-test-platforms: $(VENV)/.dev ## Run the tests with Kueue and other platforms (needs Go and KUBEBUILDER_ASSETS)
-	$(BIN)/python -m pytest tests/platforms $(ARGS)
+test-platforms: $(VENV)/.dev $(TRAEFIK) ## Run the tests with Kueue and other platforms (needs Go, helm, KUBEBUILDER_ASSETS, and micromamba or TRAEFIK=PATH)
+	TRAEFIK="$(abspath $(TRAEFIK))" $(BIN)/python -m pytest tests/platforms $(ARGS)
 
 test-crd: $(VENV)/.dev ## Run the CRD's part of test-api
 	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api/test_crd_*.py $(ARGS)
@@ -238,6 +239,10 @@ $(ADAPTERS)/.dev: requirements/adapters.txt $(PROJECTS)
 	$(CREATE) $(@D)
 	$(call INSTALL,$(@D)) --no-compile --require-hashes -r $<
 	@touch $@
+
+.cache/traefik/bin/traefik:
+	@test -n "$(MAMBA)" || { echo "Traefik comes from conda-forge; install micromamba, or call make with TRAEFIK=/path/to/traefik"; exit 1; }
+	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/.cache/traefik" --override-channels --channel conda-forge traefik=3.7
 
 $(SEAWEEDFS)/bin/weed:
 	@test -n "$(MAMBA)" || { echo "SeaweedFS comes from conda-forge; install micromamba, or call make with WEED=/path/to/weed"; exit 1; }

@@ -1,6 +1,6 @@
 """Pods that a queue admits together, and pods held by a third-party finalizer."""
 
-from fedjob_operator.core.actions import CreatePod
+from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.context import LOCAL, Context
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_operator.core.pods import QUEUE_LABEL, plan_pods
@@ -49,6 +49,13 @@ def test_new_pods_form_a_new_group_after_all_have_ended():
     what = seen().aggregator().pod(stopped(0, is_kept=True)).pod(stopped(1)).exited(index=2)
     found = made(queued(a_job().committed(0)), what, now=at(90))
     assert found == {(PodRole.CLIENT, 0): BEGAN + 90, (PodRole.CLIENT, 2): BEGAN + 90}
+
+
+def test_a_pod_that_waits_in_an_older_group_is_deleted():
+    old, new = (pod(index=index, phase=PodPhase.STARTING, pod_group=BEGAN + index) for index in (0, 1))
+    what = seen().aggregator().pod(old).pod(new).observed
+    planned = plan_pods(Context(job=queued(a_job().committed(0)), seen=what, now=at(9), platform=LOCAL))
+    assert [action.pod.index for action in planned.actions if isinstance(action, DeletePod)] == [0]
 
 
 def test_a_pod_that_only_a_finalizer_keeps_is_replaced_and_not_counted_as_a_failure():

@@ -140,7 +140,9 @@ def supervise(
             folder.page_file.write_text(page.url, encoding="ascii")
             folder.continuation_file.write_text(observer().continuation(folder.path), encoding="utf-8")
         runner.begin(folder)
-        with observer().training(folder.path) as on_change, closing(Tracking(folder, trackers)):
+        with observer().training(folder.path) as on_change, closing(Tracking(folder, trackers)) as tracking:
             job = runner.drive(lambda: train(on_change))
             retry_while_busy(lambda: folder.continuation_file.unlink(missing_ok=True))
+            with runner.stoppable(tracking.abandon):
+                tracking.wait()
     return job

@@ -14,7 +14,6 @@ from signal import SIGTERM
 from types import MappingProxyType
 from typing import Any, Final
 
-from fedjob_operator.api.resolve import num_clients
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
@@ -369,7 +368,8 @@ def _queue_metadata(job: FederatedJob, action: CreatePod) -> tuple[dict[str, str
     passed = {name: labels[name] for name in (QUEUE_LABEL, PRIORITY_LABEL) if name in labels}
     if not is_admitted_together(job):
         return passed, {}
-    group, total = str(action.pod_group or 0), num_clients(job.spec) + (1 if needs_evaluator(job) else 0)
+    clients = sum(item.replicas or 0 for item in job.spec.client_groups)  # members have no pods
+    group, total = str(action.pod_group or 0), clients + (1 if needs_evaluator(job) else 0)
     passed |= {GROUP_NAME_LABEL: unique_name(job, group), POD_GROUP_LABEL: group}
     return passed, {TOTAL_ANNOTATION: str(total), RETRIABLE_ANNOTATION: "false"}
 

@@ -145,6 +145,9 @@ def _pod_actions(
     blocked = {state.slot for state in states if state.is_blocked}
     kept = {pod.incarnation for slot, pod in pods.items() if slot not in blocked} | kept_pods(context)
     group, creations, introductions, due = _pod_group(context, pods.values()), [], [], []
+    # A creation that is still under way when its group ends leaves two incomplete groups, which are never admitted.
+    starting = (pod for pod in pods.values() if group is not None and pod.phase is PodPhase.STARTING)
+    kept -= {pod.incarnation for pod in starting if pod.pod_group not in (None, group)}
     for state in states:
         if state.is_blocked:
             continue

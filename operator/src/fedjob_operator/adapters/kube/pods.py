@@ -41,6 +41,7 @@ from fedjob_operator.adapters.kube.documents import (
     uid_of,
 )
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
+from fedjob_operator.adapters.kube.kueue import shape_problem
 from fedjob_operator.adapters.kube.pod_view import EPOCH, HeldUp, held_up, one_line, pod_uid, view
 from fedjob_operator.adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
 from fedjob_operator.api.settings import JobSettings
@@ -408,6 +409,7 @@ class KubePods:
         """Validate one pod of each kind with a dry run. Then take the volume that a new job continues."""
         answers = await asyncio.gather(*(self._check(job, where, action) for where, action in _samples(job)))
         problem = next((answer for answer in answers if answer), None)
+        problem = problem or await shape_problem(self.api, job, self.settings)
         check = PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
         if problem or job.status.volume or job.status.start_time:
             return check
