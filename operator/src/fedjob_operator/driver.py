@@ -28,9 +28,11 @@ from fedjob_operator.adapters import metrics
 from fedjob_operator.adapters.kube.client import KubeClient, Login
 from fedjob_operator.adapters.kube.documents import JOBS, JobKey, job_of, meta, name_of, text, uid_of, version_of
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError, ApiUnavailableError
+from fedjob_operator.adapters.kube.hold_ups import HoldUps
 from fedjob_operator.adapters.kube.nesting import MAX_DEPTH, UPPER_LEVELS, cut
+from fedjob_operator.adapters.kube.pod_cache import PodCache
 from fedjob_operator.adapters.kube.pod_logs import read_log
-from fedjob_operator.adapters.kube.pods import WATCHED, HoldUps, KubePods, PodCache
+from fedjob_operator.adapters.kube.pods import WATCHED, KubePods
 from fedjob_operator.adapters.kube.store import KubeJobStore
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Document, Phase, as_object

@@ -70,6 +70,8 @@ MOVED: Final = {
     "fedjob_client.trial": ".checks.trial",
     "fedjob_client.worker": ".tasks.trainer_thread",
     "fedjob_operator.adapters.kube.documents": ".adapters.kube.pod_view .adapters.kube.nesting .adapters.kube.errors",
+    "fedjob_operator.adapters.kube.pods": ".adapters.kube.pod_cache .adapters.kube.hold_ups",
+    "fedjob_operator.build.pods": ".build.merging .build.claims .build.services .build.queues",
     "fedjob_operator.core.context": ".core.inventory .core.clients",
     "fedjob_operator.core.decide": ".core.acceptance",
     "fedjob_operator.core.evaluation": ".core.divergence .core.adoption .core.stopping",

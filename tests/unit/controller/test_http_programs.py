@@ -12,7 +12,8 @@ import pytest
 
 from fedjob_operator.adapters import http
 from fedjob_operator.adapters.http import HttpPrograms
-from fedjob_operator.adapters.kube.pods import PodCache, through_api_server
+from fedjob_operator.adapters.kube.pod_cache import PodCache
+from fedjob_operator.adapters.kube.pods import through_api_server
 from fedjob_operator.core.actions import (
     ConfigureClient,
     Dismiss,

@@ -1,36 +1,27 @@
-"""The pods of a job, their volumes and Services.
-
-Templates are merged over pods like a strategic merge patch: objects key by key, lists of named entries entry by entry,
-and ``null`` removes a field.
-
-In a queue, clients and evaluator are one group that is admitted as a whole. On-demand pods are admitted one by one, as
-they never all exist at the same time. The aggregator is in no queue: it serves the model after the other pods are gone,
-and would keep the quota of the group until then.
-"""
+"""The pods of a job, and the Deployment of its model servers."""
 
 import json
 from collections.abc import Mapping
 from signal import SIGTERM
-from types import MappingProxyType
 from typing import Any, Final
 
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
-from fedjob_operator.api.types import Document, WhenDeleted, as_object, entries
+from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, FederatedJob
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
+from fedjob_operator.build.claims import client_claims
 from fedjob_operator.build.code import code_of, code_volumes
 from fedjob_operator.build.config import client_config, server_config
+from fedjob_operator.build.merging import merged
 from fedjob_operator.build.names import (
     AGGREGATOR_CONTAINER,
     CLIENT_CONTAINER,
     COMPONENT_LABEL,
-    POD_GROUP_LABEL,
     SERVER_ROLE,
     TOKEN_KEY,
     claim_name,
-    client_claim_name,
     job_labels,
     key_labels,
     owned,
@@ -38,15 +29,15 @@ from fedjob_operator.build.names import (
     secret_name,
     selecting_labels,
     service_name,
-    unique_name,
 )
 from fedjob_operator.build.pod_security import check_allowed
+from fedjob_operator.build.queues import queue_metadata
 from fedjob_operator.core.actions import CreatePod
-from fedjob_operator.core.clients import client_group, external_groups, needs_evaluator, pod_name
+from fedjob_operator.core.clients import client_group, external_groups, pod_name
 from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
-from fedjob_operator.core.pods import QUEUE_LABEL, is_admitted_together
+from fedjob_operator.core.pods import is_admitted_together
 from fedjob_protocol.code_settings import ConfigWithCode
 from fedjob_protocol.config import (
     CONFIG_VARIABLE,
@@ -61,30 +52,6 @@ from fedjob_protocol.config import (
 from fedjob_protocol.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, METRICS_PORT, READY_PATH, model_path
 
-MERGE_KEYS: Final = MappingProxyType(
-    {
-        "containers": ("name",),
-        "initContainers": ("name",),
-        "ephemeralContainers": ("name",),
-        "env": ("name",),
-        "volumes": ("name",),
-        "volumeMounts": ("mountPath",),
-        "volumeDevices": ("devicePath",),
-        "ports": ("containerPort", "protocol"),
-        "imagePullSecrets": ("name",),
-        "hostAliases": ("ip",),
-        "topologySpreadConstraints": ("topologyKey", "whenUnsatisfiable"),
-        "resourceClaims": ("name",),
-        "schedulingGates": ("name",),
-    }
-)
-"""Lists of a PodTemplateSpec that are merged, with the fields that identify an entry, as in Kubernetes."""
-PRIORITY_LABEL: Final = "kueue.x-k8s.io/priority-class"
-GROUP_NAME_LABEL: Final = "kueue.x-k8s.io/pod-group-name"
-TOTAL_ANNOTATION: Final = "kueue.x-k8s.io/pod-group-total-count"
-RETRIABLE_ANNOTATION: Final = "kueue.x-k8s.io/retriable-in-group"
-"""``false`` frees the group's quota once none of its pods runs. Otherwise the pods of a suspended job would be kept
-until others replace them."""
 MEMBERS_FOLDER: Final = "/members"
 """Mount path of the Secrets with the tokens of members."""
 DATA_FOLDER: Final = "/data"
@@ -100,45 +67,6 @@ GRACE_SECONDS: Final = 5
 VISIBLE_GPUS: Final = "NVIDIA_VISIBLE_DEVICES"
 
 
-# Merging of templates
-
-
-def merged(base: Mapping[str, Any], over: Mapping[str, Any]) -> Document:
-    """Return a JSON object with another one merged over it; neither is changed."""
-    result = dict(base)
-    for key, value in over.items():
-        below = result.get(key)
-        if value is None:
-            result.pop(key, None)
-        elif isinstance(below, Mapping) and isinstance(value, Mapping):
-            result[key] = merged(below, value)
-        elif key in MERGE_KEYS and isinstance(below, list) and isinstance(value, list):
-            result[key] = _merged_list(MERGE_KEYS[key], below, value)
-        else:
-            result[key] = value
-    return result
-
-
-def _merged_list(keys: tuple[str, ...], below: list[Any], above: list[Any]) -> list[Any]:
-    """Return the entries of `below`, merged with those of the same identity, then the new ones of `above`."""
-    result = list(below)
-    positions = {identity: position for position, entry in enumerate(below) if (identity := _identity(keys, entry))}
-    for entry in above:
-        position = positions.get(_identity(keys, entry))
-        if position is None:
-            result.append(entry)
-        else:
-            result[position] = merged(result[position], entry)
-    return result
-
-
-def _identity(keys: tuple[str, ...], entry: Any) -> tuple[str, ...]:
-    """Return the identity of a list entry; empty for an invalid one, which the API server will refuse."""
-    if not isinstance(entry, Mapping) or entry.get(keys[0]) is None:
-        return ()
-    return tuple(str(entry.get(key, "")) for key in keys)
-
-
 def _required(value: object, path: str) -> Document:
     """Return an object of a template.
 
@@ -148,66 +76,6 @@ def _required(value: object, path: str) -> Document:
     if not isinstance(value, dict):
         raise ValueError(f"{path} is {type(value).__name__}, not an object")  # noqa: TRY004 - bad input, not a bug
     return value
-
-
-# Volumes and Services
-
-
-def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = False) -> Document | None:
-    """Return the claim of an aggregator's volume; ``None`` if the job names an existing one.
-
-    With ``retentionPolicy: Retain`` the job owns the claim until round 1 is opened, so that a model outlives the job
-    and an empty volume does not.
-    """
-    storage = job.spec.aggregator.storage
-    if storage.claim_name is not None:
-        return None
-    spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
-    if storage.storage_class_name is not None:
-        spec["storageClassName"] = storage.storage_class_name
-    claim = owned(job, "v1", "PersistentVolumeClaim", claim_name(job, index), spec=spec)
-    if storage.retention_policy.when_deleted is WhenDeleted.RETAIN and has_rounds:
-        del claim["metadata"]["ownerReferences"]
-    return claim
-
-
-def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
-    """Return the claims of a client, which are deleted with the job, by the name of the volume in pod templates.
-
-    They are defined by the ``volumeClaimTemplates`` of its group.
-    """
-    claims = {}
-    for position, template in enumerate(client_group(job, index).volume_claim_templates):
-        metadata = as_object(template.get("metadata"))
-        volume = str(metadata.get("name") or f"volume-{position}")
-        extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
-        name = client_claim_name(job, volume, index)
-        claim = owned(job, "v1", "PersistentVolumeClaim", name, spec=dict(as_object(template.get("spec"))))
-        claims[volume] = merged({"metadata": extra}, claim)
-    return claims
-
-
-def aggregator_service(job: FederatedJob) -> Document:
-    """Return the headless Service of all aggregators, for users and dashboards."""
-    extra = {"clusterIP": "None", "ipFamilyPolicy": "PreferDualStack"}
-    return _service(job, service_name(job), PodRole.AGGREGATOR, AGGREGATOR_PORT, extra)
-
-
-def server_service(job: FederatedJob, serving: Serving) -> Document:
-    """Return the Service in front of the job's model servers.
-
-    It has only the cluster's primary family: they run the user's image, whose program may not listen on IPv6.
-    """
-    return _service(job, serving.service, SERVER_ROLE, CLIENT_PORT, {})
-
-
-def _service(job: FederatedJob, name: str, role: str, port: int, extra: Document) -> Document:
-    ports = [{"name": "http", "port": port, "targetPort": "http"}]
-    spec = {"selector": selecting_labels(job.metadata.uid, role), "ports": ports, **extra}
-    return owned(job, "v1", "Service", name, spec=spec)
-
-
-# Pods
 
 
 def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Document:
@@ -231,7 +99,7 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
     given, slot = as_object(pod.get("metadata")), (action.role, action.index, action.ordinal)
     pod = owned(job, "v1", "Pod", pod_name(job.metadata.name, *slot), spec=pod["spec"])
     metadata = pod["metadata"]
-    labels, queue_annotations = _queue_metadata(job, action)
+    labels, queue_annotations = queue_metadata(job, action)
     metadata["labels"] = {**labels, **as_object(given.get("labels")), **pod_labels(job, *slot)}
     if given.get("finalizers"):
         metadata["finalizers"] = given["finalizers"]
@@ -358,20 +226,6 @@ def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:
     if gpus and others:
         name, value = next(iter(others.items()))
         raise ValueError(f"it sets {name}: {value}, but gpus is {gpus}; remove one of them")
-
-
-def _queue_metadata(job: FederatedJob, action: CreatePod) -> tuple[dict[str, str], dict[str, str]]:
-    """Return the labels and annotations of a pod whose job is in a queue."""
-    labels = job.metadata.labels
-    if action.role is PodRole.AGGREGATOR or QUEUE_LABEL not in labels:
-        return {}, {}
-    passed = {name: labels[name] for name in (QUEUE_LABEL, PRIORITY_LABEL) if name in labels}
-    if not is_admitted_together(job):
-        return passed, {}
-    clients = sum(item.replicas or 0 for item in job.spec.client_groups)  # members have no pods
-    group, total = str(action.pod_group or 0), clients + (1 if needs_evaluator(job) else 0)
-    passed |= {GROUP_NAME_LABEL: unique_name(job, group), POD_GROUP_LABEL: group}
-    return passed, {TOTAL_ANNOTATION: str(total), RETRIABLE_ANNOTATION: "false"}
 
 
 def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus: int) -> Document:

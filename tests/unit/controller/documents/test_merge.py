@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedjob_operator.build.pods import merged
+from fedjob_operator.build.merging import merged
 
 scalars = st.one_of(st.booleans(), st.integers(-5, 5), st.text(max_size=3))
 names = st.sampled_from(["containers", "env", "name", "image", "volumes", "spec", "args"])

@@ -6,7 +6,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from fedjob_operator.build.pods import aggregator_service, build_pod
+from fedjob_operator.build.pods import build_pod
+from fedjob_operator.build.services import aggregator_service
 from tests.support.expansion import expand
 from tests.unit.controller.documents.test_pods import ALL, CLIENT, EVALUATOR, SETTINGS, a_job, container_of
 

@@ -17,7 +17,9 @@ from fedjob_operator.build.access import (
     pod_secret,
     token_secret,
 )
-from fedjob_operator.build.pods import aggregator_claim, aggregator_service, build_pod, client_claims
+from fedjob_operator.build.claims import aggregator_claim, client_claims
+from fedjob_operator.build.pods import build_pod
+from fedjob_operator.build.services import aggregator_service
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.config import ClientConfig

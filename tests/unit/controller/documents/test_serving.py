@@ -6,7 +6,8 @@ import pytest
 
 from fedjob_operator.api.status import CommittedModel, Serving
 from fedjob_operator.build.access import server_policy
-from fedjob_operator.build.pods import server_deployment, server_service
+from fedjob_operator.build.pods import server_deployment
+from fedjob_operator.build.services import server_service
 from fedjob_protocol.config import ClientConfig, Role
 from tests.support.builders import chain_digest
 from tests.unit.controller.documents.test_pods import SETTINGS, UID, a_job, container_of, environment

@@ -4,7 +4,7 @@ import copy
 
 import pytest
 
-from fedjob_operator.adapters.kube.pods import PodCache
+from fedjob_operator.adapters.kube.pod_cache import PodCache
 from fedjob_operator.core.observed import PodPhase
 from tests.unit.controller.kube.pod_documents import JOB, pod, ready
 

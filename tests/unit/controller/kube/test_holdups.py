@@ -5,10 +5,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from fedjob_operator.adapters.kube import pods
+from fedjob_operator.adapters.kube import hold_ups
 from fedjob_operator.adapters.kube.documents import CLAIMS, EVENTS
+from fedjob_operator.adapters.kube.hold_ups import HoldUps, waiting_from_events
+from fedjob_operator.adapters.kube.pod_cache import PodCache
 from fedjob_operator.adapters.kube.pod_view import held_up
-from fedjob_operator.adapters.kube.pods import HoldUps, PodCache, waiting_from_events
 from fedjob_operator.core.observed import Cause, PodRole
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import EPOCH
@@ -136,7 +137,7 @@ async def watching(*documents):
 @within(watching, creating())
 async def test_a_slow_pod_is_queried_only_after_a_delay(world):
     world.api.put(EVENTS, event())
-    await asyncio.sleep(pods.PATIENCE.total_seconds() - 0.1)
+    await asyncio.sleep(hold_ups.PATIENCE.total_seconds() - 0.1)
     assert (world.asked(), world.why()) == ([], None)
     await asyncio.sleep(0.2)
     assert (world.asked(), world.why()) == (["uid-client-0"], MOUNT_FAILED)
@@ -161,9 +162,9 @@ async def test_only_warnings_about_the_same_pod_count(world):
 
 @within(watching, *(creating(index) for index in range(50)))
 async def test_events_are_listed_at_most_every_15_seconds_for_any_number_of_blocked_pods(world):
-    await asyncio.sleep(10 + 10 * pods.PAUSE_SECONDS - 1)
-    assert len(world.asked()) == 10 * pods.PODS_PER_LOOK
-    assert len(set(world.asked())) == 10 * pods.PODS_PER_LOOK, "every pod is queried eventually"
+    await asyncio.sleep(10 + 10 * hold_ups.PAUSE_SECONDS - 1)
+    assert len(world.asked()) == 10 * hold_ups.PODS_PER_LOOK
+    assert len(set(world.asked())) == 10 * hold_ups.PODS_PER_LOOK, "every pod is queried eventually"
 
 
 @within(watching, creating())
@@ -171,7 +172,7 @@ async def test_a_blocked_pod_is_queried_with_backoff(world):
     await asyncio.sleep(3600)
     assert len(world.asked()) <= 25
     world.api.put(EVENTS, event())
-    await asyncio.sleep(pods.MAX_PAUSE_SECONDS)
+    await asyncio.sleep(hold_ups.MAX_PAUSE_SECONDS)
     assert world.why() == MOUNT_FAILED
 
 
@@ -205,7 +206,7 @@ async def test_a_deleted_or_bound_claim_is_not_reported(world):
     await asyncio.sleep(11)
     assert world.why(0, PodRole.AGGREGATOR) is None
     world.api.put(CLAIMS, {"metadata": {"name": "c", "namespace": "lab"}, "status": {"phase": "Bound"}})
-    await asyncio.sleep(pods.PAUSE_SECONDS)
+    await asyncio.sleep(hold_ups.PAUSE_SECONDS)
     assert world.why(0, PodRole.AGGREGATOR) is None
     assert world.asked() == []
 
@@ -237,7 +238,7 @@ async def test_the_reason_survives_pod_updates_and_clears_when_no_longer_reporte
     world.cache.put(again)
     assert world.why() == MOUNT_FAILED
     world.api.remove(EVENTS, held["metadata"]["name"])
-    await asyncio.sleep(pods.PAUSE_SECONDS)
+    await asyncio.sleep(hold_ups.PAUSE_SECONDS)
     assert world.why() is None
 
 
@@ -257,7 +258,7 @@ async def test_a_failed_event_list_is_retried(world, error):
     world.api.fail("list", error)
     await asyncio.sleep(11)
     assert world.why() is None
-    await asyncio.sleep(pods.MAX_PAUSE_SECONDS)
+    await asyncio.sleep(hold_ups.MAX_PAUSE_SECONDS)
     assert world.why() == MOUNT_FAILED
 
 
@@ -265,5 +266,5 @@ async def test_a_failed_event_list_is_retried(world, error):
 async def test_an_operator_that_may_not_list_events_asks_rarely_and_warns_once(world, caplog):
     world.api.fail("list", refused("events is forbidden"), times=100)
     await asyncio.sleep(3600)
-    assert len(world.asked()) <= 3600 / pods.MAX_PAUSE_SECONDS
+    assert len(world.asked()) <= 3600 / hold_ups.MAX_PAUSE_SECONDS
     assert caplog.text.count("events is forbidden") == 1

@@ -4,7 +4,8 @@ import pytest
 
 from fedjob_operator.adapters.kube.documents import CLAIMS, DEPLOYMENTS, PODS, SECRETS, SERVICES, JobKey, uid_of
 from fedjob_operator.adapters.kube.errors import ApiUnavailableError
-from fedjob_operator.adapters.kube.pods import KubePods, PodCache
+from fedjob_operator.adapters.kube.pod_cache import PodCache
+from fedjob_operator.adapters.kube.pods import KubePods
 from fedjob_operator.api.settings import JobSettings, NetworkSettings
 from fedjob_operator.api.status import CommittedModel, Serving
 from fedjob_operator.build.pods import GRACE_SECONDS

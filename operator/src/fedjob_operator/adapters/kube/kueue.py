@@ -14,7 +14,8 @@ from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.types import Document, as_object
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.pods import GROUP_NAME_LABEL, build_pod
+from fedjob_operator.build.pods import build_pod
+from fedjob_operator.build.queues import GROUP_NAME_LABEL
 from fedjob_operator.core.actions import CreatePod
 from fedjob_operator.core.clients import groups_of, needs_evaluator
 from fedjob_operator.core.observed import PodRole

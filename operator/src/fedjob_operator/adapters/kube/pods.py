@@ -1,23 +1,11 @@
-"""Pods of a job on the API server: what is known of them, why they do not start, and how they are created.
-
-The cache is fed by the watch, by answers to our own requests, and by lists. A watch may lose deletions, and its events
-may be older than the answer to a request. So a deleted pod stays deleted, by its unique id; and a list removes the pods
-that it lacks, unless there was news of them since it was requested.
-
-A pod's status does not show that a volume cannot be mounted: it stays in ``ContainerCreating``. For an unprovisioned
-volume, the scheduler often reports nothing. So after a delay, the warnings about the pod or its claims are read from
-its Events, at a limited rate.
+"""Create and delete the pods of a job, and the objects that they need.
 
 Pods are created under deterministic names, never changed, and deleted by unique id.
 """
 
 import asyncio
-import logging
-import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
-from types import MappingProxyType
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -25,24 +13,21 @@ from fedjob_operator.adapters.kube.client import KubeClient
 from fedjob_operator.adapters.kube.documents import (
     CLAIMS,
     DEPLOYMENTS,
-    EVENTS,
     PODS,
     POLICIES,
     SECRETS,
     SERVICES,
-    JobKey,
     Kind,
     job_of,
     label,
     meta,
     name_of,
-    text,
-    time,
     uid_of,
 )
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.adapters.kube.kueue import shape_problem
-from fedjob_operator.adapters.kube.pod_view import EPOCH, HeldUp, held_up, one_line, pod_uid, view
+from fedjob_operator.adapters.kube.pod_cache import PodCache
+from fedjob_operator.adapters.kube.pod_view import pod_uid
 from fedjob_operator.adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import FederatedJobStatus, KeptVolume, Serving
@@ -59,239 +44,16 @@ from fedjob_operator.build.access import (
     server_policy,
     token_secret,
 )
+from fedjob_operator.build.claims import aggregator_claim, client_claims
 from fedjob_operator.build.names import KEY_LABEL, MANAGED_BY_LABEL, MANAGER, SERVER_ROLE, service_name
-from fedjob_operator.build.pods import (
-    GRACE_SECONDS,
-    aggregator_claim,
-    aggregator_service,
-    build_pod,
-    client_claims,
-    server_deployment,
-    server_service,
-)
+from fedjob_operator.build.pods import GRACE_SECONDS, build_pod, server_deployment
+from fedjob_operator.build.services import aggregator_service, server_service
 from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.clients import has_external, needs_evaluator, pod_name
 from fedjob_operator.core.conditions import is_finished
-from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodCheck, PodRole, PodView
+from fedjob_operator.core.observed import MAX_MESSAGE, PodCheck, PodRole, PodView
 from fedjob_operator.ports import CallError, NameInUseError
 from fedjob_protocol.reasons import Reason
-
-log = logging.getLogger(__name__)
-_ROOM: Final = re.compile(r"Insufficient (cpu|memory|ephemeral-storage)|Too many pods")
-"""The scheduler's message if other pods occupy the needed resources."""
-MAX_GONE: Final = 4096
-"""Maximum number of deleted pods that are remembered for a job."""
-
-
-@dataclass(slots=True)
-class _Entry:
-    seen: PodView
-    """View of its document."""
-    heard: int
-    """Time of the last update, on the cache's own clock, which ticks with every document."""
-    held_up: HeldUp | None
-    why: Cause | None
-    """Cause of a hold-up from other sources."""
-
-    @property
-    def view(self) -> PodView:
-        """View of the pod, with the cause of a hold-up."""
-        return replace(self.seen, waiting=self.why) if self.why else self.seen
-
-
-@dataclass(eq=False)
-class PodCache:
-    """The pods of one job."""
-
-    key: JobKey
-    changed: Callable[[], None]
-    """Called whenever a pod changes."""
-    without_room: set[str]
-    """Unique ids of the pods of all jobs that wait for CPU, memory or pod capacity that other pods occupy."""
-
-    def __post_init__(self) -> None:
-        self._entries: dict[str, _Entry] = {}
-        """By unique id."""
-        self._gone: dict[str, None] = {}
-        """Unique ids of deleted pods, oldest first."""
-        self._ticks = 0
-        self.listed = asyncio.Event()
-        """Set once the pods have been listed, so that a missing pod does not exist."""
-
-    def pods(self) -> tuple[PodView, ...]:
-        """Return the pods; may be called from another thread."""
-        return tuple(entry.view for entry in tuple(self._entries.values()))
-
-    def held_up(self) -> list[HeldUp]:
-        """Return the pods that wait for volumes, and whose status does not say why."""
-        return [entry.held_up for entry in self._entries.values() if entry.held_up]
-
-    def explain(self, pod_uid: str, why: Cause | None) -> None:
-        """Record why a pod is held up, for as long as it is."""
-        entry = self._entries.get(pod_uid)
-        if entry is not None and entry.held_up and entry.why != why:
-            entry.why = why
-            self.changed()
-
-    def mark(self) -> int:
-        """Return the time on the cache's clock, to be passed along with the answer to a later request."""
-        return self._ticks
-
-    def put(self, document: Document) -> None:
-        """Record a pod from the watch."""
-        self._ticks += 1
-        uid, seen = uid_of(document), view(document)
-        if seen is None or job_of(document) != self.key or uid in self._gone:
-            return
-        before = self._entries.get(uid)
-        if seen.waiting is not None and _ROOM.search(seen.waiting.message):
-            self.without_room.add(uid)
-        else:
-            self.without_room.discard(uid)
-        waits = held_up(document)
-        why = before.why if before and waits else None
-        now = self._entries[uid] = _Entry(seen, self._ticks, waits, why)
-        if before is None or before.view != now.view:
-            self.changed()
-
-    def answered(self, document: Document, *, mark: int) -> None:
-        """Record a pod from the answer to a request, unless the watch reported it since the request's ``mark``."""
-        entry = self._entries.get(uid_of(document))
-        if entry is None or entry.heard <= mark:
-            self.put(document)
-
-    def remove(self, pod_uid: str) -> None:
-        """Record that a pod does not exist any more."""
-        if pod_uid in self._gone:
-            return
-        self._ticks += 1
-        self._entries.pop(pod_uid, None)
-        self.without_room.discard(pod_uid)
-        self._gone[pod_uid] = None
-        if len(self._gone) > MAX_GONE:
-            del self._gone[next(iter(self._gone))]
-        self.changed()
-
-    def replace(self, documents: Iterable[Document], *, mark: int) -> None:
-        """Record the complete list of pods, requested at ``mark``."""
-        self.listed.set()
-        listed = {uid_of(document): document for document in documents}
-        lost = [uid for uid, entry in self._entries.items() if uid not in listed and entry.heard <= mark]
-        for uid in lost:
-            self.remove(uid)
-        for document in listed.values():
-            self.answered(document, mark=mark)
-
-    def close(self) -> None:
-        """Remove the pods from the shared set."""
-        self.without_room.difference_update(self._entries)
-
-
-PATIENCE: Final = timedelta(seconds=10)
-"""Time for a pod to start before its Events are listed."""
-PAUSE_SECONDS: Final = 15.0
-"""Pause after the first check of a job's Events; it grows by as much with each further one."""
-MAX_PAUSE_SECONDS: Final = 300.0
-"""Longest pause: if storage fails, a thousand jobs may list Events at the same time."""
-PODS_PER_LOOK: Final = 3
-EVENTS_PER_POD: Final = 50
-_REASONS: Final = MappingProxyType(
-    {
-        "FailedMount": Reason.VOLUME_MOUNT_FAILED,
-        "FailedMapVolume": Reason.VOLUME_MOUNT_FAILED,
-        "FailedAttachVolume": Reason.VOLUME_MOUNT_FAILED,
-        "FailedCreatePodSandBox": Reason.CONTAINER_CANNOT_RUN,
-    }
-)
-"""Reasons of Events by kubelet and volume controller about a pod that cannot start."""
-_SUMMARY: Final = "Unable to attach or mount volumes"
-"""Start of Events that name the missing volumes but not the cause."""
-
-
-def unprovisioned(claim: Document, events: Iterable[Document]) -> Cause:
-    """Return why a claim has no volume, by the newest warning about it. Pure."""
-    newest = max(events, key=_relevance, default={})
-    why = text(newest.get("message")) or "it is being provisioned"
-    message = one_line(f"the volume claim {name_of(claim)} has no volume yet: {why}")
-    return Cause(reason=Reason.VOLUME_UNAVAILABLE, message=message)
-
-
-def waiting_from_events(events: Iterable[Document]) -> Cause | None:
-    """Return why a pod does not start, by the newest warning about it; ``None`` if there is none. Pure."""
-    relevant = [event for event in events if text(event.get("reason")) in _REASONS]
-    newest = max(relevant, key=_relevance, default=None)
-    if newest is None:
-        return None
-    reason, message = text(newest.get("reason")), text(newest.get("message"))
-    return Cause(reason=_REASONS[reason], message=one_line(f"{reason}: {message}" if message else reason))
-
-
-def _relevance(event: Document) -> tuple[bool, datetime]:
-    times = (
-        event.get("lastTimestamp"),
-        as_object(event.get("series")).get("lastObservedTime"),
-        event.get("eventTime"),
-        meta(event).get("creationTimestamp"),
-    )
-    last = max((found for value in times if (found := time(value))), default=EPOCH)
-    return not text(event.get("message")).startswith(_SUMMARY), last
-
-
-@dataclass(eq=False)
-class HoldUps:
-    """Finds out why pods of one job do not start, and records it in the cache.
-
-    Pods with the fewest checks come first, then aggregators, then clients in order.
-    """
-
-    api: KubeClient
-    cache: PodCache
-    clock: Callable[[], datetime]
-
-    def __post_init__(self) -> None:
-        self._looks: dict[str, int] = {}
-        """Number of checks of each pod that is held up."""
-        self._was_refused = False
-
-    async def run(self) -> None:
-        """Check the Events whenever a pod is held up; until cancelled."""
-        while True:
-            now, held = self.clock(), self.cache.held_up()
-            overdue = [pod for pod in held if pod.since + PATIENCE <= now]
-            if not overdue:
-                # A pod that gets held up during this pause is not overdue before its end.
-                first = min([now, *(pod.since for pod in held)])
-                await asyncio.sleep((first + PATIENCE - now).total_seconds())
-                continue
-            try:
-                await self._look(overdue)
-                pause = min(PAUSE_SECONDS * max(1, *self._looks.values()), MAX_PAUSE_SECONDS)
-            except ApiError as error:
-                is_refused = isinstance(error, ApiRefusedError)
-                if not (is_refused and self._was_refused):
-                    log.warning("cannot list the Events of pods that do not start: %s", error)
-                self._was_refused |= is_refused
-                pause = MAX_PAUSE_SECONDS if is_refused else PAUSE_SECONDS
-            await asyncio.sleep(pause)
-
-    async def _look(self, held: list[HeldUp]) -> None:
-        self._looks = {pod.uid: self._looks.get(pod.uid, 0) for pod in held}
-        held.sort(key=lambda pod: (self._looks[pod.uid], pod.role, pod.index))
-        for pod in held[:PODS_PER_LOOK]:
-            self._looks[pod.uid] += 1
-            self.cache.explain(pod.uid, await self._explain(pod))
-
-    async def _explain(self, pod: HeldUp) -> Cause | None:
-        for name in pod.claims:
-            claim = await self.api.get(CLAIMS, self.cache.key.namespace, name)
-            if claim is not None and as_object(claim.get("status")).get("phase") == "Pending":
-                return unprovisioned(claim, await self._warnings(uid_of(claim)))
-        return None if pod.claims else waiting_from_events(await self._warnings(pod.uid))
-
-    async def _warnings(self, uid: str) -> list[Document]:
-        fields = f"involvedObject.uid={uid},type=Warning"
-        return await self.api.list(EVENTS, self.cache.key.namespace, fields=fields, limit=EVENTS_PER_POD)
-
 
 WATCHED: Final = f"{MANAGED_BY_LABEL}={MANAGER},{JOB_UID_LABEL}"
 """Label selector for the pods of all jobs."""

@@ -1,0 +1,45 @@
+"""The volume claims of a job."""
+
+from fedjob_operator.api.types import Document, WhenDeleted, as_object
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.merging import merged
+from fedjob_operator.build.names import (
+    claim_name,
+    client_claim_name,
+    owned,
+)
+from fedjob_operator.core.clients import client_group
+
+
+def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = False) -> Document | None:
+    """Return the claim of an aggregator's volume; ``None`` if the job names an existing one.
+
+    With ``retentionPolicy: Retain`` the job owns the claim until round 1 is opened, so that a model outlives the job
+    and an empty volume does not.
+    """
+    storage = job.spec.aggregator.storage
+    if storage.claim_name is not None:
+        return None
+    spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
+    if storage.storage_class_name is not None:
+        spec["storageClassName"] = storage.storage_class_name
+    claim = owned(job, "v1", "PersistentVolumeClaim", claim_name(job, index), spec=spec)
+    if storage.retention_policy.when_deleted is WhenDeleted.RETAIN and has_rounds:
+        del claim["metadata"]["ownerReferences"]
+    return claim
+
+
+def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
+    """Return the claims of a client, which are deleted with the job, by the name of the volume in pod templates.
+
+    They are defined by the ``volumeClaimTemplates`` of its group.
+    """
+    claims = {}
+    for position, template in enumerate(client_group(job, index).volume_claim_templates):
+        metadata = as_object(template.get("metadata"))
+        volume = str(metadata.get("name") or f"volume-{position}")
+        extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
+        name = client_claim_name(job, volume, index)
+        claim = owned(job, "v1", "PersistentVolumeClaim", name, spec=dict(as_object(template.get("spec"))))
+        claims[volume] = merged({"metadata": extra}, claim)
+    return claims
