@@ -89,9 +89,23 @@ def test_a_missing_permission_leaves_no_config_map(cluster, home, where, idle, c
         {"apiGroups": [""], "resources": ["configmaps"], "verbs": verbs},
     ]
     cluster.allow("user", home, home, rules)
-    done = call("submit", a_project(idle.folder), "--replace", token=cluster.server.service_account_token(home, "user"))
+    token = cluster.server.service_account_token(home, "user")
+    done = call("submit", a_project(idle.folder), "--code", "--replace", token=token)
     assert f"permission to {missing}" in done.stderr
     assert maps(cluster, home) == {}
+
+
+@pytest.mark.parametrize(("size", "why"), [(1, "permission to create"), (1_200_000, "the limit is")])
+def test_code_that_an_unknown_image_may_have_need_not_be_sent(cluster, home, idle, call, size, why):
+    rule = {"apiGroups": ["fedjob.dev"], "resources": ["federatedjobs"], "verbs": ["get", "create"]}
+    cluster.allow("user", home, home, [rule])
+    file = a_project(idle.folder, suspend=True)
+    write_files(idle.folder, {"walk/noise.py": f"# {secrets.token_hex(size)}"})
+    done = call("submit", file, token=cluster.server.service_account_token(home, "user"))
+    assert done.returncode == 0, done.stderr
+    assert "no code is sent" in done.stderr
+    assert why in done.stderr
+    assert "code" not in cluster.job(home, "walk")["spec"]
 
 
 def test_the_job_that_continues_a_failed_one_has_a_copy_of_its_code(cluster, home, where, folder):

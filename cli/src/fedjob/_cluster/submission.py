@@ -3,13 +3,13 @@
 import re
 from collections.abc import Collection, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Final
 
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.code.config_map import FILES_ANNOTATION, WITHOUT_CODE, Archive, check_rights, read_archive, stored
-from fedjob._cluster.code.packing import archive_for
+from fedjob._cluster.code.packing import archive_for, warn_unsent
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
 from fedjob._local.code import Code
@@ -68,8 +68,15 @@ def create_job(
     document["spec"].pop("code", None)
     if archive := _archive(cluster, job, code, options):
         archive.name_in(document)
-        check_rights(cluster)
-    exists = bool(archive or options.replace or options.dry_run) and _try_creation(cluster, document, options)
+    try:
+        if archive:
+            check_rights(cluster)
+        exists = bool(archive or options.replace or options.dry_run) and _try_creation(cluster, document, options)
+    except ClusterError as error:
+        if not (code and archive and archive.fields.get("fallback") and error.message.endswith(WITHOUT_CODE)):
+            raise
+        warn_unsent(error)
+        return create_job(cluster, job, options=replace(options, code=False))
     if options.dry_run:
         return document
     with stored(cluster, archive, document) if archive else nullcontext():

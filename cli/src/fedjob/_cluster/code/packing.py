@@ -10,7 +10,7 @@ from fedjob._cluster.code.exclusions import Why
 from fedjob._cluster.code.images import Image, brings_code, default_image, lacking, library_of, packages_of
 from fedjob._cluster.code.imports import Need
 from fedjob._cluster.code.selection import Selection, module_paths
-from fedjob._errors import UsageError, file_errors
+from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._observer import inform, option, warn
 from fedjob_operator.api.types import dump
@@ -59,17 +59,29 @@ def archive_for(
             sent.append(trainer)
     if not sent:
         return None
-    selection = _select(job, code, sent, include)
-    content = _packed(selection)
+    is_fallback = default is Image.UNKNOWN and not is_wanted
+    try:
+        selection = _select(job, code, sent, include)
+        content = _packed(selection)
+    except UsageError as error:
+        if not is_fallback:
+            raise
+        warn_unsent(error)
+        return None
     plain = [trainer for trainer in sent if not trainer.has_image]
     needs = selection if plain == sent else _select(job, code, plain, include)
     has_torch = "torch" in _libraries(needs, Need.OPTIONAL)
     _check_libraries(needs, default_image(cluster, has_torch=True) if has_torch and default is Image.STOCK else default)
     _describe(selection, code, len(content))
-    if is_fallback := default is Image.UNKNOWN and not is_wanted:
+    if is_fallback:
         inform(f"a trainer of that name in the chart's image would run instead; {option('--code', 'True')} prevents it")
     fields = {"groups": [trainer.group for trainer in sent], "torch": has_torch, "fallback": is_fallback}
     return Archive(content, sorted(selection.files), fields)
+
+
+def warn_unsent(error: FedjobError) -> None:
+    """Report code that cannot be sent. The chart's image may have the trainer, so the job is not refused."""
+    warn(f"warning: no code is sent, so the job fails unless the chart's image has the trainer: {error}")
 
 
 def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
