@@ -5,6 +5,7 @@ import os
 import pty
 import re
 import signal
+import socket
 import struct
 import subprocess
 import termios
@@ -16,6 +17,7 @@ from select import select
 import psutil
 
 from tests.integration.test_run import SMALL
+from tests.support.cluster.access import Access
 from tests.support.runs import FEDJOB, RUN_SECONDS, Folder, assert_gone, environment, write_manifest
 from tests.support.waiting import wait_until
 
@@ -92,15 +94,15 @@ def test_a_terminal_shows_a_live_bar_with_round_accuracy_and_loss(tmp_path):
 
 
 def test_a_command_shows_why_it_is_waiting(tmp_path):
-    slow = tmp_path / "kubectl"
-    slow.write_text("#!/bin/sh\nexec sleep 600\n", encoding="ascii")
-    slow.chmod(0o755)
-    with terminal(["env", f"PATH={tmp_path}:{os.environ['PATH']}", FEDJOB, "list", "-A"], tmp_path) as shown:
-        wait_until(lambda: shown.has_ended() or "waiting for kubectl get" in shown.screen, "the name of the task")
-        assert shown.process.returncode is None, shown.screen
-        shown.press(CTRL_C)
-        wait_until(shown.has_ended, "the end of the command")
-        assert "timed out" not in shown.screen
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        access = Access(url=f"http://127.0.0.1:{silent.getsockname()[1]}", token="token", ca=None)
+        config = access.kubeconfig(tmp_path / "config")
+        with terminal(["env", f"KUBECONFIG={config}", FEDJOB, "list", "-A"], tmp_path) as shown:
+            wait_until(lambda: shown.has_ended() or "waiting for the cluster" in shown.screen, "the name of the task")
+            assert shown.process.returncode is None, shown.screen
+            shown.press(CTRL_C)
+            wait_until(shown.has_ended, "the end of the command")
+            assert "timed out" not in shown.screen
 
 
 def test_ctrl_c_ends_the_job_cleanly_and_shows_how_to_resume(tmp_path):
