@@ -4,8 +4,8 @@ SHELL := /bin/sh
 VENV := .venv
 BIN := $(VENV)/bin
 ADAPTERS := .venv-adapters
-# Run tests in parallel, with work stealing.
-PYTEST := $(BIN)/python -m pytest --numprocesses auto --maxprocesses 4 --dist worksteal
+# Run tests in parallel, with work stealing. These tests must not reach your cluster.
+PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses auto --maxprocesses 4 --dist worksteal
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"

@@ -96,7 +96,7 @@ class Cluster:
         headers = {"Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"}
         data = None if body is None else json.dumps(body).encode()
         url = f"{path}?{urlencode(query)}" if query else path
-        with observer().waiting("waiting for the cluster"), self.stream(method, url, data, headers) as response:
+        with self.stream(method, url, data, headers) as response:
             return parsed(response.read())
 
     @contextmanager
@@ -126,7 +126,8 @@ class Cluster:
             )
 
         try:
-            response = send()
+            with observer().waiting("waiting for the cluster"):
+                response = send()
             if response.status == HTTPStatus.UNAUTHORIZED:  # the credentials may have been renewed
                 response.close()
                 vars(self).pop("_login", None)
