@@ -15,7 +15,7 @@ from fedjob_client import randomness
 from fedjob_client.errors import TrainerError
 from fedjob_client.flower import App
 from fedjob_client.flower.arrays import order_of
-from fedjob_client.flower.start import start
+from fedjob_client.flower.takeover import start
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from fedjob_protocol.config import Role
 from tests.unit.client.builders import a_context

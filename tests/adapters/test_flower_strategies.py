@@ -16,8 +16,8 @@ from flwr.serverapp import ServerApp
 from flwr.serverapp import strategy as modern
 
 from fedjob_client.errors import TrainerError
-from fedjob_client.flower.start import Start
 from fedjob_client.flower.strategies import LEGACY_NAMES, NEAREST, translate
+from fedjob_client.flower.takeover import Start
 from fedjob_operator.api.resolve import weight_limit
 from fedjob_operator.api.spec import Strategy
 from fedjob_protocol.tensors import decode

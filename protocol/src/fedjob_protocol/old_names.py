@@ -51,7 +51,7 @@ MOVED: Final = {
     "fedjob_client.data.table": ".data.csv_table .data.reading.limits",
     "fedjob_client.evaluations": ".tasks.evaluations",
     "fedjob_client.flower": (
-        ".flower.start .flower.strategies .flower.manifest .flower.settings .flower.replies .flower.client_app "
+        ".flower.takeover .flower.strategies .flower.manifest .flower.settings .flower.replies .flower.client_app "
         ".flower.__main__"
     ),
     "fedjob_client.gpu": ".cuda.driver",

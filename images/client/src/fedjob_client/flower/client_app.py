@@ -29,8 +29,8 @@ from fedjob_client.flower.files import FOLDER_VARIABLE, StageFiles
 from fedjob_client.flower.noise import protect_noise
 from fedjob_client.flower.replies import EXAMPLES, failed_status, measured, numbers, whole_weight
 from fedjob_client.flower.settings import ROUND_NAMES, settings_in
-from fedjob_client.flower.start import SUPERNODES, Start, identify, load_app, start
 from fedjob_client.flower.state import States
+from fedjob_client.flower.takeover import SUPERNODES, Start, identify, load_app, start
 from fedjob_client.randomness import seed_training
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol.config import Role

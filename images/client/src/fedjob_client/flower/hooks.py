@@ -21,7 +21,7 @@ from fedjob_client.flower.arrays import arrays_in, filled, places, shared
 from fedjob_client.flower.nodes import Refused, sampled_like_jobs
 from fedjob_client.flower.replies import measured, numbers
 from fedjob_client.flower.rounds import WITH_STATE, Rounds
-from fedjob_client.flower.start import family
+from fedjob_client.flower.takeover import family
 from fedjob_client.trainer import Array, Metrics
 
 RELATIVE_ERROR: Final = 1e-5

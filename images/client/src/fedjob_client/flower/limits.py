@@ -16,7 +16,7 @@ from fedjob_client.flower.arrays import arrays_in, infinities, model_of
 from fedjob_client.flower.nodes import Nodes, selected
 from fedjob_client.flower.replies import numbers
 from fedjob_client.flower.settings import changes_of, settings_of
-from fedjob_client.flower.start import Start
+from fedjob_client.flower.takeover import Start
 
 METRIC_FUNCTIONS: Final = (
     "train_metrics_aggr_fn",

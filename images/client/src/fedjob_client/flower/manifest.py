@@ -14,8 +14,8 @@ from fedjob_client.flower.limits import later_stages, message_limits, metric_lim
 from fedjob_client.flower.nodes import Nodes, Refused, sampled_like_jobs, without_waiting
 from fedjob_client.flower.project import Project, read_project
 from fedjob_client.flower.settings import changes_of, settings_of
-from fedjob_client.flower.start import SUPERNODES, Start, load_app, start
 from fedjob_client.flower.strategies import translate
+from fedjob_client.flower.takeover import SUPERNODES, Start, load_app, start
 
 MAX_ROUNDS: Final = 1000
 """Rounds whose settings are read."""

@@ -14,7 +14,7 @@ from flwr.serverapp.strategy import Strategy
 from fedjob_client.flower import scratch
 from fedjob_client.flower.made_up import Kind, Model, is_counter
 from fedjob_client.flower.rehearsal import Outcome, Rehearsal, Scenario
-from fedjob_client.flower.start import Start
+from fedjob_client.flower.takeover import Start
 
 MAX_VALUES: Final = 1 << 26
 """Values in the replies of a rehearsal, beyond `MIN_ROUNDS`; and in those of one round."""

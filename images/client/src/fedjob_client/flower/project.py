@@ -9,8 +9,8 @@ from flwr.common.config import get_fused_config_from_dir, get_project_config, pa
 
 from fedjob_client.flower.arrays import order_of
 from fedjob_client.flower.replies import EXAMPLES
-from fedjob_client.flower.start import SUPERNODES, Start
 from fedjob_client.flower.strategies import Translation
+from fedjob_client.flower.takeover import SUPERNODES, Start
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,7 +20,7 @@ from flwr.serverapp.strategy import Strategy
 from fedjob_client.data.dataset import seed_everything
 from fedjob_client.flower import made_up
 from fedjob_client.flower.made_up import Model
-from fedjob_client.flower.start import Start, identify
+from fedjob_client.flower.takeover import Start, identify
 
 OK: Final = common.Status(common.Code.OK, "")
 METRIC_FUNCTIONS: Final = (

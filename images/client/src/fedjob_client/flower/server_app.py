@@ -26,7 +26,7 @@ from fedjob_client.flower.legacy import send_in_batches
 from fedjob_client.flower.nodes import Nodes, Refused
 from fedjob_client.flower.project import read_project
 from fedjob_client.flower.stage import Stages
-from fedjob_client.flower.start import load_app, run_server
+from fedjob_client.flower.takeover import load_app, run_server
 from fedjob_protocol.lifeline import take_stdin
 
 

@@ -20,8 +20,8 @@ from fedjob_client.flower.hooks import Hooks, is_flowers, train_metric_function
 from fedjob_client.flower.nodes import Nodes, check_minimums
 from fedjob_client.flower.project import Project
 from fedjob_client.flower.rounds import Rounds
-from fedjob_client.flower.start import Loop, Start
 from fedjob_client.flower.strategies import Translation, translate
+from fedjob_client.flower.takeover import Loop, Start
 
 NO_DEADLINE: Final = 365 * 24 * 3600
 MAX_KEPT_JOURNAL: Final = 256 << 20

@@ -16,7 +16,7 @@ from pydantic import ValidationError
 
 from fedjob_client.errors import TrainerError
 from fedjob_client.flower.probe import FOR_LOOPS, FOR_NOISE, FOR_OUTLIERS, FOR_RULES, Different, Probe, Same, Unknown
-from fedjob_client.flower.start import Start
+from fedjob_client.flower.takeover import Start
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import ComparingParameters
 
