@@ -396,7 +396,7 @@ class Reason(StrEnum):
     CHECKPOINT_LOST = (
         "CheckpointLost",
         "The aggregator has fewer committed rounds than the status; none is repeated.",
-        "Restore the folder or volume, or start a new job with `initFrom`.",
+        "Restore the folder or volume, or start a new job, with `initFrom` if you have saved a model.",
         Trait.NO_MODEL | Trait.REPORTED,
     )
     CANNOT_CONTINUE = (

@@ -18,7 +18,7 @@ def ready(committed, **fields):
     ("job", "committed", "why"),
     [
         pytest.param(a_job().in_round(3, 0, 1, 2), 1, "the last round is 1 in", id="behind"),
-        pytest.param(a_job().committed(0), -1, "the last round is -1 in", id="empty"),
+        pytest.param(a_job().committed(0), -1, "folder is empty", id="empty"),
         pytest.param(a_job().in_round(1, 0, 1, 2), 2, "the last round is 2 in", id="ahead"),
         pytest.param(a_job().accepted(), 0, "the last round is 0 in", id="a round never intended"),
     ],

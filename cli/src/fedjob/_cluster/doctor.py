@@ -128,7 +128,7 @@ def operator_finding(leases: list[Document], now: datetime) -> Finding:
     return Finding(
         check="operator",
         found="none is running; jobs wait",
-        remedy=f"See why: kubectl get pods -n {namespace}; kubectl logs -n {namespace} deployment/{LEASE}",
+        remedy=f"See why: kubectl get deployments,pods -n {namespace}; kubectl logs -n {namespace} deployment/{LEASE}",
     )
 
 

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from fedjob._cluster.evidence import missing_operator, telling_log
+from fedjob._cluster.unreported import Unreported, read_unreported
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
@@ -27,6 +28,7 @@ UNSEEN_AFTER: Final = timedelta(seconds=20)
 _WAITING: Final = re.compile(r"waiting for client (\d+)\b(?!,)")
 """The one client that a round waits for."""
 WITH_CLIENTS: Final = frozenset({Phase.STARTING, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
+_UNEXPLAINED: Final = frozenset({Reason.WAITING_FOR_CLIENTS, Reason.AGGREGATOR_STARTING, Reason.ROUND_IN_PROGRESS})
 _NEXT: Final = {
     Phase.COMPLETE: "Download the model: `fedjob model pull NAME`.",
     Phase.SUSPENDED: "Continue: `fedjob resume NAME`.",
@@ -147,9 +149,28 @@ def describe_source(source: Source, job: FederatedJob) -> Description:
     found = description(
         job, source.target, utc_now(), is_running=source.is_running(), continuation=source.continuation()
     )
-    if not isinstance(source, RunFolder) and (found.reason not in HEALTHY or any(_pod_problems(job))):
+    if isinstance(source, RunFolder):
+        return found
+    is_held_up = found.reason not in HEALTHY or bool(slow_round(job.status, utc_now()))
+    problems = read_unreported(source, job, utc_now(), is_held_up=is_held_up)
+    found = with_unreported(job, source.target, found, problems)
+    if found.reason not in HEALTHY or problems or any(_pod_problems(job)):
         found = replace(found, log=telling_log(source, job, "; ".join((found.cause, *found.warnings))))
     return with_operator(source, job, found)
+
+
+def with_unreported(job: FederatedJob, target: str, found: Description, problems: list[Unreported]) -> Description:
+    """Add one problem for each new reason. It becomes the cause if the status knows none."""
+    for problem in problems:
+        if f": {problem.reason}: " in "; ".join((found.cause, *found.warnings)):
+            continue
+        text = f"{problem.subject}: {problem.reason}: {problem.message}"
+        remedy = remedy_for(job, problem.reason, text, target)
+        if root_cause(found.reason, found.cause) in _UNEXPLAINED:
+            found = replace(found, cause=f"{found.cause}; {text}", remedy=remedy)
+        else:
+            found = replace(found, warnings=(*found.warnings, f"{text.rstrip('.')}. {remedy}"))
+    return found
 
 
 def with_operator(source: Source, job: FederatedJob, found: Description) -> Description:

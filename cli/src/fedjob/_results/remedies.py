@@ -42,7 +42,34 @@ _REFUSALS: Final = {
         "`securityContext: {{allowPrivilegeEscalation: false, capabilities: {{drop: [ALL]}}}}`."
     ),
 }
+_CRASH: Final = {
+    r"client (\d+): Crashed: (exit code \d+)": (
+        "Client {0} ended with {1}. Correct its trainer or image; see `fedjob logs {target} --role client --index {0}`."
+    ),
+}
 _SPECIFIC: Final[dict[str, dict[str, str]]] = {
+    Reason.CRASHED: _CRASH,
+    Reason.QUORUM_LOST: _CRASH,
+    Reason.VOLUME_UNAVAILABLE: {
+        r"claim (\S+) has no volume yet: it is being provisioned": (
+            "Wait for the volume. If that takes minutes, check its provisioner: `kubectl describe pvc {0}`."
+        ),
+        r'storageclass\S* "(\S+)" not found': (
+            "Create the StorageClass {0}, or name one of `kubectl get storageclass` and submit with `--replace`."
+        ),
+        r"it was deleted, and ends": "Save the model before that pod ends: `fedjob model pull {target}`.",
+    },
+    Reason.QUOTA_EXCEEDED: {
+        r"persistentvolumeclaims \S+ is forbidden": (
+            "Raise the quota, delete claims that earlier jobs have kept (`kubectl get pvc`), or lower the size of the "
+            "volume, such as `aggregator.storage.size`, and submit with `--replace`."
+        ),
+    },
+    Reason.OOM_KILLED: {
+        r"container (\S+): exceeded its memory": "Raise the memory limit of the container {0} in `template`.",
+        r"aggregator[^;]*exceeded its memory": "Raise the memory limit in the aggregator's `template`.",
+        r"exceeded its memory limit": "Raise the memory limit in `template`.",
+    },
     Reason.INVALID_POD_TEMPLATE: _REFUSALS,
     Reason.POD_REFUSED: _REFUSALS,
     Reason.UNSCHEDULABLE: {
@@ -57,6 +84,7 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         r"affinity/selector": (
             "Correct `nodeSelector` or `affinity` in `template`; see `kubectl get nodes --show-labels`."
         ),
+        r"the scheduler (\S+) has given": "Check that the scheduler {0} runs, or remove `template.spec.schedulerName`.",
         r"were unschedulable": "Open a node for pods again: `kubectl uncordon NODE`.",
         r"untolerated taint": "Add the node's taint to `template.spec.tolerations`; see `kubectl describe nodes`.",
     },
@@ -93,6 +121,7 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         ),
     },
 }
+_NO_FILE: Final = re.compile(r"(?:^| )([^\s:]+): there is no such file")
 _NEVER_SERVED: Final = re.compile(r"Crashed: |(?::| is) starting")
 
 
@@ -109,10 +138,13 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
     if cause is None:
         return ""
     matches = ((re.search(pattern, message), text) for pattern, text in _SPECIFIC.get(cause, {}).items())
-    specific = (text.format(*found.groups()) for found, text in matches if found)
+    specific = (text.format(*found.groups(), target=target) for found, text in matches if found)
     remedy = next(specific, cause.remedy.replace("NAME", target))
-    if not remedy or status.images is None:  # the rest is about accepted jobs on a cluster
+    is_on_cluster = status.images is not None or cause is Reason.INVALID_POD_TEMPLATE
+    if not remedy or not is_on_cluster:
         return remedy
+    if cause is Reason.DATA_ERROR and (absent := _NO_FILE.search(message)):
+        remedy = f"Mount a volume with {absent[1]} in `template`, or correct `data.path`."
     if status.start_time is None and _NEVER_SERVED.search(message) and _replaces_command(job):
         remedy += " Check that `command` and `args` in `template` start fedjob's program."
     if is_finished(status):

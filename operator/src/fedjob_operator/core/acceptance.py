@@ -179,6 +179,9 @@ def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str
     if number == known and digest != expected:
         message = f"round {number} has {digest} in the aggregator's folder, but {expected} in the status"
         return Reason.CHECKPOINT_LOST, message
+    if number < 0 <= known:
+        message = f"the aggregator's folder is empty, but the status has round {known}"
+        return Reason.CHECKPOINT_LOST, f"{message}; restore the folder of this job, or start a new job"
     if not known <= number <= (current.number if current else known):
         return Reason.CHECKPOINT_LOST, (
             f"the last round is {number} in the aggregator's folder, but {known} in the status; "

@@ -118,4 +118,4 @@ def test_describe_looks_at_the_lease_if_it_may(scripted):
     answers.update(job=[with_status(reason="RoundInProgress", message="round 1")], leases=[403, {"items": [lease]}])
     assert run.describe().cause == "round 1"
     assert run.describe().cause == "no operator is running; its last report: round 1"
-    assert "kubectl get pods -n system" in run.describe().remedy
+    assert "kubectl get deployments,pods -n system" in run.describe().remedy

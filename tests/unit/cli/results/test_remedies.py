@@ -5,8 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from fedjob._cluster.unreported import of_claims, of_pods
 from fedjob._manifest.reading import check_document
-from fedjob._results.description import description, facts
+from fedjob._results.description import description, facts, with_unreported
+from fedjob._results.remedies import remedy_for
 from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.adapters.kube.pod_view import view
 from fedjob_operator.core.observed import PodRole
@@ -17,6 +19,7 @@ from tests.support.runs import manifest
 from tests.unit.controller.kube.pod_documents import (
     RUNNING,
     ended,
+    pod,
     scheduled,
     terminated,
     unscheduled,
@@ -115,6 +118,52 @@ def test_a_lost_client_is_not_shown_as_a_count():
 def test_a_refused_pod_leads_to_its_repair(refusal, remedy):
     job, _ = settled(ONE, seen().checked(refusal), platform=CLUSTER)
     assert remedy in description(job, "j", EPOCH).remedy
+    assert "`fedjob stop j`, apply" in description(job, "j", EPOCH).remedy
+
+
+@pytest.mark.parametrize(
+    ("reason", "message", "remedy"),
+    [
+        ("VolumeUnavailable", "the volume claim c has no volume yet: it is being provisioned", "Wait for the volume"),
+        ("VolumeUnavailable", 'storageclass.storage.k8s.io "gp3" not found', "--replace"),
+        ("QuotaExceeded", 'persistentvolumeclaims "c" is forbidden: exceeded quota', "aggregator.storage.size"),
+        ("DataError", "client 0: DataError: /mnt/a.npz: there is no such file", "Mount a volume with /mnt/a.npz"),
+        ("DataError", "client 0: DataError: s3://a/b: there is no such file", "Correct the file"),
+        ("OOMKilled", "the aggregator: OOMKilled: exceeded its memory limit", "aggregator's `template`"),
+        ("QuorumLost", "0 reported; client 2: Crashed: exit code 3 (given up)", "logs j --role client --index 2"),
+    ],
+)
+def test_the_message_chooses_among_the_repairs_of_a_reason(reason, message, remedy):
+    job, _ = settled(ONE.accepted(), seen().aggregator(), platform=CLUSTER)
+    assert remedy in remedy_for(job, reason, message, "j")
+
+
+def explained(job, pods=(), claims=(), seconds=600):
+    problems = [*of_claims(claims), *of_pods(job, pods, at(seconds))]
+    return with_unreported(job, "j", description(job, "j", at(seconds)), problems)
+
+
+def test_a_silent_scheduler_is_named_after_a_while():
+    job, _ = settled(ONE.accepted(), seen().aggregator(), platform=CLUSTER)
+    pods = [pod(spec={"schedulerName": "volcano"})]
+    assert "scheduler volcano runs" in explained(job, pods).remedy
+    assert "scheduler" not in explained(job, pods, seconds=5).remedy + explained(job, [pod()]).remedy
+
+
+def test_a_round_is_explained_by_its_crashes_and_warns_of_a_deleted_claim():
+    job, _ = settled(ONE.in_round(2, 0), seen().aggregator(committed=1).ready(0).round(2), platform=CLUSTER)
+    assert "ended with exit code 3" in explained(job, [terminated(3)]).remedy
+    claims = [{"metadata": {"name": "kept"}}, {"metadata": {"name": "c", "deletionTimestamp": "now"}}]
+    found = explained(job, claims=claims)
+    assert "claim c:" in found.cause
+    assert "fedjob model pull j" in found.remedy
+
+
+def test_the_aggregators_problem_does_not_hide_that_of_the_clients():
+    stuck = replace(view(unscheduled("1 Insufficient cpu.")), role=PodRole.AGGREGATOR, index=0)
+    job, _ = settled(ONE.accepted(), seen().pod(stuck), platform=CLUSTER)
+    (warning,) = explained(job, [waiting(CONFIG, 'secret "team" not found')] * 2).warnings
+    assert "Create the Secret team" in warning
 
 
 def test_validate_lists_all_demands_on_an_added_container():

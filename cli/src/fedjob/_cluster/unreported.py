@@ -1,0 +1,65 @@
+"""Find problems in the pods and claims of a job that its status, which names one cause, leaves out."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Final
+
+from fedjob._cluster.job import ClusterJob
+from fedjob._errors import FedjobError
+from fedjob_operator.adapters.kube.documents import CLAIMS
+from fedjob_operator.adapters.kube.pod_view import view
+from fedjob_operator.api.types import Document, Phase
+from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator.core.observed import PodPhase, PodRole
+from fedjob_protocol.reasons import Reason
+
+SCHEDULED_WITHIN: Final = timedelta(seconds=20)
+
+
+@dataclass(frozen=True, slots=True)
+class Unreported:
+    """A problem of one pod or claim."""
+
+    subject: str
+    reason: Reason
+    message: str
+
+
+def read_unreported(source: ClusterJob, job: FederatedJob, now: datetime, *, is_held_up: bool) -> list[Unreported]:
+    """Return the problems that you may see; those of pods only if the job is held up."""
+    cluster, selector, found = source.cluster, f"{JOB_UID_LABEL}={job.metadata.uid}", list[Unreported]()
+    with suppress(FedjobError):
+        found += of_claims(cluster.items(cluster.path(CLAIMS), labelSelector=selector))
+    if is_held_up and job.status.phase in (Phase.STARTING, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS):
+        with suppress(FedjobError):
+            found += of_pods(job, cluster.pods(selector), now)
+    return found
+
+
+def of_claims(claims: list[Document]) -> Iterator[Unreported]:
+    """Yield the claims that last only as long as their pods."""
+    for claim in claims:
+        if "deletionTimestamp" in claim["metadata"]:
+            name = claim["metadata"]["name"]
+            yield Unreported(f"claim {name}", Reason.VOLUME_UNAVAILABLE, "it was deleted, and ends with its pod")
+
+
+def of_pods(job: FederatedJob, pods: list[Document], now: datetime) -> Iterator[Unreported]:
+    """Yield what pods wait for, and why some have ended during the open round."""
+    began = (job.status.current_round and job.status.current_round.started_at) or now
+    for document in pods:
+        if (pod := view(document)) is None:
+            continue
+        subject, spec = f"{pod.role} {pod.index}", document["spec"]
+        scheduler = spec.get("schedulerName", "default-scheduler")
+        is_untouched = pod.phase is PodPhase.STARTING and not spec.get("nodeName") and not pod.waiting
+        # The default scheduler is also silent while a volume is provisioned.
+        if is_untouched and scheduler != "default-scheduler" and now - pod.since > SCHEDULED_WITHIN:
+            yield Unreported(subject, Reason.UNSCHEDULABLE, f"the scheduler {scheduler} has given its pod no node")
+        elif pod.role is PodRole.CLIENT and (cause := pod.waiting or (pod.since >= began and pod.exit)):
+            yield Unreported(subject, cause.reason, cause.message)
+    for ended in job.status.ended_pods or ():
+        if ended.ended_at >= began and ended.reason in set(Reason):
+            yield Unreported(f"{ended.role} {ended.index}", Reason(ended.reason), ended.message)
