@@ -47,18 +47,18 @@ def of_claims(claims: list[Document]) -> Iterator[Unreported]:
 
 
 def of_pods(job: FederatedJob, pods: list[Document], now: datetime) -> Iterator[Unreported]:
-    """Yield what pods wait for, and why some have ended during the open round."""
+    """Yield what pods wait for, and why some have ended: during the open round, or without a ready successor."""
     began = (job.status.current_round and job.status.current_round.started_at) or now
-    for document in pods:
-        if (pod := view(document)) is None:
-            continue
-        subject, spec = f"{pod.role} {pod.index}", document["spec"]
+    views = [(pod, document["spec"]) for document in pods if (pod := view(document))]
+    ready = {(pod.role, pod.index) for pod, _ in views if pod.phase is PodPhase.READY}
+    for pod, spec in views:
+        subject, matters = f"{pod.role} {pod.index}", pod.since >= began or (pod.role, pod.index) not in ready
         scheduler = spec.get("schedulerName", "default-scheduler")
         is_untouched = pod.phase is PodPhase.STARTING and not spec.get("nodeName") and not pod.waiting
         # The default scheduler is also silent while a volume is provisioned.
         if is_untouched and scheduler != "default-scheduler" and now - pod.since > SCHEDULED_WITHIN:
             yield Unreported(subject, Reason.UNSCHEDULABLE, f"the scheduler {scheduler} has given its pod no node")
-        elif pod.role is PodRole.CLIENT and (cause := pod.waiting or (pod.since >= began and pod.exit)):
+        elif pod.role is PodRole.CLIENT and (cause := pod.waiting or (matters and pod.exit)):
             yield Unreported(subject, cause.reason, cause.message)
     for ended in job.status.ended_pods or ():
         if ended.ended_at >= began and ended.reason in set(Reason):

@@ -178,3 +178,8 @@ def test_validate_lists_all_demands_on_an_added_container():
     assert "[fetch].securityContext.allowPrivilegeEscalation must be false" in found
     assert "drop must include ALL" in found
     assert not demands(securityContext={"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}})
+
+
+def test_a_failure_stays_the_cause_while_the_next_pod_starts():
+    job, _ = settled(ONE.accepted(), seen().aggregator(), platform=CLUSTER)
+    assert "exit code 3" in explained(job, [terminated(3), pod(ordinal=1)]).cause
