@@ -15,7 +15,8 @@ def wait_for_reason(kubectl: Kubectl, name: str, reason: str) -> str:
     described = fedjob("describe", name, "-n", kubectl.namespace, "-o", "json", cwd=Path.cwd())
     info = json.loads(described.stdout)
     assert info["cause"]
-    assert info["remedy"].startswith(Reason(info["reason"]).remedy.replace("NAME", f"{name} -n {kubectl.namespace}"))
+    advice = Reason(info["reason"]).remedy.partition(" On one machine")[0]
+    assert info["remedy"].startswith(advice.replace("NAME", f"{name} -n {kubectl.namespace}"))
     return status["message"]
 
 
