@@ -43,7 +43,8 @@ def test_a_failed_client_with_a_sidecar_frees_the_only_gpu(kubectl, plugin, subm
         return [pod["ordinal"] for pod in status.get("endedPods", ())] == ordinals and status["gpus"]["held"] == 0
 
     wait_until(is_free, lambda: f"a free GPU: {kubectl.status('job')}", JOB_SECONDS)
-    assert not kubectl.names("pods", client_selector("job"))
+    # The kubelet reports the end, which frees the GPU, before it removes the pod.
+    wait_until(lambda: not kubectl.names("pods", client_selector("job")), "the removal of the pod")
     log = kubectl.status("job")["endedPods"][-1]["log"]
     assert "could not read" not in log
     assert log.splitlines()[-1] in [line.line for line in run.iter_logs(role="client", follow=False)]
