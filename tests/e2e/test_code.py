@@ -15,8 +15,9 @@ def test_an_edited_trainer_runs_without_an_image(kubectl, tmp_path):
     assert run.metrics["position"] == 4
 
     write_files(tmp_path, {"walk/steps.py": "STEP = 10"})
-    run = job.submit(namespace=kubectl.namespace, replace=True).wait(JOB_SECONDS)
-    assert run.metrics["position"] == 40
+    with pytest.warns(fedjob.FedjobWarning, match="its models stay in"):
+        run = job.submit(namespace=kubectl.namespace, replace=True)
+    assert run.wait(JOB_SECONDS).metrics["position"] == 40
 
     run.delete()
     wait_until(lambda: not kubectl.names("configmaps", job_selector("walk")), "the deletion of the code")
