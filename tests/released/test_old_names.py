@@ -1,9 +1,14 @@
 """Every released import path works."""
 
+import errno
 import importlib
+import socket
 import subprocess
 import sys
 
+import pytest
+
+from fedjob_protocol.threaded_server import Handler, ThreadedServer
 from tests.released.modules import lost_names
 from tests.support.kubectl import command
 from tests.support.repository import ROOT
@@ -40,3 +45,18 @@ except CommandError as error:
 def test_an_old_module_runs_as_a_program():
     done = subprocess.run([sys.executable, "-m", "fedjob_client.trial"], capture_output=True, text=True, check=False)
     assert "start this program with: fedjob try" in done.stderr
+
+
+def test_a_command_error_prints_itself(capsys):
+    importlib.import_module("fedjob").CommandError("no job").show()
+    assert capsys.readouterr().err == "fedjob: no job\n"
+
+
+def test_the_line_limit_of_tables_can_be_imported():
+    assert importlib.import_module("fedjob_client.data.table").MAX_LINE == 1 << 20
+
+
+def test_a_busy_port_is_an_os_error():
+    with socket.create_server(("127.0.0.1", 0)) as busy, pytest.raises(OSError, match="--port") as raised:
+        ThreadedServer(busy.getsockname(), Handler)
+    assert raised.value.errno == errno.EADDRINUSE

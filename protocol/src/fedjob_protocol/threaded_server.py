@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_protocol.process import ALL_IPV4, BACKLOG, listen
+from fedjob_protocol.process import ALL_IPV4, BACKLOG, CannotListenError, listen
 
 MAX_CONNECTIONS: Final = 32
 """Without a limit, any peer could exhaust the threads. Closing the oldest connection lets probes get through."""
@@ -35,6 +35,10 @@ def limit_connections(server: Any) -> None:
     server.handle_error = lambda *_: None
 
 
+class _BindError(CannotListenError, OSError):
+    """Callers of a server from `socketserver` expect an `OSError`."""
+
+
 class ThreadedServer(ThreadingHTTPServer):
     """Serves in the background, from `start` until `close`."""
 
@@ -46,7 +50,12 @@ class ThreadedServer(ThreadingHTTPServer):
         """Listen like the programs. The base class knows only IPv4, and waits for a reverse lookup of its address."""
         host, port = self.server_address[:2]
         self.socket.close()
-        self.socket = listen(str(host) or ALL_IPV4, port, option=self.port_option)
+        try:
+            self.socket = listen(str(host) or ALL_IPV4, port, option=self.port_option)
+        except CannotListenError as error:
+            failure = _BindError(str(error))
+            failure.errno = getattr(error.__cause__, "errno", None)
+            raise failure from error
         self.socket.setblocking(True)
         self.server_name, self.server_port = self.server_address = self.socket.getsockname()[:2]
 

@@ -31,7 +31,7 @@ MAX_METRICS: Final = 1000
 LAST_SECONDS: Final = 30.0
 """Timeout for the last rounds and the model, after the job was interrupted."""
 QUIET_SECONDS: Final = 5.0
-"""Time after the end of the job until the user is told what is being waited for."""
+"""Delay before reporting an upload that outlasts the job."""
 
 
 class EventFile:

@@ -22,10 +22,10 @@ class ApiRefusedError(ApiError):
 
     @property
     def is_absent(self) -> bool:
-        """Whether the object, or its kind, does not exist."""
+        """True if the object or its kind is missing."""
         return self.status == 404
 
     @property
     def is_conflict(self) -> bool:
-        """Whether the object exists already, or has another version or unique id than requested."""
+        """True if the object already exists, or its version or UID does not match."""
         return self.status == 409
