@@ -183,6 +183,16 @@ class ClientConfig(Message):
     """True if a training is to send the sums for a step of Newton's method."""
     columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
     """For a model server of ``csv``: the columns of the model."""
+    hosts: int | None = Field(default=None, ge=1, le=100_000, exclude_if=is_absent)
+    """For a host: the number of its clients. The other fields describe the first one."""
+
+    def of_client(self, index: int) -> "ClientConfig":
+        """Return the configuration that one of a host's clients would have in a process of its own."""
+        data, part = self.data, self.data.partition
+        if part is not None:
+            part = part.model_copy(update={"index": part.index + index - self.index})
+            data = data.model_copy(update={"partition": part})
+        return self.model_copy(update={"index": index, "name": f"{self.group}-{index}", "data": data, "hosts": None})
 
 
 class Termination(Message):

@@ -198,6 +198,9 @@ class ClientGroup(Message):
     """Number of clients. May be changed, up to maxReplicas. Required unless `external` is set."""
     max_replicas: SomeClients | None = None
     """Maximum of replicas; the data are partitioned for this many clients. Immutable. Default: the initial replicas."""
+    clients_per_pod: SomeClients | None = None
+    """Clients that share a pod, or a process of `fedjob run`, and train there one after the other. The model does not
+    depend on it. Immutable on a cluster. Default 1; `fedjob run` chooses more if a process for each would not fit."""
     image: Text | None = Field(default=None, min_length=1)
     """Container image of the clients. May be changed while the job is suspended. Default: the chart's."""
     trainer: TrainerName | None = None
@@ -205,14 +208,14 @@ class ClientGroup(Message):
     device: Device = Device.AUTO
     """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable. Default Auto."""
     gpus: Annotated[int, Whole(0, 64)] = 0
-    """GPUs of each client, as a limit of nvidia.com/gpu. May be changed while the job is suspended. Default 0."""
+    """GPUs of each pod, as a limit of nvidia.com/gpu. May be changed while the job is suspended. Default 0."""
     backoff_limit: Annotated[int, Whole(0, 1000)] = 3
     """Replacements of a client's pod before the client counts as lost; with clientPods PerRound, each time that it is
     selected. Immutable. Default 3."""
     data: DataOverride | None = None
     """Data of this group. Immutable. Default: `spec.data`."""
     volume_claim_templates: tuple[FreeForm, ...] = Field(default=(), max_length=8)
-    """PersistentVolumeClaims created for each client and kept when it restarts. Immutable. Default: none."""
+    """PersistentVolumeClaims created for each pod and kept when it restarts. Immutable. Default: none."""
     template: FreeForm | None = None
     """PodTemplateSpec, merged strategically over the generated one; the container is called `client`. May be changed
     while the job is suspended. Default: none."""

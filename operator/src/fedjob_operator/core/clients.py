@@ -1,5 +1,7 @@
 """The clients of a job: their groups, indices and names."""
 
+from collections.abc import Sequence
+
 from fedjob_operator.api.resolve import evaluation_modes, group_capacity, group_size
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.status import LayoutEntry
@@ -83,6 +85,49 @@ def wanted_clients(job: FederatedJob) -> dict[int, ClientGroup]:
         for index in range(entry.first, entry.first + min(entry.count, group_size(group)))
         if index not in late
     }
+
+
+def clients_per_pod(group: ClientGroup) -> int:
+    """Return the number of clients that share a pod of a group."""
+    return 1 if group.external is not None else group.clients_per_pod or 1
+
+
+def pod_clients(job: FederatedJob, index: int) -> range:
+    """Return the indices that share a pod with a client. The first one is the index of the pod.
+
+    Raises:
+        LookupError: No group of the spec has this index.
+    """
+    for entry, group in groups_of(job):
+        if entry.first <= index < entry.first + entry.count:
+            size = clients_per_pod(group)
+            first = index - (index - entry.first) % size
+            return range(first, min(first + size, entry.first + entry.count))
+    raise LookupError(f"no client group has index {index}")
+
+
+def hosted_clients(job: FederatedJob, role: str, index: int) -> range | None:
+    """Return the clients of a pod if it is a host, which it is with `clientsPerPod` above 1."""
+    is_host = role == PodRole.CLIENT and clients_per_pod(client_group(job, index)) > 1
+    return pod_clients(job, index) if is_host else None
+
+
+def wanted_pods(job: FederatedJob) -> dict[int, tuple[ClientGroup, Sequence[int]]]:
+    """Return the `wanted_clients` by the index of their pod, with their group."""
+    late, pods = frozenset(job.status.clients.late_indices), dict[int, tuple[ClientGroup, Sequence[int]]]()
+    for entry, group in groups_of(job):
+        size, end = clients_per_pod(group), entry.first + min(entry.count, group_size(group))
+        for first in range(entry.first, end, size):
+            indices = range(first, min(first + size, end))
+            if clients := [index for index in indices if index not in late] if late else indices:
+                pods[first] = group, clients
+    return pods
+
+
+def pod_title(job: FederatedJob, index: int) -> str:
+    """Return the title of a client's pod in messages: that of the client, or the range of a host."""
+    clients = pod_clients(job, index)
+    return client_title(job, index) if len(clients) == 1 else f"the host of clients {clients[0]} to {clients[-1]}"
 
 
 def groups_of(job: FederatedJob) -> list[tuple[LayoutEntry, ClientGroup]]:
