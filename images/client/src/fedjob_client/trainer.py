@@ -18,6 +18,7 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.downloads import local_copy
 from fedjob_client.data.registry import load_dataset
+from fedjob_client.data.shared import SharedData
 from fedjob_client.errors import ClientError, DataError, TrainerError, one_line
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import DataConfig, Device, ModelConfig, Role
@@ -135,6 +136,8 @@ class ClientContext:
     """For the data set ``csv``: the order of the features that `load_data` returns."""
     state_folder: Path | None = None
     """Folder for files of this client in this job that outlast its process. It may not exist yet."""
+    shared_data: SharedData | None = field(default=None, repr=False, compare=False)
+    """On a host: the cache from which `load_data` takes this client's part."""
 
     def data_path(self) -> Path:
         """Return the file or folder of ``data.path``; for an object's URL, a local copy."""
@@ -147,7 +150,9 @@ class ClientContext:
         data, order = self.data, self.column_order
         if order and order.counts_classes and data.parameters.get("classes") is None:
             data = data.model_copy(update={"parameters": {**data.parameters, "classes": "Auto"}})
-        dataset = self.dataset or load_dataset(data, seed=self.seed, index=self.index, role=self.role)
+        dataset = self.dataset or load_dataset(
+            data, seed=self.seed, index=self.index, role=self.role, shared=self.shared_data
+        )
         return order.arrange(dataset) if order else dataset
 
 

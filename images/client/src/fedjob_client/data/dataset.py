@@ -133,6 +133,8 @@ class Source:
     count_classes: Callable[[], int | None]
     scale: float = 1.0
     """Divisor of the features."""
+    depends_on_index: bool = False
+    """True if each client has other training examples, even before a partition."""
 
     def part(self, split: Split, rows: Array | slice) -> Split:
         """Return some examples. Features are converted and scaled only for these."""

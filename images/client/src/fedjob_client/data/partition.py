@@ -18,6 +18,24 @@ STREAM: Final = 0x706172
 MAX_DRAWS: Final = 100
 
 
+class Parts:
+    """The rows of all parts, from the part of every example. Taking one costs no more than its size."""
+
+    def __init__(self, owner: Array, count: int) -> None:
+        self._rows = np.argsort(owner, kind="stable")
+        self._starts = np.concatenate([[0], np.cumsum(np.bincount(owner, minlength=count))])
+
+    def of(self, config: PartitionConfig) -> Array:
+        """Return the rows of one part, ascending; raise `DataError` if it does not exist."""
+        _check_index(config)
+        return self._rows[self._starts[config.index] : self._starts[config.index + 1]]
+
+
+def _check_index(config: PartitionConfig) -> None:
+    if config.index >= config.count:
+        raise DataError(f"partition: part {config.index} of {config.count} does not exist; the first is 0")
+
+
 def partition(labels: Array, config: PartitionConfig) -> Array:
     """Return the rows of one client's part, ascending.
 
@@ -28,8 +46,7 @@ def partition(labels: Array, config: PartitionConfig) -> Array:
     Raises:
         DataError: There are too few examples, the scheme needs classes and there are none, or a part stays empty.
     """
-    if config.index >= config.count:
-        raise DataError(f"partition: part {config.index} of {config.count} does not exist; the first is 0")
+    _check_index(config)
     return np.flatnonzero(owners(labels, config) == config.index)
 
 
@@ -47,8 +64,16 @@ def held_out_part(labels: Array, held_out: Array, config: PartitionConfig) -> Ar
     Raises:
         DataError: There are fewer held-out examples than clients, or as in `partition`.
     """
+    return np.flatnonzero(held_out_owners(labels, held_out, config) == config.index)
+
+
+def held_out_owners(labels: Array, held_out: Array, config: PartitionConfig) -> Array:
+    """Return the part of every held-out example, as in `held_out_part`."""
     if len(held_out) < config.count:
-        raise DataError(f"partition: {len(held_out)} held-out examples cannot be divided among {config.count} clients")
+        raise DataError(
+            f"partition: {len(held_out)} held-out examples cannot be divided among {config.count} clients; "
+            "use fewer clients, more held-out examples, or no evaluation by clients"
+        )
     owner = owners(labels, config)
     has_classes = labels.dtype.kind in "iu"
     dealt = np.empty(len(held_out), dtype=np.int64)
@@ -57,14 +82,17 @@ def held_out_part(labels: Array, held_out: Array, config: PartitionConfig) -> Ar
         sizes = np.bincount(owner[labels == value] if has_classes else owner, minlength=config.count)
         shares = sizes / sizes.sum() if sizes.sum() else np.full(config.count, 1 / config.count)
         dealt[rows] = _deal(len(rows), shares)
-    return np.flatnonzero(_filled(dealt, config.count) == config.index)
+    return _filled(dealt, config.count)
 
 
 def owners(labels: Array, config: PartitionConfig) -> Array:
     """Return the part of every example, ``(n,)`` in int64. Raises `DataError` as in `partition`."""
     count = config.count
     if len(labels) < count:
-        raise DataError(f"partition: {len(labels)} examples cannot be divided among {count} clients")
+        raise DataError(
+            f"partition: {len(labels)} examples cannot be divided among {count} clients; "
+            f"use at most {len(labels)} clients, or more examples"
+        )
     generator = random_generator(config.seed, STREAM)
     match config.scheme:
         case PartitionScheme.IID:
@@ -112,10 +140,13 @@ def _dirichlet(classes: list[Array], config: PartitionConfig, generator: np.rand
 
 def _filled(owner: Array, count: int) -> Array:
     """Fill each empty part, lowest first, with the last example of the largest part (lowest at ties)."""
-    filled = owner.copy()
-    for part in np.flatnonzero(np.bincount(owner, minlength=count) == 0):
-        largest = int(np.bincount(filled, minlength=count).argmax())
-        filled[np.flatnonzero(filled == largest)[-1]] = part
+    filled, sizes = owner.copy(), np.bincount(owner, minlength=count)
+    rows, ends = np.argsort(owner, kind="stable"), np.cumsum(sizes)
+    for part in np.flatnonzero(sizes == 0):
+        largest = sizes.argmax()
+        sizes[largest] -= 1
+        ends[largest] -= 1
+        filled[rows[ends[largest]]] = part
     return filled
 
 
@@ -136,7 +167,7 @@ def _shards(labels: Array, config: PartitionConfig, generator: np.random.Generat
     if len(labels) < shards:
         raise DataError(
             f"partition: {len(labels)} examples cannot be cut into {shards} shards "
-            f"({config.count} clients, {config.shards_per_client} each)"
+            f"({config.count} clients, {config.shards_per_client} each); use fewer clients, or a lower shardsPerClient"
         )
     shard_owner = generator.permutation(shards) // config.shards_per_client
     owner = np.empty(len(labels), dtype=np.int64)

@@ -1,5 +1,6 @@
 """Load the data set of a manifest."""
 
+from dataclasses import replace
 from functools import cache, partial
 from typing import Final
 
@@ -8,7 +9,8 @@ import numpy as np
 from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_generator
 from fedjob_client.data.downloads import local_data
 from fedjob_client.data.parameters import read_parameters
-from fedjob_client.data.partition import held_out_part, partition
+from fedjob_client.data.partition import Parts, held_out_owners, owners
+from fedjob_client.data.shared import Results, SharedData
 from fedjob_client.errors import DataError
 from fedjob_protocol.builtin import DATA_SETS, implementation
 from fedjob_protocol.config import DataConfig, Role
@@ -17,7 +19,9 @@ LIMIT_SEED: Final = 20_160_217
 """Seed of the choice of ``maxTrainSamples`` examples, which is the same in every job."""
 
 
-def load_dataset(config: DataConfig, *, seed: int = 0, index: int = 0, role: Role = Role.TRAINER) -> Dataset:
+def load_dataset(
+    config: DataConfig, *, seed: int = 0, index: int = 0, role: Role = Role.TRAINER, shared: SharedData | None = None
+) -> Dataset:
     """Read the examples that a client needs at its start. The others are read at their first use.
 
     ``maxTrainSamples`` and ``maxTestSamples`` limit the data set before it is divided. The held-out examples are
@@ -28,6 +32,7 @@ def load_dataset(config: DataConfig, *, seed: int = 0, index: int = 0, role: Rol
         seed: The job's seed, for synthetic data.
         index: The client's index, for synthetic data without a partition.
         role: A trainer reads its training examples now, an evaluator the held-out ones, a model server none.
+        shared: Cache of a host, which reads and divides the data set once for all its clients.
 
     Raises:
         DataError: The data set is unknown, or its files cannot be used.
@@ -35,30 +40,68 @@ def load_dataset(config: DataConfig, *, seed: int = 0, index: int = 0, role: Rol
     if role is Role.SERVER:  # most model servers have no data
         load = cache(partial(load_dataset, config, seed=seed, role=Role.EVALUATOR))
         return Dataset(train=lambda: load().train, test=lambda: load().test, count_classes=lambda: load().num_classes)
-    source = _source(config, seed, index)
-
-    def train() -> Split:
-        whole = source.train()
-        rows = limited(len(whole), config.max_train_samples)
-        if config.partition is not None:
-            rows = np.arange(len(whole))[rows][partition(whole.y[rows], config.partition)]
-        return source.part(whole, rows)
-
-    def test() -> Split:
-        whole = source.test()
-        rows = limited(len(whole), config.max_test_samples)
-        if config.partition is not None:
-            labels = source.train().y
-            labels = labels[limited(len(labels), config.max_train_samples)]
-            rows = np.arange(len(whole))[rows][held_out_part(labels, whole.y[rows], config.partition)]
-        return source.part(whole, rows)
-
-    dataset = Dataset(train=train, test=test, count_classes=source.count_classes)
+    if shared is None:
+        dataset = _own_part(_source(config, seed, index), config)
+    else:
+        results = shared.of(config).once(("seed", seed), Results)
+        source = results.once("source", partial(_source, config, seed, index))
+        is_own = source.depends_on_index
+        dataset = _own_part(_source(config, seed, index), config) if is_own else _shared_part(source, config, results)
     if role is Role.TRAINER:
         dataset.train  # noqa: B018 - reports errors at the start
     elif len(dataset.test) == 0:
         raise DataError(f"data {config.name}: there are no examples")
     return dataset
+
+
+def _own_part(source: Source, config: DataConfig) -> Dataset:
+    """Return a client's part. The whole data set is not kept in memory."""
+    return Dataset(
+        train=lambda: source.part(*_training_rows(source, config, Results())),
+        test=lambda: source.part(*_held_out_rows(source, config, Results())),
+        count_classes=source.count_classes,
+    )
+
+
+def _shared_part(source: Source, config: DataConfig, results: Results) -> Dataset:
+    """Return a client's part of a data set that stays in memory, in arrays that its trainer may change."""
+
+    def copied(whole: Split, rows: Array | slice) -> Split:
+        part = source.part(whole, rows)
+        if not isinstance(rows, slice):
+            return part
+        x = part.x.copy(order="K") if np.may_share_memory(part.x, whole.x) else part.x
+        return replace(part, x=x, y=part.y.copy())
+
+    return Dataset(
+        train=lambda: copied(*_training_rows(source, config, results)),
+        test=lambda: copied(*_held_out_rows(source, config, results)),
+        count_classes=partial(results.once, "classes", source.count_classes),
+    )
+
+
+def _training_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
+    whole, scheme = results.once("train", source.train), config.partition
+    rows = results.once("train rows", lambda: limited(len(whole), config.max_train_samples))
+    if scheme is None:
+        return whole, rows
+    own = results.once("train parts", lambda: Parts(owners(whole.y[rows], scheme), scheme.count)).of(scheme)
+    return whole, own if isinstance(rows, slice) else rows[own]
+
+
+def _held_out_rows(source: Source, config: DataConfig, results: Results) -> tuple[Split, Array | slice]:
+    whole, scheme = results.once("test", source.test), config.partition
+    rows = results.once("test rows", lambda: limited(len(whole), config.max_test_samples))
+    if scheme is None:
+        return whole, rows
+
+    def divide() -> Parts:
+        labels = results.once("train", source.train).y
+        labels = labels[limited(len(labels), config.max_train_samples)]
+        return Parts(held_out_owners(labels, whole.y[rows], scheme), scheme.count)
+
+    own = results.once("test parts", divide).of(scheme)
+    return whole, own if isinstance(rows, slice) else rows[own]
 
 
 def load_labels(config: DataConfig, *, seed: int, index: int) -> tuple[Array, int | None]:

@@ -108,4 +108,5 @@ def _source(
         train=lambda: make(settings.num_samples, random_generator(seed, TRAIN_STREAM, *own)),
         test=lambda: make(settings.num_test_samples, random_generator(seed, TEST_STREAM)),
         count_classes=lambda: num_classes,
+        depends_on_index=bool(own),
     )

@@ -3,23 +3,16 @@
 import asyncio
 import logging
 import uuid
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import aiohttp
 
-from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.data.csv_order import column_order
-from fedjob_client.data.disclosure import OWN_CLIENT
-from fedjob_client.data.downloads import local_data
 from fedjob_client.data.reading.reader import load_libraries
-from fedjob_client.data.table import NotSurveyedError
-from fedjob_client.errors import ClientError, ModelError, RefusedError, SettingsError, TrainerError, public_message
-from fedjob_client.local.model_files import LoadedModel, read_model_file
-from fedjob_client.local.personal import Folder, Personal, Store, forget_old_jobs
+from fedjob_client.errors import ClientError, RefusedError, public_message
+from fedjob_client.local.personal import forget_old_jobs
 from fedjob_client.local.training import announced_examples
-from fedjob_client.program.backend import job_placement
+from fedjob_client.program.loading import JobLoader
 from fedjob_client.settings import Settings
 from fedjob_client.site import AuditLog, Entry, TaskKind, permitted
 from fedjob_client.tables.trainer import TableTrainer
@@ -28,10 +21,9 @@ from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.runner import TaskRunner
 from fedjob_client.tasks.trainer_thread import Loaded, Worker
-from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
-from fedjob_client.trainer import ClientContext, Trainer, load_trainer, make_trainer
+from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol.client_api import ClientInfo, ModelOrigin, SurveyTask, SurveyView
-from fedjob_protocol.config import ClientConfig, DataConfig, Role
+from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import Reason
@@ -46,8 +38,6 @@ AUDIT_FILE: Final = "audit.jsonl"
 """File in the state folder that records the servers' requests to a member, and the data sent."""
 MAX_REFUSAL: Final = 500
 """Longest reason for a refusal, in characters; it may quote the job."""
-MODEL_SECONDS: Final = 300.0
-"""Time limit for fetching the model to serve. Then the process ends, and is restarted."""
 
 
 def load_job(config: ClientConfig, settings: Settings) -> Loaded:
@@ -56,85 +46,7 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
     Raises:
         ClientError: One of them cannot be used.
     """
-    context = ClientContext(
-        index=config.index,
-        name=config.name,
-        group=config.group,
-        seed=config.seed,
-        model=config.model,
-        data=_data_of(config, is_member=bool(settings.server_urls)),
-        device=config.device,
-        role=config.role,
-        is_member=bool(settings.server_urls),
-        threads=settings.threads,
-        max_model_bytes=config.max_model_bytes,
-        column_order=column_order(config),
-        disclosure=settings.site.statistics if settings.server_urls else OWN_CLIENT,
-        state_folder=settings.state_dir / config.job_uid / f"client-{config.index}" if settings.state_dir else None,
-    )
-    own = config.trainer
-    factory = BuiltinTrainer.from_context if own is None else load_trainer(own, config.trainer_path)
-    is_trainer = config.role is Role.TRAINER
-    store: Store = {}
-    if context.state_folder is not None and is_trainer:
-        store = Folder(context.state_folder)
-
-    model = None
-    if config.model_file is not None:
-        model = read_model_file(config.model_file, config.model_digest)
-    elif config.role is Role.SERVER:
-        model = asyncio.run(_model_to_serve(config, settings.aggregator_token))
-
-    def make() -> Trainer:
-        if not _has_table(config, model):
-            with suppress(NotSurveyedError):  # which shows that a custom trainer means our data set by that name
-                trainer = make_for(context)
-                if config.newton:
-                    raise RefusedError("data: Newton needs a table; offer the file as one in the site's policy")
-                return trainer
-        if context.disclosure is None:
-            raise RefusedError(
-                "statistics: a table needs a survey; allow it with `statistics: {}` in the site's policy"
-            )
-        table = TableTrainer(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
-        job_placement(config, table)  # tries the GPU, which takes too long for the first request
-        return table
-
-    def make_for(context: ClientContext) -> Trainer:
-        trainer = make_trainer(factory, context)
-        if config.model.exclude:
-            trainer = Personal(trainer, config.model.exclude, seed=config.seed, store=store)
-        if is_trainer:
-            announced_examples(trainer)
-        elif config.role is Role.EVALUATOR and config.data.name == TABLE and context.dataset is None:
-            with suppress(TrainerError):
-                announced_examples(trainer)  # a TorchTrainer asks for its data only now
-        return trainer
-
-    return Loaded(config, context, make, model)
-
-
-def _data_of(config: ClientConfig, *, is_member: bool) -> DataConfig:
-    """Download the data, except for a model server. A custom trainer may open a manifest's URL itself."""
-    keeps_url = config.trainer is not None and config.data.name != TABLE and not is_member
-    return config.data if keeps_url or config.role is Role.SERVER else local_data(config.data)
-
-
-def _has_table(config: ClientConfig, model: LoadedModel | None) -> bool:
-    """Return whether a model server has a model of tables; its job may know the data by a member's name only."""
-    return config.role is Role.SERVER and model is not None and model.preparation is not None
-
-
-async def _model_to_serve(config: ClientConfig, token: str | None) -> LoadedModel:
-    if config.model_url is None or config.model_digest is None:
-        raise SettingsError("a model server needs modelUrl and modelDigest, or modelFile")
-    source = ModelOrigin(model_url=config.model_url, digest=config.model_digest, max_model_bytes=config.max_model_bytes)
-    async with open_session(token) as session:
-        transfer = Transfer(session, job_uid=config.job_uid)
-        try:
-            return await transfer.load_with_retries(source, seconds=MODEL_SECONDS)
-        except TransferError as error:
-            raise ModelError(f"the model to serve cannot be fetched: {error.message}") from error
+    return JobLoader(config, settings).load(config)
 
 
 class Service:

@@ -10,16 +10,17 @@ from fedjob_client.data.csv_table import SPLIT_SEED
 from fedjob_client.data.dataset import Array, path_of, random_generator
 from fedjob_client.data.downloads import local_data
 from fedjob_client.data.parameters import read_parameters
-from fedjob_client.data.partition import held_out_part, partition
+from fedjob_client.data.partition import Parts, held_out_owners, owners
 from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.data.reading.options import Cell, Wanted
 from fedjob_client.data.reading.reader import read_table
 from fedjob_client.data.reading.table import Column, Table
 from fedjob_client.data.registry import limited
+from fedjob_client.data.shared import Results, SharedData
 from fedjob_client.data.table import TableParameters
 from fedjob_client.errors import ColumnError, DataError, SettingsError
 from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
-from fedjob_protocol.config import DataConfig
+from fedjob_protocol.config import DataConfig, PartitionConfig
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import NO, YES, Design, Kind, Outcome
 
@@ -63,33 +64,49 @@ class SiteTable:
         config: The data set, and this client's part of it.
         model: Name of the built-in model; ``None`` for a custom trainer.
         kinds: Columns whose kind the model has fixed already.
+        shared: Cache of a host, which reads and divides the files once for all its clients.
 
     Raises:
         ClientError: A file cannot be read, or does not fit the settings.
     """
 
-    def __init__(self, config: DataConfig, model: str | None, kinds: Wanted | None = None) -> None:
-        config = local_data(config)
-        self.config, self.settings = config, table_settings(config)
+    def __init__(
+        self, config: DataConfig, model: str | None, kinds: Wanted | None = None, shared: SharedData | None = None
+    ) -> None:
+        results = Results() if shared is None else shared.of(config).once((model, kinds), Results)
+        self.config = config = local_data(config)
+        self.settings = table_settings(config)
         _check_settings(self.settings, model)
-        table, self.design = _read(path_of(config), self.settings, model, kinds or Wanted())
+        table, self.design = results.once(
+            "table", lambda: _read(path_of(config), self.settings, model, kinds or Wanted())
+        )
         self.features = [
             item for key, item in table.columns.items() if key not in (self.design.label, self.design.time)
         ]
+        self.train, self.test, self.without_label = results.once("rows", lambda: self._all_rows(table))
+        if (scheme := config.partition) is not None:
+            train, test = results.once("parts", lambda: _divided(self.train, self.test, scheme))
+            self.train = replace(self.train, numbers=self.train.numbers[train.of(scheme)])
+            self.test = replace(self.test, numbers=self.test.numbers[test.of(scheme)])
+            if scheme.index:
+                self.without_label = 0  # the first client counts them
+
+    def _all_rows(self, table: Table) -> tuple[Rows, Rows, int]:
+        """Return the training and held-out rows of all clients, and the number of rows without a label."""
         train = test = self._labelled(table)
-        self.without_label = table.rows - len(train.numbers)
+        without_label = table.rows - len(train.numbers)
         if self.settings.test_path is not None:
             test = self._labelled(read_table(Path(self.settings.test_path), self.settings, _like(table)))
-            self.without_label += test.table.rows - len(test.numbers)
+            without_label += test.table.rows - len(test.numbers)
         else:
             is_held_out = np.zeros(table.rows, dtype=bool)
             count = int(table.rows * self.settings.held_out + 1e-9)
             is_held_out[random_generator(SPLIT_SEED).permutation(table.rows)[:count]] = True
             train = replace(train, numbers=train.numbers[~is_held_out[train.numbers]])
             test = replace(test, numbers=test.numbers[is_held_out[test.numbers]])
-        self.train, self.test = self._own_part(train, test)
-        if config.partition is not None and config.partition.index:
-            self.without_label = 0  # the first client counts them
+        first = train.numbers[limited(len(train.numbers), self.config.max_train_samples)]
+        second = test.numbers[limited(len(test.numbers), self.config.max_test_samples)]
+        return replace(train, numbers=first), replace(test, numbers=second), without_label
 
     @property
     def holds_out(self) -> bool:
@@ -124,16 +141,13 @@ class SiteTable:
             rows.refuse(label, ~np.isin(label.levels, allowed)[label.values[rows.numbers]], problem)
         return rows
 
-    def _own_part(self, train: Rows, test: Rows) -> tuple[Rows, Rows]:
-        config = self.config
-        first = train.numbers[limited(len(train.numbers), config.max_train_samples)]
-        second = test.numbers[limited(len(test.numbers), config.max_test_samples)]
-        if config.partition is not None:
-            levels = in_order({*train.outcome.levels, *test.outcome.levels})
-            labels, held_out = (coded(rows.outcome, levels, at) for rows, at in ((train, first), (test, second)))
-            first = first[partition(labels, config.partition)]
-            second = second[held_out_part(labels, held_out, config.partition)] if len(second) else second
-        return replace(train, numbers=first), replace(test, numbers=second)
+
+def _divided(train: Rows, test: Rows, scheme: PartitionConfig) -> tuple[Parts, Parts]:
+    levels = in_order({*train.outcome.levels, *test.outcome.levels})
+    labels, held_out = (coded(rows.outcome, levels, rows.numbers) for rows in (train, test))
+    first = Parts(owners(labels, scheme), scheme.count)
+    second = held_out_owners(labels, held_out, scheme) if len(held_out) else np.empty(0, np.int64)
+    return first, Parts(second, scheme.count)
 
 
 def coded(column: Column, levels: tuple[str, ...], rows: Array) -> Array:

@@ -66,7 +66,7 @@ class TableTrainer:
     @cached_property
     def site(self) -> SiteTable:
         """The client's table; most model servers have none."""
-        return SiteTable(self._config.data, self.model_name)
+        return SiteTable(self._config.data, self.model_name, None, self._context.shared_data)
 
     @property
     def backend(self) -> str:
@@ -112,7 +112,7 @@ class TableTrainer:
         """Return the table, after the checks that a site which missed the survey still needs."""
         columns = self.site.train.table.columns
         if any(item.key in columns and columns[item.key].kind in UNUSABLE for item in needed(preparation)):
-            self.site = SiteTable(self._config.data, self.model_name, wanted_by(preparation))
+            self.site = SiteTable(self._config.data, self.model_name, wanted_by(preparation), self._context.shared_data)
         for name in ("outcome", "label", "time", "positive"):
             own, theirs = getattr(self.site.design, name), getattr(preparation.design, name)
             if own != theirs:

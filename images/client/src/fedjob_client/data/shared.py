@@ -1,0 +1,40 @@
+"""Data that the clients of one process read and divide only once."""
+
+from collections.abc import Callable, Hashable
+from typing import Any, Final, TypeVar, cast
+
+from fedjob_protocol.config import DataConfig
+
+Value = TypeVar("Value")
+
+MAX_DATA_SETS: Final = 4
+"""Data sets that are kept. A trainer may name other files for each client."""
+
+
+class Results:
+    """Results of computations over one data set, by name."""
+
+    def __init__(self) -> None:
+        self._values: dict[Hashable, Any] = {}
+
+    def once(self, name: Hashable, compute: Callable[[], Value]) -> Value:
+        """Return a result, and compute it at its first use. The caller must not change it."""
+        if name not in self._values:
+            self._values[name] = compute()
+        return cast("Value", self._values[name])
+
+
+class SharedData:
+    """Cache of whole data sets and their partitions."""
+
+    def __init__(self) -> None:
+        self._data_sets: dict[Hashable, Results] = {}
+
+    def of(self, config: DataConfig) -> Results:
+        """Return the results for a data set, which are the same for all parts of its partition."""
+        scheme = config.partition and {**vars(config.partition), "index": None}
+        key = repr({**vars(config), "partition": scheme})
+        results = self._data_sets[key] = self._data_sets.pop(key, None) or Results()
+        if len(self._data_sets) > MAX_DATA_SETS:
+            del self._data_sets[next(iter(self._data_sets))]
+        return results

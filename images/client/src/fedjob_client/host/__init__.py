@@ -1,0 +1,1 @@
+"""A host: one process that trains many clients, one after the other."""
