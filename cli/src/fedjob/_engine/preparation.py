@@ -3,6 +3,7 @@
 from pathlib import Path
 from uuid import uuid4
 
+from fedjob._engine.packing import packed_like, packing_of
 from fedjob._errors import ManifestError
 from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
@@ -48,7 +49,7 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         FedjobError: If the folder cannot be read.
     """
     job = folder.load()
-    status = job.status
+    status, wanted = job.status, packed_like(wanted, job)  # each client's state has its own folder
     problems = immutable_changes(
         job.spec,
         wanted.spec,
@@ -78,5 +79,8 @@ def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
         return job
     if wanted.spec.rounds != job.spec.rounds:
         observer().notify(f"note: spec.rounds: changed from {job.spec.rounds} to {wanted.spec.rounds}")
+    if packing_of(wanted.spec) != packing_of(job.spec):  # these entries are about the former processes
+        clients = job.status.clients.model_copy(update={"overdue": (), "replaced": ()})
+        job = job.model_copy(update={"status": job.status.model_copy(update={"clients": clients})})
     metadata = job.metadata.model_copy(update={"generation": job.metadata.generation + 1})
     return JobFile(folder.job_file).create(job.model_copy(update={"spec": wanted.spec, "metadata": metadata}))

@@ -9,6 +9,7 @@ from typing import IO, Any
 
 from fedjob._engine.execution import Plan, announce, caution, run_job, start_job, supervise
 from fedjob._engine.listening import open_listening
+from fedjob._engine.packing import packed, packed_like
 from fedjob._engine.preparation import check_resumed, created, resumed
 from fedjob._engine.runner import Runner
 from fedjob._errors import FedjobError, ManifestError, ProgramError, UsageError, file_errors
@@ -123,7 +124,7 @@ class _AppRun:
     def serve(self) -> FederatedJob:
         outline, options = self._job(self._project["spec"], self._options.overrides), self._options
         clients = num_clients(outline.spec)
-        if not self._project["names_clients"] and overridden(options.overrides, "clientGroups") == [{}]:
+        if not self._project["names_clients"] and clients_in(options.overrides) is None:
             inform(f"note: the app names no number of clients; using --set 'spec.clientGroups[0].replicas={clients}'")
         if not self._plan.resume and self._shared.exists():
             raise UsageError(f"{self._shared} exists; remove it, or use --dir for another folder")
@@ -200,7 +201,8 @@ class _AppRun:
             if not self._has_begun:  # another run may have taken the folder while the app started
                 choose(wanted.metadata.name, folder.path, resume=False)
         elif finished.job_file.exists():
-            if problems := immutable_changes(finished.load().spec, wanted.spec, complete=True):
+            stored = finished.load()
+            if problems := immutable_changes(stored.spec, packed_like(wanted, stored).spec, complete=True):
                 raise ManifestError(problems)
         elif stage_of(folder.load()) == stage_of(wanted):
             check_resumed(wanted, folder)
@@ -210,6 +212,7 @@ class _AppRun:
     def _write(self, wanted: FederatedJob) -> None:
         folder = self._folder
         before = stage_of(folder.load()) if folder.job_file.exists() else 0
+        wanted = packed(wanted, folder.load() if before == stage_of(wanted) else None, str(self._home))
         with file_errors(folder.job_file):
             if before == stage_of(wanted):
                 resumed(wanted, folder)

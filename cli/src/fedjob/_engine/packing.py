@@ -1,0 +1,135 @@
+"""Choose ``clientsPerPod`` for a run on this machine, where a process for each client would not fit."""
+
+import math
+import os
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Final
+
+from fedjob._local.machine import Machine, this_machine
+from fedjob._observer import inform, observer, warn
+from fedjob_operator.adapters.local import trainer_libraries
+from fedjob_operator.api.resolve import clients_per_round, group_size, has_on_demand_pods, over_select
+from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import clients_per_pod
+from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol.system import HAS_FORK_SERVER
+
+MAX_UNPACKED: Final = 32
+"""Largest job in which each client with a built-in trainer has a process."""
+FORKED_MEGABYTES: Final = {"numpy": 22, "sklearn": 22, "torch": 160}
+"""Memory of a forked client without its data, by its largest library."""
+SPAWNED_MEGABYTES: Final = {"numpy": 60, "sklearn": 120, "torch": 280}
+"""The same without a fork server."""
+
+
+def process_bytes(libraries: Collection[str], *, is_forked: bool = HAS_FORK_SERVER) -> int:
+    """Estimate the memory of a client process that imports some libraries."""
+    megabytes = FORKED_MEGABYTES if is_forked else SPAWNED_MEGABYTES
+    return max(megabytes.get(name, 0) for name in ("numpy", *libraries)) * 10**6
+
+
+def choose_packing(spec: FederatedJobSpec, machine: Machine, *, own_bytes: int, built_in_bytes: int) -> dict[str, int]:
+    """Return ``clientsPerPod`` by name, for the groups that have none and need hosts.
+
+    A custom trainer may keep state in its module, which clients of a host would share. So it keeps its processes, and
+    its digest, as long as they fit into memory.
+
+    Args:
+        spec: A valid spec.
+        machine: The machine.
+        own_bytes: Memory of a process with a custom trainer.
+        built_in_bytes: Memory of one with a built-in trainer.
+    """
+    groups = [group for group in spec.client_groups if group.external is None]
+    sizes = {group.name: group_size(group) for group in groups if group.clients_per_pod is None}
+    built_in = {group.name: sizes[group.name] for group in groups if group.name in sizes and group.trainer is None}
+    costs = {group.name: own_bytes if group.trainer else built_in_bytes for group in groups}
+    # Hosts get half of the memory; the rest is for their data and the other programs.
+    hosts = max(min(machine.cores, machine.memory_bytes // 2 // max(costs.values(), default=1)), 1)
+    chosen = _divided(built_in, hosts) if sum(map(group_size, groups)) > MAX_UNPACKED else {}
+    if _needed_bytes(with_packing(spec, chosen), costs) > machine.memory_bytes:
+        return _divided(sizes, hosts)
+    return chosen
+
+
+def _divided(sizes: Mapping[str, int], hosts: int) -> dict[str, int]:
+    """Share hosts among groups by their sizes, and return the clients of each host, if there are several."""
+    total = sum(sizes.values())
+    found = {name: math.ceil(size / max(round(hosts * size / total), 1)) for name, size in sizes.items() if size}
+    return {name: clients for name, clients in found.items() if clients > 1}
+
+
+def _needed_bytes(spec: FederatedJobSpec, costs: Mapping[str, int]) -> int:
+    """Return the memory of the client processes that run at the same time."""
+    counts = host_counts(spec)
+    needed = sum(counts[name] * cost for name, cost in costs.items())
+    if has_on_demand_pods(spec):
+        return needed * min(clients_per_round(spec) + over_select(spec), sum(counts.values())) // sum(counts.values())
+    return needed
+
+
+def host_counts(spec: FederatedJobSpec) -> dict[str, int]:
+    """Return the number of processes of each group."""
+    return {group.name: math.ceil(group_size(group) / clients_per_pod(group)) for group in spec.client_groups}
+
+
+def with_packing(spec: FederatedJobSpec, packing: Mapping[str, int | None]) -> FederatedJobSpec:
+    """Return a spec with another ``clientsPerPod`` in the named groups."""
+    groups = tuple(
+        group.model_copy(update={"clients_per_pod": packing[group.name]}) if group.name in packing else group
+        for group in spec.client_groups
+    )
+    return spec.model_copy(update={"client_groups": groups})
+
+
+def packing_of(spec: FederatedJobSpec) -> dict[str, int | None]:
+    """Return ``clientsPerPod`` by the name of the group."""
+    return {group.name: group.clients_per_pod for group in spec.client_groups}
+
+
+def packed_like(job: FederatedJob, other: FederatedJob) -> FederatedJob:
+    """Return a job with the ``clientsPerPod`` of another one."""
+    return job.model_copy(update={"spec": with_packing(job.spec, packing_of(other.spec))})
+
+
+def packing_note(spec: FederatedJobSpec, chosen: Mapping[str, int], machine: Machine, *, is_command: bool) -> str:
+    """Say what `choose_packing` chose, and how to override it in a command or in Python."""
+    groups = {position: group for position, group in enumerate(spec.client_groups) if group.name in chosen}
+    counts = host_counts(with_packing(spec, chosen))
+    clients, hosts = sum(map(group_size, groups.values())), sum(counts[name] for name in chosen)
+    setting = f"--set 'spec.clientGroups[{min(groups)}].clientsPerPod=N'" if is_command else "clients_per_pod=N"
+    note = f"{clients} clients run in {hosts} process{'es' * (hosts > 1)}, up to {max(chosen.values())} in each"
+    if not any(group.trainer for group in groups.values()):
+        return f"{note}; the model is the same; change that with {setting}"
+    return (
+        f"{note}, since one for each would not fit into {machine.memory_bytes / 1e9:.1f} GB; change that with "
+        f"{setting}; check with `{'fedjob try' if is_command else 'job.try_client()'}` that your trainer shares no "
+        "state between clients"
+    )
+
+
+def packed(wanted: FederatedJob, stored: FederatedJob | None, import_path: str) -> FederatedJob:
+    """Return a job with the ``clientsPerPod`` that it runs with here, and report a new choice.
+
+    Args:
+        wanted: The job. Its own values come first.
+        stored: The run that it resumes. Its values come next; if it is finished, they stay.
+        import_path: Folders of its trainers, as in ``PYTHONPATH``.
+    """
+    if stored and is_finished(stored.status):
+        return packed_like(wanted, stored)
+    before = packing_of(stored.spec) if stored else {}
+    spec = with_packing(wanted.spec, {name: own or before.get(name) for name, own in packing_of(wanted.spec).items()})
+    libraries = {name for folder in import_path.split(os.pathsep) for name in trainer_libraries(wanted, Path(folder))}
+    machine, is_command = this_machine(), observer().has_terminal
+    chosen = choose_packing(spec, machine, own_bytes=process_bytes(libraries), built_in_bytes=process_bytes(()))
+    if chosen:
+        note = packing_note(spec, chosen, machine, is_command=is_command)
+        may_differ = any(group.trainer for group in spec.client_groups if group.name in chosen)
+        if may_differ and not is_command:  # Python shows no notes
+            warn(note)
+        else:
+            inform(f"note: {note}")
+    return wanted.model_copy(update={"spec": with_packing(spec, chosen)})

@@ -1,0 +1,57 @@
+"""The cores and the memory that this process may use."""
+
+import ctypes
+import math
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Machine:
+    """Size of this machine, within the limits of its container."""
+
+    cores: int
+    memory_bytes: int
+    """All memory, not only the free part, so that the same job gets the same processes each time."""
+
+
+def this_machine(root: Path = Path("/")) -> Machine:
+    """Return the size of this machine, by CPU affinity and the cgroups (version 1 or 2) below ``root``."""
+    affinity = getattr(os, "sched_getaffinity", None)
+    cores, memory = len(affinity(0)) if affinity else os.cpu_count() or 1, _physical_bytes()
+    for folder in _cgroups(root):
+        for names in (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):
+            if len(quota := _limits(folder, names)) == 2:
+                cores = min(cores, math.ceil(quota[0] / quota[1]))
+        memory = min([memory, *_limits(folder, ["memory.max", "memory.limit_in_bytes"])])
+    return Machine(cores=cores, memory_bytes=memory)
+
+
+def _cgroups(root: Path) -> Iterator[Path]:
+    """Yield the folders of this process's cgroups and of their parents, whose limits apply, too."""
+    with suppress(OSError, ValueError):
+        for line in (root / "proc/self/cgroup").read_text(encoding="utf-8").splitlines():
+            _, controllers, path = line.split(":", 2)
+            own = PurePosixPath(path.lstrip("/"))
+            yield from (root / "sys/fs/cgroup" / controllers / each for each in (own, *own.parents))
+
+
+def _limits(folder: Path, names: list[str]) -> list[int]:
+    """Return the positive numbers in some files. Without a limit, a file is missing, or has ``max`` or -1."""
+    words: list[str] = []
+    for name in names:
+        with suppress(OSError):
+            words += (folder / name).read_text(encoding="ascii").split()
+    return [int(word) for word in words if word.isdecimal() and int(word) > 0]
+
+
+def _physical_bytes() -> int:
+    if sys.platform == "win32":
+        status = (ctypes.c_uint64 * 8)(64)  # MEMORYSTATUSEX, which starts with its own size
+        ctypes.windll.kernel32.GlobalMemoryStatusEx(status)
+        return int(status[1])
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")

@@ -1,0 +1,131 @@
+"""The choice of `clientsPerPod` for a run on this machine."""
+
+import logging
+
+import pytest
+
+from fedjob import FedjobWarning, ManifestError
+from fedjob._engine import packing
+from fedjob._engine.packing import choose_packing, packed, process_bytes
+from fedjob._engine.preparation import check_resumed, resumed
+from fedjob._local.folder import RunFolder
+from fedjob._local.machine import Machine, this_machine
+from fedjob_operator.adapters.local import JobFile
+from fedjob_operator.api.status import Clients
+from fedjob_operator.api.types import Phase
+from tests.support.builders import a_job
+
+GB = 10**9
+LAPTOP = Machine(cores=4, memory_bytes=8 * GB)
+OWN = {"trainer": "own:Net"}
+FINISHED = (Phase.COMPLETE, Phase.FAILED)
+
+
+def chosen(*groups, machine=LAPTOP, library="torch", **spec):
+    named = [{"name": name, **group} for name, group in zip("abc", groups, strict=False)]
+    own, built_in = (process_bytes([name], is_forked=True) for name in (library, "numpy"))
+    return choose_packing(
+        a_job().having(clientGroups=named, **spec).build().spec, machine, own_bytes=own, built_in_bytes=built_in
+    )
+
+
+@pytest.fixture(autouse=True)
+def _laptop(monkeypatch):
+    monkeypatch.setattr(packing, "this_machine", lambda: LAPTOP)
+
+
+def test_built_in_trainers_get_a_host_for_each_core_above_32_clients():
+    assert chosen({"replicas": 32}) == {}
+    assert chosen({"replicas": 33}) == {"a": 9}
+    assert chosen({"replicas": 10_000}) == {"a": 2500}
+    assert chosen({"replicas": 40}, machine=Machine(cores=64, memory_bytes=64 * GB)) == {}
+
+
+def test_groups_share_the_cores_by_their_sizes():
+    assert chosen({"replicas": 750}, {"replicas": 249}, {"replicas": 1}) == {"a": 250, "b": 249}
+    assert chosen({"replicas": 100}, {"replicas": 0}) == {"a": 25}
+
+
+def test_a_custom_trainer_keeps_its_processes_while_they_fit():
+    assert chosen({"replicas": 50, **OWN}) == {}
+    assert chosen({"replicas": 51, **OWN}) == {"a": 13}
+    assert chosen({"replicas": 300, **OWN}, library="numpy") == {}
+    assert chosen({"replicas": 40, **OWN}, {"replicas": 1000}) == {"b": 250}
+
+
+def test_with_pods_per_round_only_the_participants_have_to_fit():
+    group = {"replicas": 1000, **OWN}
+    assert chosen(group, clientPods="PerRound", roundPolicy={"clientsPerRound": 50}) == {}
+    assert chosen(group, clientPods="PerRound", roundPolicy={"clientsPerRound": 50, "overSelect": 1}) == {"a": 250}
+
+
+def test_given_values_and_external_groups_stay():
+    assert chosen({"replicas": 1000, "clientsPerPod": 1}, {"external": {"minClients": 500}}) == {}
+    assert chosen({"replicas": 3}, {"external": {"minClients": 500}}) == {}
+    assert chosen({"external": {"minClients": 500}}, clientPods="PerJob") == {}
+
+
+def test_many_cores_get_only_the_hosts_that_fit():
+    assert chosen({"replicas": 1000, **OWN}, machine=Machine(cores=128, memory_bytes=3_200_000_000)) == {"a": 100}
+
+
+def test_the_choice_is_reported_once_with_its_override(tmp_path, caplog):
+    with caplog.at_level(logging.INFO, "fedjob"):
+        job = packed(a_job().clients(1000).build(), None, str(tmp_path))
+    assert job.spec.client_groups[0].clients_per_pod == 250
+    assert caplog.messages == [
+        (
+            "note: 1000 clients run in 4 processes, up to 250 in each; the model is the same; "
+            "change that with clients_per_pod=N"
+        )
+    ]
+
+
+def test_python_warns_if_a_custom_trainer_is_packed(tmp_path):
+    (tmp_path / "own.py").write_text("import torch\n")
+    with pytest.warns(FedjobWarning, match=r"would not fit into 8.0 GB.*try_client"):
+        packed(a_job().clients(100, **OWN).build(), None, str(tmp_path))
+
+
+@pytest.mark.parametrize(("given", "expected"), [({}, 7), ({"clientsPerPod": 1}, 1), ({"clientsPerPod": 50}, 50)])
+@pytest.mark.parametrize("phase", [Phase.RUNNING, *FINISHED])
+def test_a_resumed_run_keeps_its_hosts_unless_others_are_given(tmp_path, monkeypatch, given, expected, phase):
+    monkeypatch.setattr("fedjob._engine.preparation.check_resumable", lambda *_: None)
+    monkeypatch.setattr(packing, "is_finished", lambda status: status.phase in FINISHED)
+    stored = a_job().clients(100, clientsPerPod=7).accepted().with_status(phase=phase, clients=Clients(overdue=(7,)))
+    folder, wanted = RunFolder(tmp_path), a_job().clients(100, **given).build()
+    JobFile(folder.job_file).create(stored.build())
+    check_resumed(wanted, folder)
+    resumed(packed(wanted, folder.load(), str(tmp_path)), folder)
+    job, expected = folder.load(), 7 if phase in FINISHED else expected
+    assert job.spec.client_groups[0].clients_per_pod == expected
+    assert job.status.clients.overdue == ((7,) if expected == 7 else ())
+    with pytest.raises(ManifestError, match=r"spec\.seed"):
+        check_resumed(a_job().clients(100, **given).having(seed=99).build(), folder)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {
+            "proc/self/cgroup": "0::/user/job\n",
+            "sys/fs/cgroup/user/job/memory.max": "max\n",
+            "sys/fs/cgroup/user/job/cpu.max": "max 100000\n",
+            "sys/fs/cgroup/user/memory.max": "5000000\n",
+            "sys/fs/cgroup/cpu.max": "50000 100000\n",
+        },
+        {
+            "proc/self/cgroup": "4:memory:/docker/abc\n3:cpu,cpuacct:/docker/abc\n",
+            "sys/fs/cgroup/memory/memory.limit_in_bytes": "5000000\n",
+            "sys/fs/cgroup/cpu,cpuacct/cpu.cfs_quota_us": "100000\n",
+            "sys/fs/cgroup/cpu,cpuacct/cpu.cfs_period_us": "100000\n",
+        },
+    ],
+    ids=["version 2", "version 1"],
+)
+def test_the_limits_of_cgroups_and_their_parents_count(tmp_path, files):
+    assert this_machine(tmp_path).memory_bytes > 100_000_000
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    assert this_machine(tmp_path) == Machine(cores=1, memory_bytes=5_000_000)
