@@ -791,6 +791,13 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 10000
+                    clientsPerPod:
+                      description: Clients that share a pod, or a process of `fedjob run`, and train there one after the other.
+                        The model does not depend on it. Immutable on a cluster. Default 1; `fedjob run` chooses more if a
+                        process for each would not fit.
+                      type: integer
+                      minimum: 1
+                      maximum: 10000
                     image:
                       description: 'Container image of the clients. May be changed while the job is suspended. Default: the
                         chart''s.'
@@ -812,7 +819,7 @@ spec:
                       - GPU
                       default: Auto
                     gpus:
-                      description: GPUs of each client, as a limit of nvidia.com/gpu. May be changed while the job is suspended.
+                      description: GPUs of each pod, as a limit of nvidia.com/gpu. May be changed while the job is suspended.
                         Default 0.
                       type: integer
                       minimum: 0
@@ -940,7 +947,7 @@ spec:
                         reason: FieldValueForbidden
                         fieldPath: .maxTestSamples
                     volumeClaimTemplates:
-                      description: 'PersistentVolumeClaims created for each client and kept when it restarts. Immutable. Default:
+                      description: 'PersistentVolumeClaims created for each pod and kept when it restarts. Immutable. Default:
                         none.'
                       type: array
                       maxItems: 8
@@ -1023,6 +1030,10 @@ spec:
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
                     fieldPath: .maxReplicas
+                  - rule: '!has(self.external) || !has(self.clientsPerPod)'
+                    message: is not allowed for external groups
+                    reason: FieldValueForbidden
+                    fieldPath: .clientsPerPod
                   - rule: '!has(self.external) || !has(self.image)'
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
@@ -1052,6 +1063,11 @@ spec:
                     message: cannot be changed
                     reason: FieldValueForbidden
                     fieldPath: .maxReplicas
+                  - rule: has(self.clientsPerPod) == has(oldSelf.clientsPerPod) && (!has(self.clientsPerPod) || self.clientsPerPod
+                      == oldSelf.clientsPerPod)
+                    message: cannot be changed
+                    reason: FieldValueForbidden
+                    fieldPath: .clientsPerPod
                   - rule: has(self.trainer) == has(oldSelf.trainer) && (!has(self.trainer) || self.trainer == oldSelf.trainer)
                     message: cannot be changed
                     reason: FieldValueForbidden

@@ -102,6 +102,7 @@ _JOB_CHECKPOINT: Final = (
 _EXTERNAL_WITHOUT: Final = {
     "replicas": "!has(self.replicas)",
     "maxReplicas": "!has(self.maxReplicas)",
+    "clientsPerPod": "!has(self.clientsPerPod)",
     "image": "!has(self.image)",
     "gpus": "self.gpus == 0",
     "volumeClaimTemplates": "self.volumeClaimTemplates.size() == 0",

@@ -4,11 +4,14 @@ import pytest
 
 from fedjob_operator.api.rules import (
     builtin_problems,
+    immutable_changes,
     local_notes,
     local_problems,
     spec_problems,
     unsupported_on_cluster,
 )
+from fedjob_operator.api.status import KeptVolume
+from fedjob_operator.api.volumes import VolumeRecord
 from fedjob_protocol.builtin import DATA_SETS, STRATEGIES
 from tests.unit.controller.api_samples import job, spec
 
@@ -125,6 +128,34 @@ def test_a_cluster_supports_pods_claims_and_suspension():
     claim = {"claim": {"name": "models", "path": "a.safetensors"}}
     group = {"name": "clients", "replicas": 2, "gpus": 1, "image": "mine:1", "template": {"spec": {}}}
     assert refused_on_cluster(suspend=True, clientGroups=[group], model={"name": "mlp", "initFrom": claim}) == []
+
+
+@pytest.mark.parametrize(
+    ("path", "clients_per_pod", "is_refused"),
+    [
+        ("site-$(FEDJOB_CLIENT_INDEX)", 2, True),
+        ("$$$(FEDJOB_CLIENT_NAME)", 2, True),
+        ("$(FEDJOB_CLIENT_INDEX)", 1, False),
+        ("$$(FEDJOB_CLIENT_INDEX)", 2, False),
+        ("$(FEDJOB_CLIENT_GROUP)", 2, False),
+    ],
+)
+def test_the_template_of_a_host_cannot_refer_to_one_client(path, clients_per_pod, is_refused):
+    container = {"name": "client", "volumeMounts": [{"name": "data", "mountPath": "/data", "subPathExpr": path}]}
+    group = {"name": "a", "replicas": 4, "clientsPerPod": clients_per_pod}
+    groups = [{**group, "template": {"spec": {"containers": [container]}}}]
+    assert refused_on_cluster(clientGroups=groups) == ["spec.clientGroups[0].clientsPerPod"] * is_refused
+    assert local_problems(job(clientGroups=groups)) == []
+
+
+def test_clients_per_pod_is_fixed_on_a_cluster_and_absent_from_the_records_of_other_jobs():
+    old, new = (
+        spec(suspend=True, clientGroups=[{"name": "a", "replicas": 4, **own}]) for own in ({}, {"clientsPerPod": 2})
+    )
+    assert [problem.path for problem in immutable_changes(old, new)] == ["spec.clientGroups[0].clientsPerPod"]
+    text = VolumeRecord(volume=KeptVolume(claims=("c",), job="j", job_uid="u"), namespace="n", spec=old).text()
+    assert "clientsPerPod" not in text
+    assert immutable_changes(VolumeRecord.model_validate_json(text).spec, old) == []
 
 
 def test_a_custom_image_may_have_other_models_and_data_sets():

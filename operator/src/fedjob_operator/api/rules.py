@@ -3,6 +3,7 @@
 The CRD states those of `spec_problems` and `immutable_changes` in CEL; the tests compare both on the same manifests.
 """
 
+import json
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -234,6 +235,7 @@ def _external(path: str, group: ClientGroup) -> Iterator[Problem]:
     given = {
         "replicas": group.replicas is not None,
         "maxReplicas": group.max_replicas is not None,
+        "clientsPerPod": group.clients_per_pod is not None,
         "image": group.image is not None,
         "gpus": group.gpus > 0,
         "volumeClaimTemplates": bool(group.volume_claim_templates),
@@ -298,10 +300,27 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
         if group.external and group.external.members and group.external.token_secret_ref is None:
             message = "missing; name a Secret with one key for each member"
             problems.append(Problem(f"spec.clientGroups[{index}].external.tokenSecretRef", message))
+    problems += _host_problems(spec)
     if not any(group.image for group in spec.client_groups):
         problems += builtin_problems(spec)
     strategies = None if _has_image(spec.aggregator.template, "aggregator") else STRATEGIES.keys()
     return [*problems, *_unsupported(spec, strategies)]
+
+
+_CLIENT_REFERENCE: Final = re.compile(r"(?<!\$)(?:\$\$)*(\$\(FEDJOB_CLIENT_(?:INDEX|NAME)\))")
+"""A template's reference to the one client of a pod; ``$$`` is a plain ``$``."""
+
+
+def _host_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield the hosts whose template is written for one client. CEL cannot look into templates."""
+    for index, group in enumerate(spec.client_groups):
+        if (group.clients_per_pod or 1) > 1 and (found := _CLIENT_REFERENCE.search(json.dumps(group.template))):
+            yield Problem(
+                f"spec.clientGroups[{index}].clientsPerPod",
+                f"{group.clients_per_pod}, but the template refers to {found[1]}, so all clients of a pod would get "
+                "the data of its first one; mount the data of all clients and let your trainer choose by "
+                "context.index, or remove clientsPerPod",
+            )
 
 
 def _has_image(template: Mapping[str, Any] | None, container: str) -> bool:
