@@ -12,8 +12,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fedjob_aggregator.aggregation.accumulator import NumpyKernels
 from fedjob_aggregator.uploads import DeltaCheck, InitialCheck, Verifier
+from fedjob_protocol.accumulator import NumpyKernels
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.tensors import TensorSchema, decode, encode, xxh3_of
 from tests.support.aggregators import aggregator

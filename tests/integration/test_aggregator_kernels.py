@@ -6,7 +6,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from hypothesis.extra import numpy as hnp
 
-from fedjob_aggregator.aggregation.accumulator import INFINITY_BITS, KernelChoice, NumpyKernels
+from fedjob_aggregator.aggregation.accumulator import KernelChoice
+from fedjob_protocol.accumulator import INFINITY_BITS, NumpyKernels
 from tests.support.exact_mean import weighted_sum
 
 NUMPY = NumpyKernels()

@@ -1,9 +1,9 @@
 """Remember the latest answers of a job's programs."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from typing import Any, TypeVar
 
 from fedjob_operator.core import actions
 from fedjob_operator.core.actions import Action, Call
@@ -33,6 +33,9 @@ from fedjob_protocol.aggregator_api import (
 )
 from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, SurveyView, TaskView
 from fedjob_protocol.errors import ErrorCode
+from fedjob_protocol.host_api import Counts, HostEvaluations, Summaries
+
+Item = TypeVar("Item")
 
 _ON_ROUNDS = (actions.OpenRound, actions.WatchRound, actions.ReportFailure, actions.RecordEvaluation)
 _OUT_OF_DATE = frozenset(
@@ -107,6 +110,12 @@ class Observations:
                 known = {key: view for key, view in self._seen.summaries.items() if key in self._seen.infos}
                 view = answer.model_copy(update={"question": action.task.question})
                 self.update(summaries={**known, action.pod.incarnation: view})
+            case actions.Evaluate(), HostEvaluations():
+                self.update(client_evaluations={**self._seen.client_evaluations, **answer.clients})
+            case actions.CountExamples(), Counts():
+                self.update(counts=self._with_clients(self._seen.counts, action.pod, answer.clients))
+            case actions.AskSummary(), Summaries():
+                self.update(host_summaries=self._with_clients(self._seen.host_summaries, action.pod, answer.clients))
             case actions.Dismiss(), ClientInfo():
                 self.update(dismissed=self._seen.dismissed | {action.pod.incarnation})
             case actions.FetchInfo(), ClientInfo() if action.is_recheck:
@@ -150,6 +159,13 @@ class Observations:
                 key != action.key and (failure.code is not None or answered is None or failure.incarnation != answered)
             )
         )
+
+    def _with_clients(
+        self, known: Mapping[str, Mapping[int, Item]], host: PodView, answers: Mapping[int, Item]
+    ) -> dict[str, Mapping[int, Item]]:
+        """Return the answers of running hosts, with further ones."""
+        running = {key: each for key, each in known.items() if key in self._seen.infos}
+        return running | {host.incarnation: {**running.get(host.incarnation, {}), **answers}}
 
     def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
         """Keep the rest of the first answer: weights depend on it."""

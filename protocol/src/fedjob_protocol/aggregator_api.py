@@ -156,6 +156,28 @@ class Weighting(StrEnum):
     """Weight all updates equally."""
 
 
+def update_weight(weighting: Weighting, max_weight: int | None, examples: int) -> int:
+    """Return the weight of an update in the sums."""
+    if weighting is Weighting.UNIFORM:
+        return min(examples, 1)
+    return examples if max_weight is None else min(examples, max_weight)
+
+
+class SumRule(Answer):
+    """Settings with which a host folds updates to the integers that the aggregator would have made of them."""
+
+    scale_bits: int = Field(ge=0, le=52)
+    weighting: Weighting
+    max_weight: int | None = Field(default=None, ge=1, le=MAX_EXAMPLES)
+    participants: int = Field(ge=1, le=MAX_PARTICIPANTS)
+    """Number of participants of the round, which bounds the values that fit into the sums."""
+    clip_norm: float | None = None
+
+    def weight(self, examples: int) -> int:
+        """Return the weight of an update."""
+        return update_weight(self.weighting, self.max_weight, examples)
+
+
 class StrategySettings(Message):
     """Rule that computes the next model from the updates."""
 
@@ -226,6 +248,8 @@ class RoundSpec(Message):
     max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
     survey: TableSurvey | None = Field(default=None, exclude_if=is_absent)
     """In round 0 of a job on tables, for its record."""
+    has_hosts: bool = Field(default=False, exclude_if=is_absent)
+    """True if participants share a program, which may upload their partial sum."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "RoundSpec":
@@ -475,6 +499,8 @@ class RoundView(Answer):
     replication: ReplicationView | None = None
     """While the commit or the evaluation waits for standbys."""
     standbys: list[StandbyView] = Field(default_factory=list)
+    sum_rule: SumRule | None = Field(default=None, exclude_if=is_absent)
+    """While open, if the round has hosts and takes partial sums."""
 
 
 class CheckpointInfo(Answer):

@@ -9,6 +9,7 @@ aggregator's table of permissions is in `fedjob_aggregator.http.access`.
 """
 
 import hmac
+import re
 from functools import lru_cache
 from typing import Final
 
@@ -49,6 +50,17 @@ def pod_holder(role: str, index: int) -> str:
     return f"{role}/{index}"
 
 
+def range_name(clients: range) -> str:
+    """Return the name of a host's clients in paths and credentials, such as ``250-499``."""
+    return f"{clients[0]}-{clients[-1]}"
+
+
+def named_range(name: str) -> range | None:
+    """Return the clients of a `range_name`; ``None`` if it is not one."""
+    match = re.fullmatch("([0-9]{1,7})-([0-9]{1,7})", name)
+    return (range(int(match[1]), int(match[2]) + 1) or None) if match else None
+
+
 def model_holder(round_number: int) -> str:
     """Return the holder name of another job's client, which may read the model of one round."""
     return f"model/{round_number}"
@@ -64,10 +76,11 @@ def member_boot_id(holder: str) -> str | None:
     return holder.removeprefix(_MEMBER) if holder.startswith(_MEMBER) else None
 
 
-def pod_environment(job_key: str, role: str, index: int) -> dict[str, str]:
-    """Return the environment variables with the credentials of one pod."""
+def pod_environment(job_key: str, role: str, index: int, hosted: range | None = None) -> dict[str, str]:
+    """Return the environment variables with the credentials of one pod. That of a host is valid for all its clients."""
     holder, shared = pod_holder(role, index), aggregator_key(job_key)
-    own = {AGGREGATOR_KEY_VARIABLE: shared} if role == AGGREGATOR else {SHOWN_VARIABLE: credential(shared, holder)}
+    shown = f"{role}/{range_name(hosted)}" if hosted else holder
+    own = {AGGREGATOR_KEY_VARIABLE: shared} if role == AGGREGATOR else {SHOWN_VARIABLE: credential(shared, shown)}
     return {TOKEN_VARIABLE: credential(job_key, holder), **own}
 
 

@@ -41,7 +41,11 @@ MOVED: Final = {
     "fedjob.server": "._engine.sessions ._engine.server ._cli.server",
     "fedjob.show": "._cli.tables ._manifest.fields",
     "fedjob.tracking": "._results.tracking",
-    "fedjob_aggregator.aggregation.folding": ".aggregation.spooling .aggregation.elements .aggregation.next_model",
+    "fedjob_aggregator.aggregation.accumulator": "fedjob_protocol.accumulator",
+    "fedjob_aggregator.aggregation.clipping": "fedjob_protocol.clipping",
+    "fedjob_aggregator.aggregation.folding": (
+        ".aggregation.spooling .aggregation.elements .aggregation.next_model fedjob_protocol.clipping"
+    ),
     "fedjob_aggregator.http.forwarding": ".http.proxy",
     "fedjob_aggregator.registrations": ".members.registry .members.groups .members.relay",
     "fedjob_aggregator.service": ".service.rounds",

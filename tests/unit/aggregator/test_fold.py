@@ -8,16 +8,11 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from hypothesis.extra import numpy as hnp
 
-from fedjob_aggregator.aggregation.accumulator import (
-    BLOCK_ELEMENTS,
-    INFINITY_BITS,
-    Accumulator,
-    KernelChoice,
-    NumpyKernels,
-)
+from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.aggregation.elements import VerifiedUpload, flat_begins, pieces
 from fedjob_aggregator.aggregation.next_model import UnusableModelError, narrowed
 from fedjob_aggregator.storage.disk import Sink
+from fedjob_protocol.accumulator import BLOCK_ELEMENTS, INFINITY_BITS, Accumulator, NumpyKernels
 from fedjob_protocol.fixed_point import LARGEST, SUM_LIMIT, fitting, quantized
 from fedjob_protocol.tensors import TensorSchema, decode, read_header
 from tests.support import exact_mean

@@ -13,7 +13,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_aggregator.aggregation.clipping import sum_of_squares
 from fedjob_aggregator.aggregation.elements import VerifiedUpload, flat_begins, pieces
 from fedjob_aggregator.storage.disk import (
     DISK_BLOCK_BYTES,
@@ -31,6 +30,7 @@ from fedjob_aggregator.uploads import (
     UploadReceiver,
     Verifier,
 )
+from fedjob_protocol.clipping import sum_of_squares
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.tensors import encode, read_header
 from tests.support.waiting import WAIT_SECONDS, async_wait_until

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_aggregator.aggregation.accumulator import NumpyKernels
 from fedjob_aggregator.uploads import DeltaCheck, InitialCheck, Verifier, max_header_bytes
+from fedjob_protocol.accumulator import NumpyKernels
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.tensors import TensorSchema, encode, read_header, xxh3_of
 

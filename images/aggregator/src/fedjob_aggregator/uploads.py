@@ -8,25 +8,29 @@ import asyncio
 import math
 import os
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from itertools import islice
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final, Protocol, TypeAlias, TypeVar
 
 import numpy as np
 import numpy.typing as npt
 from pydantic import BaseModel, ConfigDict, Field, Json
 
-from fedjob_aggregator.aggregation.accumulator import INFINITY_BITS, KernelChoice, Kernels
-from fedjob_aggregator.aggregation.elements import VerifiedUpload
+from fedjob_aggregator.aggregation.accumulator import KernelChoice
+from fedjob_aggregator.aggregation.elements import VerifiedSum, VerifiedUpload
 from fedjob_aggregator.rounds.machine import Attempt, TaskReference, weight
 from fedjob_aggregator.storage.disk import Sink, StagingArea
+from fedjob_aggregator.sum_uploads import SumVerifier, check_digest
 from fedjob_protocol import sums
+from fedjob_protocol.accumulator import Kernels, largest_value
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
 from fedjob_protocol.description import DESCRIPTION_KEY, description_of
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.fixed_point import LARGEST, MAX_LARGE, fitting
+from fedjob_protocol.partial_sums import MAX_ENTRY_BYTES, SUM_BYTES, SUM_MEDIA_TYPE, SumEntry
 from fedjob_protocol.routes import EXAMPLES_HEADER, SAFETENSORS_MEDIA_TYPE
 from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.tables.preparation import PREPARATION_KEY, preparation_of
@@ -95,14 +99,14 @@ class UploadHeaders(BaseModel):
         return TaskReference(job_uid=self.job_uid, term=int(self.term), attempt=int(self.attempt), boot_id=self.boot_id)
 
 
-def _check_headers(headers: UploadHeaders, max_bytes: int) -> tuple[int, int]:
+def _check_headers(headers: UploadHeaders, max_bytes: int, expected: str = SAFETENSORS_MEDIA_TYPE) -> tuple[int, int]:
     """Return the length of the body and the number of examples, or refuse the upload."""
     media_type = headers.media_type.partition(";")[0].strip().lower()
-    is_known = media_type in {SAFETENSORS_MEDIA_TYPE, "application/octet-stream"}
+    is_known = media_type in {expected, "application/octet-stream"}
     if headers.content_encoding != "identity" or not is_known:
         raise Refusal(
             ErrorCode.UNSUPPORTED_MEDIA,
-            f"an update is {SAFETENSORS_MEDIA_TYPE} without encoding, not {quote(media_type)} with encoding "
+            f"an update is {expected} without encoding, not {quote(media_type)} with encoding "
             f"{quote(headers.content_encoding)}",
         )
     if headers.length is None or headers.transfer_encoding is not None:
@@ -142,11 +146,11 @@ class DeltaCheck:
     def values(self, header: Header, begin: int, data: memoryview) -> None:
         """Refuse bad values; ``begin`` is an offset in the data section."""
         values = np.frombuffer(data, dtype="<f4")
-        bits = self._kernels.scan(values)
-        if bits >= INFINITY_BITS:
+        largest = largest_value(self._kernels, values)
+        if largest == math.inf:
             element = int(np.flatnonzero(~np.isfinite(values))[0])
             raise _non_finite(header, begin + 4 * element, values[element])
-        if float(np.array(bits, dtype=np.uint32).view(np.float32)) > self._max_summable:
+        if largest > self._max_summable:
             self._count_large(header, begin, np.abs(values))
 
     def _count_large(self, header: Header, begin: int, sizes: npt.NDArray[np.float32]) -> None:
@@ -222,6 +226,19 @@ class SumsCheck:
 Check: TypeAlias = DeltaCheck | InitialCheck | SumsCheck
 
 
+Content_co = TypeVar("Content_co", covariant=True)
+
+
+class BodyVerifier(Protocol[Content_co]):
+    """Verifies one body while it arrives."""
+
+    def feed(self, block: memoryview) -> None:
+        """Take the next bytes."""
+
+    def finish(self, announced: str) -> Content_co:
+        """Return what the complete body says about itself, or refuse it."""
+
+
 class Verifier:
     """Verifies one body while it arrives.
 
@@ -255,13 +272,7 @@ class Verifier:
         Raises:
             Refusal: ``digest-mismatch``, otherwise the error in the header or the values.
         """
-        computed = self._digest.digest()
-        if announced != computed:
-            raise Refusal(
-                ErrorCode.DIGEST_MISMATCH,
-                f"the body has digest {computed}, {quote(announced)} was announced: it was damaged in transit; "
-                "send it again",
-            )
+        check_digest(self._digest, announced)
         if self._refusal is not None:
             raise self._refusal
         if self._header is None:
@@ -314,7 +325,7 @@ def _where(header: Header, position: int) -> tuple[str, list[int]]:
 class Reception:
     """Moves a body through a sink and a verifier, in threads of ``workers``."""
 
-    def __init__(self, sink: Sink, verifier: Verifier, workers: Executor) -> None:
+    def __init__(self, sink: Sink, verifier: BodyVerifier[object], workers: Executor) -> None:
         self.received_bytes = 0
         self._sink = sink
         self._verifier = verifier
@@ -424,7 +435,7 @@ class UploadReceiver:
         self._upload_limit = asyncio.Semaphore(max_uploads)
         self._idle_seconds = idle_seconds
         self._workers = ThreadPoolExecutor(max_workers=os.cpu_count() or 1, thread_name_prefix="verify")
-        self._incoming: dict[int, Incoming] = {}
+        self._incoming: dict[int | range, Incoming] = {}
         self._delta: TensorSchema | None = None
         self._max_delta_bytes = 0
         self.sums: TensorSchema | None = None
@@ -453,23 +464,10 @@ class UploadReceiver:
         most = attempt.spec.max_model_bytes if attempt.round == 0 else self._max_delta_bytes
         most += self.sums.total_bytes if self.sums else 0
         length, examples = _check_headers(headers, most)
-        older = self._incoming.get(client)
-        if older is not None:
-            older.interrupt(Refusal(ErrorCode.TRUNCATED, "a newer upload of this client replaced it"))
-        self._incoming[client] = incoming
-        try:
-            async with self._upload_limit:
-                started = time.monotonic()
-                check = self._check(attempt.spec, examples)
-                header, staged = await self._verified(headers.digest, Verifier(check, length), length, body, incoming)
-        except asyncio.CancelledError:
-            refusal = incoming.interrupted()
-            if refusal is None:
-                raise
-            raise refusal from None
-        finally:
-            if self._incoming.get(client) is incoming:
-                del self._incoming[client]
+        async with self._turn(client, incoming):
+            started = time.monotonic()
+            check = self._check(attempt.spec, examples)
+            header, staged = await self._verified(headers.digest, Verifier(check, length), length, body, incoming)
         participant = attempt.participants[client]
         update = Contribution(
             client=client,
@@ -484,6 +482,44 @@ class UploadReceiver:
         )
         return update, VerifiedUpload(header=header, staged=staged, limit=check.limit)
 
+    async def receive_sum(
+        self, clients: range, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
+    ) -> tuple[tuple[Contribution, ...], VerifiedSum]:
+        """Receive and verify the partial sum of a host, which was admitted to an attempt.
+
+        Raises:
+            Refusal: A header or the body is wrong, or the upload was interrupted.
+        """
+        assert self._delta is not None
+        assert attempt.sum_rule is not None
+        most = SUM_BYTES * self._delta.elements + MAX_ENTRY_BYTES * min(len(clients), len(attempt.participants))
+        length, _ = _check_headers(headers, most, SUM_MEDIA_TYPE)
+        async with self._turn(clients, incoming):
+            started, verifier = time.monotonic(), SumVerifier(self._delta.elements, attempt.sum_rule, clients)
+            entries, staged = await self._verified(headers.digest, verifier, length, body, incoming)
+        seconds = time.monotonic() - started
+        updates = tuple(_contribution(entry, attempt, seconds) for entry in entries)
+        return updates, VerifiedSum(entries=entries, staged=staged)
+
+    @asynccontextmanager
+    async def _turn(self, sender: int | range, incoming: Incoming) -> AsyncIterator[None]:
+        """Replace an older upload of a client or host, and wait until there is room for this one."""
+        older = self._incoming.get(sender)
+        if older is not None:
+            older.interrupt(Refusal(ErrorCode.TRUNCATED, "a newer upload of this client replaced it"))
+        self._incoming[sender] = incoming
+        try:
+            async with self._upload_limit:
+                yield
+        except asyncio.CancelledError:
+            refusal = incoming.interrupted()
+            if refusal is None:
+                raise
+            raise refusal from None
+        finally:
+            if self._incoming.get(sender) is incoming:
+                del self._incoming[sender]
+
     def _check(self, spec: RoundSpec, examples: int) -> Check:
         if self._delta is None:
             return InitialCheck()
@@ -493,8 +529,8 @@ class UploadReceiver:
         return DeltaCheck(self._delta, self._kernels.current, limit)
 
     async def _verified(
-        self, digest: str, verifier: Verifier, length: int, body: RequestBody, incoming: Incoming
-    ) -> tuple[Header, Sink]:
+        self, digest: str, verifier: BodyVerifier[Content_co], length: int, body: RequestBody, incoming: Incoming
+    ) -> tuple[Content_co, Sink]:
         if length <= SMALL_BODY_BYTES:
             content = memoryview(await body.read())
             incoming.received_bytes = length
@@ -527,3 +563,19 @@ class UploadReceiver:
             await asyncio.sleep(self._idle_seconds)
         detail = f"nothing arrived for {self._idle_seconds:g} s after {seen} bytes"
         incoming.interrupt(Refusal(ErrorCode.TRUNCATED, detail))
+
+
+def _contribution(entry: SumEntry, attempt: Attempt, transfer_seconds: float) -> Contribution:
+    """Return the record of an update in a partial sum. The machine refuses a client that is no participant."""
+    participant = attempt.participants.get(entry.client)
+    return Contribution(
+        client=entry.client,
+        name=participant.name if participant else "",
+        examples=entry.examples,
+        bytes=entry.bytes,
+        digest=entry.digest,
+        received_seconds=0.0,
+        transfer_seconds=transfer_seconds,
+        labels=participant.labels if participant else None,
+        **vars(entry.training),
+    )

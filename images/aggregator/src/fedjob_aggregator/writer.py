@@ -15,13 +15,13 @@ from typing import Final, TypeVar
 import numpy as np
 
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
-from fedjob_aggregator.aggregation.elements import VerifiedUpload
+from fedjob_aggregator.aggregation.elements import VerifiedSum, VerifiedUpload
 from fedjob_aggregator.aggregation.folding import Folding
 from fedjob_aggregator.aggregation.next_model import initial_data
 from fedjob_aggregator.aggregation.spooling import Spooling
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round
 from fedjob_aggregator.aggregation.summing import Summing
-from fedjob_aggregator.rounds.machine import Attempt, Fold
+from fedjob_aggregator.rounds.machine import AddSum, Attempt, Fold
 from fedjob_aggregator.rounds.views import make_record
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
@@ -75,6 +75,19 @@ class Writer:
             self._initial = upload
             return self.perform(lambda: None)
         return self._sum(lambda: self._add(upload, fold))
+
+    def add_sum(self, upload: VerifiedSum, command: AddSum) -> "asyncio.Future[None]":
+        """Add a partial sum.
+
+        Raises:
+            OSError: It cannot be read; the attempt is lost.
+        """
+
+        def add() -> None:
+            assert isinstance(self._updates, Folding)
+            self._updates.add_sum(upload, weight=command.weight)
+
+        return self._sum(add)
 
     def commit(self, attempt: Attempt, *, term: int | None = None) -> "asyncio.Future[RoundRecord]":
         """Write the next checkpoint and its record; ``term`` as for `CheckpointStore.commit`.

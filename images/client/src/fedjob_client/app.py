@@ -10,6 +10,8 @@ from typing import Final
 
 from starlette.datastructures import Headers
 
+from fedjob_client.host.routes import host_router
+from fedjob_client.host.service import Host, LoadedHost
 from fedjob_client.program.lab import Lab
 from fedjob_client.program.registration import Membership
 from fedjob_client.program.routes import job_router, simple_router
@@ -70,6 +72,22 @@ def create_app(
     return app
 
 
+def create_host_app(settings: Settings, loaded: LoadedHost, recorder: MetricsRecorder) -> Application:
+    """Create the HTTP application of a host of several clients."""
+
+    @asynccontextmanager
+    async def lifespan(app: Application) -> AsyncIterator[None]:
+        async with open_session(settings.aggregator_token, settings.server_ca) as session:
+            app.state.service = Host(loaded, session, recorder)
+            try:
+                yield
+            finally:
+                await app.state.service.close()
+
+    check = partial(_check, settings, {routes.HEALTH_PATH, routes.READY_PATH})
+    return Application(PROGRAM, [host_router], check, is_documented=True, lifespan=lifespan)
+
+
 def _end_with(member: asyncio.Task[None]) -> None:
     """Exit if the membership failed, since the client would keep running without taking part."""
     if not member.cancelled() and (error := member.exception()) is not None:
@@ -87,9 +105,14 @@ def _check(settings: Settings, public: Collection[str], method: str, path: str, 
         raise Refusal(ErrorCode.BAD_TOKEN, f"this client requires its token in the header {routes.TOKEN_HEADER}")
 
 
-def serve(settings: Settings, loaded: Loaded | None, listening: socket.socket, recorder: MetricsRecorder) -> bool:
+def serve(
+    settings: Settings, loaded: Loaded | LoadedHost | None, listening: socket.socket, recorder: MetricsRecorder
+) -> bool:
     """Serve until SIGTERM or SIGINT; return whether the server started at all."""
-    app = create_app(settings, loaded, recorder)
+    if isinstance(loaded, LoadedHost):
+        app = create_host_app(settings, loaded, recorder)
+    else:
+        app = create_app(settings, loaded, recorder)
 
     async def started() -> None:
         _log.info("serving at %s", base_url(listening))

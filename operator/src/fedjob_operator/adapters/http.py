@@ -18,6 +18,7 @@ from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, Rou
 from fedjob_protocol.client_api import ClientInfo, EvaluationView, InitTask, SurveyView, TaskView
 from fedjob_protocol.credentials import credential
 from fedjob_protocol.errors import ErrorCode, ProblemDetails, Refusal
+from fedjob_protocol.host_api import Counts, HostEvaluateTask, HostEvaluations, HostSurveyTask, HostTask, Summaries
 from fedjob_protocol.routes import check_protocol
 from fedjob_protocol.wire import Message, printable
 
@@ -147,6 +148,14 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
             return _HttpCall("POST", routes.DISMISSAL_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
         case actions.StartTask(task=InitTask()):
             return _HttpCall("POST", routes.INIT_PATH, TaskView, action.task)
+        case actions.StartTask(task=HostTask()):
+            return _HttpCall("POST", routes.HOST_TRAIN_PATH.format(round_number=action.round), TaskView, action.task)
+        case actions.CountExamples():
+            return _to_host(routes.HOST_COUNTS_PATH, Counts, action.request)
+        case actions.AskSummary(task=HostSurveyTask()):
+            return _to_host(routes.HOST_SURVEY_PATH, Summaries, action.task)
+        case actions.Evaluate(task=HostEvaluateTask()):
+            return _to_host(routes.HOST_EVALUATE_PATH, HostEvaluations, action.task)
         case actions.StartTask():
             path = routes.TRAIN_PATH.format(round_number=action.round)
             return _HttpCall("POST", path, TaskView, action.task)
@@ -155,6 +164,11 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
         case actions.Evaluate():
             path = f"{routes.EVALUATE_PATH}?wait={EVALUATE_WAIT_SECONDS}"
             return _HttpCall("POST", path, EvaluationView, action.task, wait=EVALUATE_WAIT_SECONDS)
+
+
+def _to_host(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
+    """Return a call that a host answers for the clients that it gets to within a long poll."""
+    return _HttpCall("POST", f"{path}?wait={WATCH_SECONDS}", answer, body, wait=WATCH_SECONDS + LOAD_SECONDS)
 
 
 async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:

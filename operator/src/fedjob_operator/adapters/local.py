@@ -28,7 +28,7 @@ from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin
-from fedjob_operator.core.clients import external_groups
+from fedjob_operator.core.clients import external_groups, hosted_clients
 from fedjob_operator.core.inventory import leading_index
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import Cause, OriginSeen, PodCheck, PodPhase, PodRole, PodView
@@ -266,7 +266,9 @@ class LocalPods:
             **ONE_THREAD,
             **settings.environment,
             **UTF8_STREAMS,
-            **pod_environment(settings.job_key, action.role, action.index),
+            **pod_environment(
+                settings.job_key, action.role, action.index, hosted_clients(job, action.role, action.index)
+            ),
             LIFELINE_VARIABLE: LIFELINE_ON_STDIN,
             TERMINATION_LOG_VARIABLE: str(self._termination_log((action.role, action.index, action.ordinal))),
             "PYTHONUNBUFFERED": "1",
@@ -321,6 +323,7 @@ class LocalPods:
             trainer_path=settings.code_path or settings.trainer_path,
             model_file=origin.path if origin else init_from.file if init_from else None,
             model_digest=origin.digest if origin else None,
+            as_host=True,
         )
         extra = {
             CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True),
@@ -400,10 +403,11 @@ class LocalPods:
 
     def _explain(self, key: ProcessKey, code: int) -> Cause:
         """Return why a process ended: by its termination log, or else by its exit code."""
+        termination = b""
         with suppress(OSError):
-            if own := Cause.reported(self._termination_log(key).read_bytes()):
-                return own
-        return Cause.with_code(code if code >= 0 else 128 - code)
+            termination = self._termination_log(key).read_bytes()
+        end = Cause.with_code(code if code >= 0 else 128 - code)
+        return Cause.reported(termination) or end.during(termination.decode(errors="replace"))
 
 
 def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:

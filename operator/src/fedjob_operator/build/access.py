@@ -15,7 +15,7 @@ from fedjob_operator.build.names import (
     selecting_labels,
     unique_name,
 )
-from fedjob_operator.core.clients import client_indices
+from fedjob_operator.core.clients import client_indices, hosted_clients, pod_index
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.credentials import (
     AGGREGATOR_KEY_VARIABLE,
@@ -40,14 +40,14 @@ def pod_secret(job: FederatedJob, job_key: str, role: str, index: int) -> Docume
     """Return the Secret with the credentials of a pod, and of others under other keys, all derived from `job_key`."""
     part = _part(role, index)
     clients = client_indices(job.status.layout)[part * CLIENTS_PER_SECRET : (part + 1) * CLIENTS_PER_SECRET]
-    pods = [(PodRole.CLIENT.value, index) for index in clients]
+    pods = [(PodRole.CLIENT.value, index) for index in clients if pod_index(job, index) == index]
     if part == 0:
         pods += [(PodRole.AGGREGATOR.value, index) for index in range(job.spec.aggregator.replicas)]
         pods += [(PodRole.EVALUATOR.value, 0), (SERVER_ROLE, 0)]
     data = {
         _key(variable, role, index): value
         for role, index in pods
-        for variable, value in pod_environment(job_key, role, index).items()
+        for variable, value in pod_environment(job_key, role, index, _hosted(job, role, index)).items()
     }
     return _secret(job, pod_secret_name(job, role, index), data)
 
@@ -72,6 +72,14 @@ def credential_variables(job: FederatedJob, role: str, index: int) -> list[Docum
 def secret_variable(variable: str, secret: str, key: str) -> Document:
     """Return an environment variable with a value from a Secret."""
     return {"name": variable, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}
+
+
+def _hosted(job: FederatedJob, role: str, index: int) -> range | None:
+    """Return the clients of a host. The layout may have groups that an invalid edit has removed from the spec."""
+    try:
+        return hosted_clients(job, role, index)
+    except LookupError:
+        return None
 
 
 def _part(role: str, index: int) -> int:

@@ -4,7 +4,7 @@ from fedjob_operator.api.resolve import is_newton, reads_table
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
-from fedjob_operator.core.clients import client_group, client_indices, client_name, needs_evaluator
+from fedjob_operator.core.clients import client_group, client_indices, client_name, hosted_clients, needs_evaluator
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.config import (
     ClientConfig,
@@ -27,6 +27,7 @@ def client_config(
     trainer_path: str | None = None,
     model_file: str | None = None,
     model_digest: str | None = None,
+    as_host: bool = False,
 ) -> ClientConfig:
     """Return the configuration of a client or the evaluator.
 
@@ -37,6 +38,7 @@ def client_config(
         trainer_path: Folder that a custom trainer is imported from.
         model_file: Checkpoint of the initial model, or of the model that is served.
         model_digest: Digest of that checkpoint, if known.
+        as_host: Configure the pod with this index, which with ``clientsPerPod`` holds further clients.
 
     Raises:
         pydantic.ValidationError: The spec has values that no client accepts.
@@ -64,6 +66,7 @@ def client_config(
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.epochs if group.external else None,
         newton=is_newton(spec),
+        hosts=len(hosted) if as_host and (hosted := hosted_clients(job, role, index)) else None,
     )
 
 

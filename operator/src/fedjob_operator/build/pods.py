@@ -231,7 +231,7 @@ def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:
 def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus: int) -> Document:
     origin = None if job.status.volume else job.spec.model.init_from
     model_file = None if origin is None else origin.claim.mounted_path if origin.claim else origin.file
-    config = client_config(job, role=action.role, index=action.index, model_file=model_file)
+    config = client_config(job, role=action.role, index=action.index, model_file=model_file, as_host=True)
     resources = settings.client.resources
     if gpus:  # a request of an extended resource has to equal its limit
         resources = merged(resources, {kind: {GPU_RESOURCE: str(gpus)} for kind in ("limits", "requests")})

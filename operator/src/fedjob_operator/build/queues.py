@@ -5,6 +5,7 @@ they never all exist at the same time. The aggregator is in no queue: it serves 
 and would keep the quota of the group until then.
 """
 
+from math import ceil
 from typing import Final
 
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -13,7 +14,7 @@ from fedjob_operator.build.names import (
     unique_name,
 )
 from fedjob_operator.core.actions import CreatePod
-from fedjob_operator.core.clients import needs_evaluator
+from fedjob_operator.core.clients import clients_per_pod, needs_evaluator
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.pods import QUEUE_LABEL, is_admitted_together
 
@@ -33,7 +34,8 @@ def queue_metadata(job: FederatedJob, action: CreatePod) -> tuple[dict[str, str]
     passed = {name: labels[name] for name in (QUEUE_LABEL, PRIORITY_LABEL) if name in labels}
     if not is_admitted_together(job):
         return passed, {}
-    clients = sum(item.replicas or 0 for item in job.spec.client_groups)  # members have no pods
+    # Members have no replicas, and no pods.
+    clients = sum(ceil((item.replicas or 0) / clients_per_pod(item)) for item in job.spec.client_groups)
     group, total = str(action.pod_group or 0), clients + (1 if needs_evaluator(job) else 0)
     passed |= {GROUP_NAME_LABEL: unique_name(job, group), POD_GROUP_LABEL: group}
     return passed, {TOTAL_ANNOTATION: str(total), RETRIABLE_ANNOTATION: "false"}

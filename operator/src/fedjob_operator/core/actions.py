@@ -16,6 +16,7 @@ from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, Lead
 from fedjob_protocol.client_api import Dismissal, EvaluateTask, InitTask, SurveyTask, TrainTask
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import pod_holder
+from fedjob_protocol.host_api import CountRequest
 from fedjob_protocol.registration import ExternalGroups
 
 
@@ -189,7 +190,7 @@ class WatchRound(Call):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StartTask(Call):
-    """Send a client its task of a round."""
+    """Send a client its task of a round, or a host those of its participants."""
 
     round: int
     task: TrainTask | InitTask
@@ -234,6 +235,14 @@ class AskSummary(Call):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CountExamples(Call):
+    """Ask a host for the numbers of examples of some clients."""
+
+    KEY = "count/{0.pod.incarnation}/{0.request.is_ahead}"
+    request: CountRequest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RecordEvaluation(Call):
     """Send the evaluation of a round to the aggregator, which completes the record."""
 
@@ -256,6 +265,7 @@ AnyCall = (
     | ReportFailure
     | Evaluate
     | AskSummary
+    | CountExamples
     | RecordEvaluation
 )
 Action = CreatePod | DeletePod | ReadLog | CheckPods | DeleteJob | FindOrigin | ServeModel | AnyCall

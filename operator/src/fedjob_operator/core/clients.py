@@ -106,6 +106,14 @@ def pod_clients(job: FederatedJob, index: int) -> range:
     raise LookupError(f"no client group has index {index}")
 
 
+def pod_index(job: FederatedJob, index: int) -> int:
+    """Return the index of a client's pod; that of the client itself if no group has it."""
+    try:
+        return pod_clients(job, index).start
+    except LookupError:
+        return index
+
+
 def hosted_clients(job: FederatedJob, role: str, index: int) -> range | None:
     """Return the clients of a pod if it is a host, which it is with `clientsPerPod` above 1."""
     is_host = role == PodRole.CLIENT and clients_per_pod(client_group(job, index)) > 1
@@ -119,7 +127,7 @@ def wanted_pods(job: FederatedJob) -> dict[int, tuple[ClientGroup, Sequence[int]
         size, end = clients_per_pod(group), entry.first + min(entry.count, group_size(group))
         for first in range(entry.first, end, size):
             indices = range(first, min(first + size, end))
-            if clients := [index for index in indices if index not in late] if late else indices:
+            if clients := tuple(index for index in indices if index not in late) if late else indices:
                 pods[first] = group, clients
     return pods
 

@@ -9,7 +9,7 @@ from fedjob_operator.api.status import AggregatorStatus, Condition, FederatedJob
 from fedjob_operator.api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import ReadState
-from fedjob_operator.core.clients import client_title, has_external, pod_name
+from fedjob_operator.core.clients import has_external, pod_name, pod_title
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.gpus import count_gpus
 from fedjob_operator.core.inventory import ORDINARY, UNREACHABLE_AFTER, refusal_of
@@ -243,10 +243,9 @@ def quorum_remedy(job: FederatedJob, available: int) -> str:
 def missing_clients(context: Context) -> str:
     """Return a message about up to three clients that are not ready, starting with reasons that can be fixed."""
     pods, until = context.pods, context.pods.released_until
-    missing = [(index, pods.not_ready.get((PodRole.CLIENT, index))) for index in pods.wanted]
-    found = [(index, problem) for index, problem in missing if problem]
+    found = [(index, problem) for (role, index), problem in pods.not_ready.items() if role is PodRole.CLIENT]
     found.sort(key=lambda item: (not item[1].is_actionable, item[1].message in ORDINARY, item[0]))
-    parts = [shortened([f"{client_title(context.job, index)}: {problem.message}" for index, problem in found], 3, "; ")]
+    parts = [shortened([f"{pod_title(context.job, index)}: {problem.message}" for index, problem in found], 3, "; ")]
     if until is not None:
         when = "a lost client is replaced" if until == END_OF_TIME else f"{until:%Y-%m-%dT%H:%M:%SZ}"
         parts.append(f"the pods of the others are released until {when}")

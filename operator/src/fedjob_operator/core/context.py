@@ -35,7 +35,7 @@ class PodPlan:
     wanted: tuple[int, ...] = ()
     """`wanted_clients` of the job."""
     clients: Mapping[int, PodView] = field(default_factory=dict)
-    """Newest pod of each client."""
+    """Newest pod of each client. That of a host has the index of its first client."""
     ready: frozenset[int] = frozenset()
     """Clients that are ready to train."""
     lost: frozenset[int] = frozenset()

@@ -71,7 +71,8 @@ def _reported(context: Context, pod: PodView) -> CsvColumns | None:
 
 def _files(context: Context) -> Iterator[tuple[PodView, str, CsvColumns]]:
     pods = context.pods
-    for pod in (*(pods.clients[index] for index in sorted(pods.ready)), pods.evaluator.pod if pods.evaluator else None):
+    ready = (pod for index, pod in pods.clients.items() if index == pod.index and index in pods.ready)
+    for pod in (*ready, pods.evaluator.pod if pods.evaluator else None):
         if pod and (found := _reported(context, pod)) and found.count:
             yield pod, site_name(context.job, pod.index) if pod.role is PodRole.CLIENT else "the evaluator", found
 

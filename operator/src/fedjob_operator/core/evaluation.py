@@ -18,6 +18,7 @@ from fedjob_operator.core.clients import needs_evaluator
 from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.csv_columns import with_columns
+from fedjob_operator.core.hosts import evaluations
 from fedjob_operator.core.inventory import EVALUATOR
 from fedjob_operator.core.observed import MAX_MESSAGE, Direction, after
 from fedjob_operator.core.stopping import improves, usable_metrics
@@ -105,8 +106,7 @@ def _directed(context: Context, direction: Direction, record: RoundRecord, task:
     }
     if direction.reported != record.round:
         asked = direction.evaluators if direction.round == record.round else ()
-        pending = [context.pods.clients[index] for index in asked if index not in done and index in context.pods.ready]
-        actions = tuple(Evaluate(pod=pod, task=task) for pod in pending)
+        actions = evaluations(context, (index for index in asked if index not in done), task)
         return Step(status=_evaluating(context, record.round, []), actions=actions)
     result = combined([_answer(context.spec, index, view) for index, view in done.items()])
     finite = {name: value for name, value in direction.metrics.items() if abs(value) <= LARGEST_METRIC}
@@ -158,8 +158,7 @@ def _by_clients(context: Context, record: RoundRecord, task: EvaluateTask, limit
     remaining = len((expected - pods.lost - departed) | answered)
     skipped = departed if remaining >= min_reports(context.spec) else frozenset()
     pending = sorted(expected - pods.lost - skipped - answered)
-    ready = (pods.clients[index] for index in pending if index in pods.ready)
-    actions = tuple(Evaluate(pod=pod, task=with_columns(context, pod, task)) for pod in ready)
+    actions = evaluations(context, pending, task)
     if pending and context.now < limit:
         progress = f"{len(answers)} of {len(answers) + len(pending)} clients have evaluated it"
         if departed - skipped:

@@ -8,6 +8,7 @@ from fedjob_operator.api.status import AggregatorStatus, CommittedModel, Federat
 from fedjob_operator.api.types import Checkpoint, ConditionType
 from fedjob_operator.api.v1alpha1 import GROUP, FederatedJob
 from fedjob_operator.core.actions import Action, DeleteJob, Dismiss, ServeModel
+from fedjob_operator.core.clients import pod_index
 from fedjob_operator.core.conditions import aggregator_status, describe, set_condition
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.gpus import count_gpus
@@ -155,7 +156,7 @@ def _dismissals(context: Context) -> tuple[Dismiss, ...]:
     is_over = ended is None or context.now >= after(ended, EXIT_TIME)
     if view is None or is_over or not job.status.holds(ConditionType.FAILED):
         return ()
-    causes = {failure.client for failure in view.failed if failure.reason in RAISED}
+    causes = {pod_index(job, failure.client) for failure in view.failed if failure.reason in RAISED}
     clients = (pod for pod in context.seen.pods if pod.role is PodRole.CLIENT and pod.index in causes)
     ready = sorted((pod for pod in clients if pod.phase is PodPhase.READY and pod.url), key=lambda pod: pod.index)
     notice = _final_notice(job)

@@ -11,7 +11,7 @@ from fedjob_operator.api.types import as_object, entries
 from fedjob_operator.core.clients import (
     PodSlot,
     needs_evaluator,
-    wanted_clients,
+    wanted_pods,
 )
 from fedjob_operator.core.context import Context
 from fedjob_operator.core.inventory import (
@@ -97,7 +97,7 @@ def missing_gpus(context: Context) -> str | None:
 def clients_on_cpu(context: Context) -> str | None:
     """Return a message about ready clients that requested GPUs and compute on the CPU; ``None`` if there are none."""
     requests, pods, infos = gpu_requests(context), context.pods, context.seen.infos
-    requesting = (index for index in sorted(pods.ready) if requests.get((PodRole.CLIENT, index)))
+    requesting = sorted(index for role, index in requests if role is PodRole.CLIENT and index in pods.ready)
     slow = [index for index in requesting if infos[pods.clients[index].incarnation].backend == "cpu"]
     if not slow:
         return None
@@ -110,8 +110,8 @@ def gpu_requests(context: Context) -> dict[PodSlot, int]:
     if not context.platform.has_containers:
         return {}
     gpus = {group.name: group.gpus or gpus_of(group.template) for group in job.spec.client_groups}
-    clients = wanted_clients(job) if any(gpus.values()) else {}
-    requests = {(PodRole.CLIENT, index): gpus[group.name] for index, group in clients.items()}
+    clients = wanted_pods(job) if any(gpus.values()) else {}
+    requests = {(PodRole.CLIENT, index): gpus[group.name] for index, (group, _) in clients.items()}
     if needs_evaluator(job):
         requests[EVALUATOR] = job.spec.evaluation.gpus or gpus_of(job.spec.evaluation.template)
     return {slot: count for slot, count in requests.items() if count}

@@ -9,6 +9,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import lru_cache
+from itertools import chain
 from typing import Final
 
 from fedjob_operator.api.resolve import has_on_demand_pods
@@ -20,7 +22,7 @@ from fedjob_operator.core.actions import (
     CreatePod,
     FetchInfo,
 )
-from fedjob_operator.core.clients import PodSlot, has_external, needs_evaluator, wanted_clients
+from fedjob_operator.core.clients import PodSlot, has_external, needs_evaluator, pod_index, wanted_pods
 from fedjob_operator.core.observed import CallFailure, Cause, Observed, PodPhase, PodRole, PodView, incarnation_of
 from fedjob_protocol.aggregator_api import FailedClient, Member
 from fedjob_protocol.config import Device
@@ -149,6 +151,8 @@ class SlotState:
     """True if the pod is ready and reported what it holds."""
     is_external: bool
     """True for a member: its program is started elsewhere."""
+    clients: Sequence[int] = ()
+    """The wanted clients of a client's slot: its index, or those of a host."""
 
     @property
     def slot(self) -> PodSlot:
@@ -207,7 +211,7 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     firsts, pods = _first_ordinals(job, seen), _by_slot(seen.pods)
     members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
     inventory = {}
-    for slot, group in _declared_slots(job).items():
+    for slot, (group, clients) in _declared_slots(job).items():
         is_external = group is not None and group.external is not None
         first, existing = firsts.get(slot, 0), (members if is_external else pods).get(slot, [])
         has_volume = bool(group.volume_claim_templates) if group else slot != EVALUATOR
@@ -225,6 +229,7 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
             is_lost=not is_external and _is_lost(pod, group, first),
             is_ready=pod is not None and not is_blocked and _is_ready(pod, group, seen),
             is_external=is_external,
+            clients=clients,
         )
     return inventory
 
@@ -239,7 +244,8 @@ def _by_slot(pods: Iterable[PodView]) -> dict[PodSlot, list[PodView]]:
 
 def _first_ordinals(job: FederatedJob, seen: Observed) -> dict[PodSlot, int]:
     """Return the first ordinal that counts, for slots where it is not 0."""
-    firsts = {(PodRole.CLIENT, entry.index): entry.first_ordinal for entry in job.status.clients.replaced}
+    replaced = sorted(job.status.clients.replaced, key=lambda entry: entry.first_ordinal)
+    firsts = {(PodRole.CLIENT, pod_index(job, entry.index)): entry.first_ordinal for entry in replaced}
     released, lost, selected_at = job.status.released_at, frozenset(job.status.clients.lost_indices), None
     if job.status.current_round and has_on_demand_pods(job.spec):
         selected_at = job.status.current_round.started_at
@@ -269,13 +275,13 @@ def _is_ready(pod: PodView, group: ClientGroup | None, seen: Observed) -> bool:
     return group is None or group.device is not Device.GPU or (info is not None and info.backend == "gpu")
 
 
-def _declared_slots(job: FederatedJob) -> dict[PodSlot, ClientGroup | None]:
-    """Return all slots, those of clients with their group."""
-    slots: dict[PodSlot, ClientGroup | None] = {
-        (PodRole.AGGREGATOR, index): None for index in range(job.spec.aggregator.replicas)
+def _declared_slots(job: FederatedJob) -> dict[PodSlot, tuple[ClientGroup | None, Sequence[int]]]:
+    """Return all slots, those of clients with their group and their clients."""
+    slots: dict[PodSlot, tuple[ClientGroup | None, Sequence[int]]] = {
+        (PodRole.AGGREGATOR, index): (None, ()) for index in range(job.spec.aggregator.replicas)
     }
-    slots |= {(PodRole.CLIENT, index): group for index, group in wanted_clients(job).items()}
-    return slots | {EVALUATOR: None} if needs_evaluator(job) else slots
+    slots |= {(PodRole.CLIENT, index): wanted for index, wanted in wanted_pods(job).items()}
+    return slots | {EVALUATOR: (None, ())} if needs_evaluator(job) else slots
 
 
 def uninformed(job: FederatedJob, seen: Observed) -> list[PodView]:
@@ -337,3 +343,13 @@ def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedel
 def client_states(slots: Iterable[PodSlot]) -> frozenset[int]:
     """Return the slots of the clients."""
     return frozenset(index for role, index in slots if role is PodRole.CLIENT)
+
+
+def clients_in(states: Iterable[SlotState]) -> frozenset[int]:
+    """Return the clients of some slots."""
+    return _united(tuple(state.clients for state in states))
+
+
+@lru_cache(maxsize=16)  # each pass asks for the same few sets, which may have 10,000 members
+def _united(parts: tuple[Sequence[int], ...]) -> frozenset[int]:
+    return frozenset(chain.from_iterable(parts))

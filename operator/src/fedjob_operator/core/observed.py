@@ -4,7 +4,7 @@ A pod runs one program: it is a Kubernetes pod, or a process of ``fedjob run``.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from signal import Signals
@@ -15,6 +15,7 @@ from fedjob_operator.api.volumes import VolumeRecord
 from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, RoundView
 from fedjob_protocol.client_api import ClientInfo, EvaluationView, SurveyView
 from fedjob_protocol.config import Termination
+from fedjob_protocol.host_api import BUSY_WITH, ClientCount
 from fedjob_protocol.reasons import REPORTED, Reason
 
 END_OF_TIME: Final = datetime.max.replace(tzinfo=UTC)
@@ -56,6 +57,10 @@ class PodPhase(StrEnum):
 MAX_TERMINATION: Final = 8192
 """Longest `Termination` that is parsed, in characters; a kubelet keeps 4,096 bytes."""
 
+MEMORY_REMEDY: Final = (
+    "give it more, or make that client need less; on one machine, raise clientsPerPod for fewer hosts"
+)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cause:
@@ -75,6 +80,15 @@ class Cause:
         except ValueError:
             return None
         return cls(reason=reason, message=found.message) if reason in REPORTED else None
+
+    def during(self, termination: str) -> Self:
+        """Return the end of a host with the client that its termination log names."""
+        client = termination.strip().removeprefix(BUSY_WITH)
+        if not (termination.startswith(BUSY_WITH) and client.isascii() and client.isdigit() and len(client) < 10):
+            return self
+        is_killed = self.reason is Reason.OOM_KILLED or self.message.endswith("SIGKILL")
+        remedy = f"; if its memory ran out, {MEMORY_REMEDY}" if is_killed else ""
+        return replace(self, message=f"{self.message}; {BUSY_WITH}{client}{remedy}")
 
     @classmethod
     def with_code(cls, code: int) -> Self:
@@ -245,6 +259,10 @@ class Observed:
     """Last evaluation by client index."""
     summaries: Mapping[str, SurveyView] = field(default_factory=dict)
     """Last answer to the survey, by incarnation."""
+    counts: Mapping[str, Mapping[int, ClientCount]] = field(default_factory=dict)
+    """By incarnation of a host: its clients that were selected so far."""
+    host_summaries: Mapping[str, Mapping[int, SurveyView]] = field(default_factory=dict)
+    """By incarnation of a host: the last answers of its clients to the survey."""
     logs: Mapping[str, str] = field(default_factory=dict)
     """Last lines of lingering pods, by incarnation."""
     pod_check: PodCheck | None = None

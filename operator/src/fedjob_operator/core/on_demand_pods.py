@@ -16,12 +16,13 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import (
     PodSlot,
     is_due,
+    pod_index,
 )
 from fedjob_operator.core.context import Context, PodPlan
 from fedjob_operator.core.inventory import (
     EVALUATOR,
     Inventory,
-    client_states,
+    clients_in,
 )
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.quorum import quorum_loss
@@ -34,36 +35,35 @@ def plan_on_demand(context: Context, inventory: Inventory) -> PodPlan:
     """Return which slots have pods now, and which clients the job waits for."""
     needed, slots = _demand(context, inventory)
     slots = frozenset(slot for slot in inventory if slot in slots or slot[0] is PodRole.AGGREGATOR)
-    queued = client_states(slot for slot in slots if inventory[slot].is_queued(context.seen, context.now))
+    queued = clients_in(inventory[slot] for slot in slots if inventory[slot].is_queued(context.seen, context.now))
     return PodPlan(slots=slots, needed=needed, queued=needed & queued)
 
 
 def _demand(context: Context, inventory: Inventory) -> tuple[frozenset[int], frozenset[PodSlot]]:
     """Return the clients that the job waits for, and all slots that need a pod now, except the aggregators'."""
     job, current = context.job, context.status.current_round
-    lost = {slot for slot, state in inventory.items() if state.is_lost}
-    candidates = tuple(index for role, index in inventory if role is PodRole.CLIENT and (role, index) not in lost)
+    candidates = tuple(index for state in inventory.values() if not state.is_lost for index in state.clients)
     if quorum_loss(context.status) and len(candidates) < min_clients(job.spec):
         return frozenset(), frozenset()  # others may use the GPUs until a lost client is replaced
     if current is None:
         needed = frozenset(candidates[:1] if context.status.start_time is None else ())
-        return needed, _client_slots(needed)
+        return needed, frozenset(_client_slots(job, needed))
     state, view = context.last_answers()
     if view is not None and not _is_about(view, current):
         view = None
     if state is None or (view is not None and view.state is RoundState.ABANDONED):
         # No pod is created or deleted between two attempts, or before the aggregator has reported the round's state.
         running = frozenset(slot for slot, state in inventory.items() if state.is_running)
-        return client_states(running).intersection(current.selected), running
+        return clients_in(inventory[slot] for slot in running).intersection(current.selected), running
     needed = _unsettled(current, state, view) & frozenset(candidates)
-    slots = _client_slots(needed)
+    slots = frozenset(_client_slots(job, needed))
     if _is_committed(current, state, view) and _needs_evaluation(job, current, view):
         slots |= {EVALUATOR}
     return needed, slots | _ahead(context, inventory, slots, current, view, candidates)
 
 
-def _client_slots(indices: Iterable[int]) -> frozenset[PodSlot]:
-    return frozenset((PodRole.CLIENT, index) for index in indices)
+def _client_slots(job: FederatedJob, indices: Iterable[int]) -> list[PodSlot]:
+    return [*dict.fromkeys((PodRole.CLIENT, pod_index(job, index)) for index in indices)]
 
 
 def _ahead(
@@ -82,10 +82,11 @@ def _ahead(
     may_create = all(slot in inventory and inventory[slot].is_ready for slot in clients)
     number, size = current.number + 1, clients_per_round(job.spec) + over_select(job.spec)
     selected = select(seed=job.spec.seed, round_number=number, resample=0, candidates=candidates, count=size)
-    following = [(PodRole.CLIENT, index) for index in selected] if number <= job.spec.rounds else []
+    needed = _client_slots(job, selected)
+    following = needed if number <= job.spec.rounds else []
     ahead = [slot for slot in following if slot not in slots and (may_create or slot in running)]
     ahead.sort(key=lambda slot: slot not in running)
-    room = size - len(clients)
+    room = size - (len(selected) - len(needed)) - len(clients)  # participants of one host share its pod
     cost = 1 if job.spec.evaluation.gpus else 0
     if EVALUATOR in slots:
         room -= cost

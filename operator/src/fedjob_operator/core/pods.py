@@ -5,9 +5,11 @@ admits pods that join the group later. So the first pod after that starts a new 
 and a pod that is replaced while others run joins their group.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import lru_cache
+from itertools import chain
 from typing import Final
 
 from fedjob_operator.api.resolve import has_on_demand_pods, min_clients
@@ -37,6 +39,7 @@ from fedjob_operator.core.inventory import (
     Inventory,
     SlotState,
     client_states,
+    clients_in,
     is_unreachable,
     leading_index,
     take_inventory,
@@ -74,7 +77,9 @@ def plan_pods(context: Context) -> PodPlan:
     actions, due = _pod_actions(context, states, pods)
     # The job does not wait for clients whose pods are created ahead of time.
     unready = [state for state in states if not state.is_ready]
-    awaited = [state for state in unready if state.role is not PodRole.CLIENT or state.index in plan.needed]
+    awaited = [
+        state for state in unready if state.role is not PodRole.CLIENT or not plan.needed.isdisjoint(state.clients)
+    ]
     leaders = {index: pod for (role, index), pod in pods.items() if role is PodRole.AGGREGATOR}
     members = [state for state in unready if state.is_external and seen.members is not None]
     disconnected = client_states(
@@ -88,26 +93,37 @@ def plan_pods(context: Context) -> PodPlan:
         aggregator=_leader(job, leaders),
         aggregators=leaders,
         evaluator=inventory.get(EVALUATOR) if EVALUATOR in remaining else None,
-        wanted=tuple(index for role, index in inventory if role is PodRole.CLIENT),
-        clients={index: pod for (role, index), pod in pods.items() if role is PodRole.CLIENT},
-        ready=client_states(state.slot for state in states if state.is_ready),
-        lost=client_states(lost),
+        wanted=_in_order(tuple(state.clients for state in inventory.values())),
+        clients=_by_client(tuple((inventory[slot].clients, pod) for slot, pod in pods.items())),
+        ready=clients_in(state for state in states if state.is_ready),
+        lost=clients_in(inventory[slot] for slot in lost),
         disconnected=disconnected,
         joining=client_states(state.slot for state in members) - disconnected,
     )
+
+
+@lru_cache(maxsize=8)
+def _in_order(parts: tuple[Sequence[int], ...]) -> tuple[int, ...]:
+    return tuple(chain.from_iterable(parts))
+
+
+@lru_cache(maxsize=8)  # pods change rarely, and a host may have 10,000 clients
+def _by_client(pods: tuple[tuple[Sequence[int], PodView], ...]) -> Mapping[int, PodView]:
+    return {index: pod for clients, pod in pods for index in clients}
 
 
 def _plan_permanent(context: Context, inventory: Inventory) -> PodPlan:
     """Return which slots have pods now: all, unless the job has been waiting too long."""
     is_released, changes_at = _release(context, inventory)
     if not is_released:
-        return PodPlan(slots=frozenset(inventory), needed=client_states(inventory), wake_at=changes_at)
+        return PodPlan(slots=frozenset(inventory), needed=clients_in(inventory.values()), wake_at=changes_at)
     slots = frozenset(
         slot
         for slot, state in inventory.items()
         if state.is_lost or state.is_external or state.role is PodRole.AGGREGATOR
     )
-    return PodPlan(slots=slots, needed=client_states(slots), wake_at=changes_at, released_until=changes_at)
+    needed = clients_in(inventory[slot] for slot in slots)
+    return PodPlan(slots=slots, needed=needed, wake_at=changes_at, released_until=changes_at)
 
 
 def _release(context: Context, inventory: Inventory) -> tuple[bool, datetime | None]:
@@ -121,15 +137,14 @@ def _release(context: Context, inventory: Inventory) -> tuple[bool, datetime | N
     if progress is None:
         return False, None
     states = [state for slot, state in inventory.items() if slot[0] is not PodRole.AGGREGATOR]
-    num_ready = len(client_states(state.slot for state in states if state.is_ready))
+    num_ready = len(clients_in(state for state in states if state.is_ready))
     has_pods = context.platform.has_containers and not all(state.is_lost or state.is_external for state in states)
     if status.start_time is None or not has_pods or num_ready >= min_clients(spec):
         return False, None
     since = max(progress.last_transition_time, status.released_at or progress.last_transition_time)
     length = spec.startup_deadline_seconds
     periods = max(int((context.now - since).total_seconds()), 0) // length
-    num_lost = len(client_states(state.slot for state in states if state.is_lost))
-    if periods > 0 and len(client_states(inventory)) - num_lost < min_clients(spec):
+    if periods > 0 and len(clients_in(state for state in states if not state.is_lost)) < min_clients(spec):
         return True, END_OF_TIME
     return periods % 2 == 1, after(since, (periods + 1) * length)
 

@@ -8,7 +8,7 @@ requests are idempotent.
 from collections.abc import Iterable, Mapping
 
 from fedjob_operator.api.status import CurrentRound, FederatedJobStatus, ReplacedClient
-from fedjob_operator.core.clients import wanted_clients
+from fedjob_operator.core.clients import pod_index, wanted_clients
 from fedjob_operator.core.context import Context
 from fedjob_operator.core.observed import PodPhase, PodRole, PodView
 from fedjob_protocol.aggregator_api import FailedClient
@@ -17,6 +17,8 @@ from fedjob_protocol.reasons import Reason
 
 def with_replacements(context: Context) -> FederatedJobStatus:
     """Return the status with all requested replacements of pods; members are restarted by their owners."""
+    if not context.seen.replaced:
+        return context.status
     done = {entry.index: entry.generation for entry in context.status.clients.replaced}
     wanted = {index for index, group in wanted_clients(context.job).items() if group.external is None}
     requested = {index: count for index, count in context.seen.replaced.items() if index in wanted}
@@ -29,14 +31,15 @@ def with_overdue(
 ) -> FederatedJobStatus:
     """Return the status after an attempt, with clients replaced that missed the second deadline in a row.
 
-    A client that misses one deadline keeps training, and the next attempt uses its result.
+    A client that misses one deadline keeps training, and the next attempt uses its result. A host counts as one client.
     """
     missed = {item.client for item in failures if item.reason == Reason.DEADLINE_EXCEEDED}
-    missed = {index for index in missed if _was_ready(context.pods.clients.get(index), current)}
+    missed = {pod_index(context.job, index) for index in missed if _was_ready(context.pods.clients.get(index), current)}
     before = frozenset(status.clients.overdue)
     generations = {entry.index: entry.generation for entry in status.clients.replaced}
     status = _with_replaced(context, status, {index: generations.get(index, 0) for index in missed & before})
-    overdue = sorted((before - frozenset(current.selected)) | (missed - before))
+    selected = {pod_index(context.job, index) for index in current.selected} if before else set()
+    overdue = sorted((before - selected) | (missed - before))
     return status.model_copy(update={"clients": status.clients.model_copy(update={"overdue": tuple(overdue)})})
 
 
@@ -51,7 +54,8 @@ def _with_replaced(context: Context, status: FederatedJobStatus, generations: Ma
     """Return the status in which the existing pods of some clients no longer count."""
     known = {entry.index: entry for entry in status.clients.replaced}
     for index, generation in generations.items():
-        ordinals = [pod.ordinal for pod in context.seen.pods if (pod.role, pod.index) == (PodRole.CLIENT, index)]
+        slot = PodRole.CLIENT, pod_index(context.job, index)
+        ordinals = [pod.ordinal for pod in context.seen.pods if (pod.role, pod.index) == slot]
         ordinals.append(known[index].first_ordinal if index in known else 0)
         known[index] = ReplacedClient(index=index, generation=generation, first_ordinal=max(ordinals) + 1)
     replaced = tuple(known[index] for index in sorted(known))

@@ -4,6 +4,7 @@ Two rules fix the order. The intent is in the status before any call that follow
 the aggregator has committed, never the other way round.
 """
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -25,13 +26,23 @@ from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, O
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import OpenRound, ReportFailure, StartTask, WatchRound, task_key
 from fedjob_operator.core.adoption import adopted, missing_objective
-from fedjob_operator.core.clients import client_indices, client_name, client_title, is_due, member_name
+from fedjob_operator.core.clients import (
+    client_indices,
+    client_name,
+    client_title,
+    is_due,
+    member_name,
+    pod_clients,
+    pod_index,
+    pod_title,
+)
 from fedjob_operator.core.conditions import departed_members, failed, missing_clients, num_available, progressing
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.convergence import with_fit
 from fedjob_operator.core.csv_columns import intended_columns, with_columns
 from fedjob_operator.core.divergence import describe_divergence, recovered
 from fedjob_operator.core.evaluation import evaluate
+from fedjob_operator.core.hosts import announced, by_pod, countings, countings_ahead, has_hosts, is_host
 from fedjob_operator.core.inventory import UNREACHABLE_AFTER, permanent_reason
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
@@ -50,16 +61,17 @@ from fedjob_protocol.aggregator_api import (
     Weighting,
 )
 from fedjob_protocol.client_api import (
-    ClientInfo,
     Destination,
     InitTask,
     ModelOrigin,
     TrainTask,
 )
+from fedjob_protocol.credentials import range_name
 from fedjob_protocol.errors import ErrorCode, backoff_seconds, shortened
+from fedjob_protocol.host_api import HostTask
 from fedjob_protocol.reasons import NAMES_CAUSE, RAISED, Reason
 from fedjob_protocol.round import RoundState
-from fedjob_protocol.routes import FAILURE_PATH, INITIAL, UPDATE_PATH, model_path
+from fedjob_protocol.routes import FAILURE_PATH, INITIAL, SUM_PATH, UPDATE_PATH, model_path
 from fedjob_protocol.training import TrainingConfig, TrainingSettings
 
 MAX_NAMED: Final = 3
@@ -145,7 +157,7 @@ def _repeat_attempt(
 def _with_attempt(context: Context, status: FederatedJobStatus, current: CurrentRound) -> FederatedJobStatus:
     boot_id = context.state.boot_id if context.state else None
     current = current.model_copy(update={"boot_id": boot_id, "started_at": context.now})
-    if context.pods.ready.issuperset(current.selected):
+    if context.pods.ready.issuperset(current.selected) and not countings(context, current.selected):
         current = _with_open_intent(context, current)
     if status.start_time is None:
         status = _started(context, status)
@@ -218,9 +230,12 @@ def _survey(context: Context, current: CurrentRound) -> Step | None:
 
 
 def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step:
+    named = view.failed
+    if has_hosts(context.spec):  # the client that held up a host comes before the many that waited behind it
+        times = Counter(failure.message for failure in named)
+        named = sorted(named, key=lambda failure: times[failure.message])
     failures = (
-        f"{client_title(context.job, failure.client)}: {failure.reason}: {failure.message}"
-        for failure in view.failed[:3]
+        f"{client_title(context.job, failure.client)}: {failure.reason}: {failure.message}" for failure in named[:3]
     )
     step = _after_failure(context, current, "; ".join(failures), view=view)
     following = step.status.current_round
@@ -237,6 +252,8 @@ def _open(context: Context, current: CurrentRound, view: RoundView | None) -> St
     may_be_gone = is_open and has_on_demand_pods(context.spec) and current.selected != ()
     if not may_be_gone and (waiting := _await_participants(context, current)):
         return waiting
+    if counting := _await_counts(context, current):
+        return counting
     if current.state is not IntentState.OPEN:
         current = _with_open_intent(context, current)
         status = status.model_copy(update={"current_round": current})
@@ -281,6 +298,14 @@ def _await_participants(context: Context, current: CurrentRound) -> Step | None:
     return None
 
 
+def _await_counts(context: Context, current: CurrentRound) -> Step | None:
+    """Return the step that asks hosts to count the participants' examples; ``None`` once they have, or are late."""
+    actions = tuple(countings(context, current.selected))
+    moments = [current.started_at, context.seen.began_at, *(action.pod.since for action in actions)]
+    limit = after(max(filter(None, moments), default=context.now), context.spec.round_policy.deadline_seconds)
+    return Step(status=context.status, actions=actions, wake_at=limit) if actions and context.now < limit else None
+
+
 def _latest_opening(context: Context, current: CurrentRound) -> datetime:
     """Return when the round opens without the participants that are not ready.
 
@@ -301,9 +326,9 @@ def _provisioning(context: Context, current: CurrentRound, not_ready: Sequence[i
         message = f"{title} waits: {_too_few_clients(context)}"
         return progressing(context, status, Reason.WAITING_FOR_CLIENTS, message, holds=False)
     for index in not_ready:
-        found = context.pods.not_ready.get((PodRole.CLIENT, index))
+        found = context.pods.not_ready.get((PodRole.CLIENT, pod_index(context.job, index)))
         if found and found.reason and found.is_actionable:
-            message = f"{title} waits for {client_title(context.job, index)}: {found.message}"
+            message = f"{title} waits for {pod_title(context.job, index)}: {found.message}"
             return progressing(context, status, found.reason, message)
     return progressing(context, status, Reason.PROVISIONING, title)
 
@@ -329,12 +354,13 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
         status = progressing(context, status, Reason.ROUND_IN_PROGRESS, message)
     step = Step(status=status)
     if is_open:
-        wanted = frozenset(context.pods.wanted)
-        for index in pending:
-            if cause := _cause(context, index, wanted):
-                step = step.acting(_report(context, current, index, *cause))
-            else:
-                step = _assign(context, step, current, index, view)
+        pods = context.pods
+        wanted = pods.ready if pods.ready.issuperset(pending) else frozenset(pods.wanted)
+        causes = {index: cause for index in pending if (cause := _cause(context, index, wanted))}
+        step = step.acting(*(_report(context, current, index, *cause) for index, cause in causes.items()))
+        for _, clients in by_pod(context, (index for index in pending if index not in causes)):
+            step = _assign(context, step, current, clients, view)
+        step = step.acting(*countings_ahead(context, current.number))
     count = len(view.reported) + len(view.failed) if has_on_demand_pods(context.spec) else None
     return step.acting(WatchRound(pod=context.leader, round=current.number, attempt=current.attempt, settled=count))
 
@@ -361,22 +387,23 @@ def _cause(context: Context, index: int, wanted: Collection[int]) -> tuple[Reaso
     return end.reason if end.reason in NAMES_CAUSE else Reason.CLIENT_LOST, end.message
 
 
-def _assign(context: Context, step: Step, current: CurrentRound, index: int, view: RoundView) -> Step:
-    """Return the step that also sends a participant its task, if it is ready and does not have it."""
-    pod = context.pods.clients.get(index)
-    if pod is None or index not in context.pods.ready:
-        return step
-    if context.seen.accepted.get(index) == task_key(
+def _assign(context: Context, step: Step, current: CurrentRound, clients: Sequence[int], view: RoundView) -> Step:
+    """Return the step that also sends a ready pod the task of its participants, if it does not have it."""
+    pod = context.pods.clients[clients[0]]
+    if context.seen.accepted.get(pod.index) == task_key(
         pod, current.number, context.status.term, current.attempt, view.boot_id
     ):
         return step
     if current.number == 0 and (search := await_model_url(context, current.attempt, step)):
         return search
     task = start_task(context, current, client=pod, view=view)
+    if isinstance(task.task, TrainTask) and is_host(context, pod):
+        task = replace(task, task=_host_task(context, task, clients, view))
     failure = context.seen.failures.get(task.key)
     # A member may just have been restarted.
     if failure and failure.code in _FINAL_REFUSALS and pod.relay is None:
-        return step.acting(_report(context, current, index, Reason.PROTOCOL_MISMATCH, failure.message))
+        reports = (_report(context, current, index, Reason.PROTOCOL_MISMATCH, failure.message) for index in clients)
+        return step.acting(*reports)
     return step.acting(task)
 
 
@@ -524,6 +551,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         expects_evaluation=is_due(spec, current.number),
         max_model_bytes=spec.model.max_bytes,
         survey=pooled(context)[0] if is_init else None,
+        has_hosts=has_hosts(spec),
     )
     return OpenRound(pod=context.leader, round=current.number, spec=body)
 
@@ -538,7 +566,7 @@ def max_weight(context: Context, current: CurrentRound) -> int | None:
     """Return the largest number of examples that an update of the round counts with; ``None`` if there is no limit."""
     if current.number == 0 or _weighting(context.spec) is Weighting.UNIFORM:
         return None
-    infos = [_info(context, index) for index in current.selected]
+    infos = [announced(context, index) for index in current.selected]
     return weight_limit(context.spec.strategy, [info.examples for info in infos if info])
 
 
@@ -551,17 +579,8 @@ def _participants(context: Context, selected: tuple[int, ...]) -> tuple[Particip
 
 
 def _participant(context: Context, index: int) -> Participant:
-    info = _info(context, index) if context.status.model else None
+    info = announced(context, index) if context.status.model else None
     return Participant(client=index, name=client_name(context.job, index), labels=info.labels if info else None)
-
-
-def _info(context: Context, index: int) -> ClientInfo | None:
-    """Return a participant's report about its data.
-
-    With on-demand pods most participants are not there yet, and a repeated request has to be the same: none is used.
-    """
-    pod = context.pods.clients.get(index)
-    return context.seen.infos.get(pod.incarnation) if pod and not has_on_demand_pods(context.spec) else None
 
 
 def training_config(job: FederatedJob, *, round_number: int, index: int) -> TrainingConfig:
@@ -621,3 +640,18 @@ def start_task(context: Context, current: CurrentRound, *, client: PodView, view
             destination=destination,
         )
     return StartTask(pod=client, round=number, task=with_columns(context, client, task))
+
+
+def _host_task(context: Context, first: StartTask, clients: Sequence[int], view: RoundView) -> HostTask:
+    """Return the task of a host's participants, given the one that its first client would get."""
+    job, task, number, root = context.job, first.task, first.round, context.leader.url or ""
+    urls = {
+        "upload_url": root + UPDATE_PATH.format(round_number=number, client=""),
+        "failure_url": root + FAILURE_PATH.format(round_number=number, client=""),
+    }
+    return HostTask(
+        **{**dict(task), "destination": task.destination.model_copy(update=urls)},
+        seeds={index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
+        sum_rule=view.sum_rule,
+        sum_url=root + SUM_PATH.format(round_number=number, clients=range_name(pod_clients(job, first.pod.index))),
+    )

@@ -5,7 +5,9 @@ manifest gives the same model whatever crashed.
 """
 
 from collections.abc import Iterable
+from functools import lru_cache
 from hashlib import sha256
+from heapq import nsmallest
 
 from fedjob_operator.api.resolve import clients_per_round, over_select
 from fedjob_operator.core.context import Context
@@ -26,15 +28,21 @@ def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[
         candidates: Client indices that are not lost.
         count: Number of participants; all candidates are selected if there are fewer.
     """
-    ranked = sorted(candidates, key=lambda index: _digest("select", seed, round_number, resample, index))
-    return tuple(sorted(ranked[:count]))
+    return _first(f"select/{seed}/{round_number}/{resample}/".encode(), tuple(candidates), count)
+
+
+@lru_cache(maxsize=8)  # the next round's participants are needed in every pass of a round
+def _first(prefix: bytes, candidates: tuple[int, ...], count: int) -> tuple[int, ...]:
+    if count >= len(candidates):
+        return tuple(sorted(candidates))
+    return tuple(sorted(nsmallest(count, candidates, key=lambda index: sha256(b"%b%d" % (prefix, index)).digest())))
 
 
 def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ...]:
     """Return the participants of a round; for round 0 one ready client, which creates the initial model."""
     spec, pods = context.spec, context.pods
     excluded = pods.lost | pods.disconnected | pods.joining
-    candidates = [index for index in pods.wanted if index not in excluded]
+    candidates = [index for index in pods.wanted if index not in excluded] if excluded else pods.wanted
     if round_number == 0:
         # Only clients with a pod can load an initial model from a volume or another job.
         ready = sorted(pods.ready, key=lambda index: (pods.clients[index].relay is not None, index))

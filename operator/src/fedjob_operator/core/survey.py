@@ -11,10 +11,10 @@ from typing import Final
 from fedjob_operator.api.resolve import has_on_demand_pods, is_newton, min_clients
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
-from fedjob_operator.core.actions import AskSummary
 from fedjob_operator.core.clients import has_external, site_name
 from fedjob_operator.core.conditions import departed_members, failed, missing_clients, progressing
 from fedjob_operator.core.context import Context, Step
+from fedjob_operator.core.hosts import surveys
 from fedjob_operator.core.observed import after
 from fedjob_protocol.client_api import SurveyTask, SurveyView
 from fedjob_protocol.errors import shortened
@@ -85,7 +85,9 @@ def _has_table(context: Context, index: int) -> bool:
 
 def _views(context: Context, clients: Sequence[int]) -> dict[int, SurveyView]:
     pods = ((index, context.pods.clients[index]) for index in clients if index in context.pods.ready)
-    return {index: view for index, pod in pods if (view := context.seen.summaries.get(pod.incarnation))}
+    own, hosted = context.seen.summaries, context.seen.host_summaries
+    views = ((index, own.get(pod.incarnation) or hosted.get(pod.incarnation, {}).get(index)) for index, pod in pods)
+    return {index: view for index, view in views if view}
 
 
 def _sites(context: Context, views: Mapping[int, SurveyView]) -> list[SurveyedSite]:
@@ -141,9 +143,10 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, pending:
     deadline = after(current.started_at or context.now, policy.deadline_seconds)
     is_late, present = context.now >= deadline, set(pods.wanted) - pods.lost - departed_members(context)
     task = SurveyTask(job_uid=context.job.training_uid, question=question)
-    actions = tuple(AskSummary(pod=pods.clients[index], task=task) for index in pending if index in pods.ready)
+    actions = surveys(context, pending, task)
     # After a pause of the operator the deadline may have passed, so a ready client is late only once a call has failed.
-    asked = {action.pod.index for action in actions if action.key not in context.seen.failures}
+    answering = {action.pod.index for action in actions if action.key not in context.seen.failures}
+    asked = {index for index in pending if index in pods.ready and pods.clients[index].index in answering}
     gone = [index for index in pending if index not in present or (is_late and index not in asked)]
     if not gone:
         status = progressing(context, status, Reason.ROUND_IN_PROGRESS, "surveying the tables")

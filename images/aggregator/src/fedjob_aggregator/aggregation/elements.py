@@ -8,15 +8,14 @@ from typing import Final, TypeAlias
 
 import numpy as np
 
-from fedjob_aggregator.aggregation.accumulator import Values
 from fedjob_aggregator.storage.disk import Sink
+from fedjob_protocol.accumulator import Values
+from fedjob_protocol.partial_sums import SumEntry
 from fedjob_protocol.strategies.strategy import Floats
 from fedjob_protocol.tensors import Header, TensorSchema
 
 BLOCK_ELEMENTS: Final = 1 << 17
 """Elements of the next model that are computed at a time: 1 MiB of float64."""
-PIECE_ELEMENTS: Final = 1 << 16
-"""Elements whose squares are summed at a time."""
 
 Elements: TypeAlias = Callable[[int, int], Floats]
 """Return values of some consecutive elements, given the index of the first and their number."""
@@ -30,6 +29,14 @@ class VerifiedUpload:
     staged: Sink
     limit: float = math.inf
     """Largest absolute value that fits into the sums; infinity if all values do."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerifiedSum:
+    """A partial sum that may be added."""
+
+    entries: tuple[SumEntry, ...]
+    staged: Sink
 
 
 def flat_begins(schema: TensorSchema) -> dict[str, int]:

@@ -4,7 +4,6 @@ Used by the writer alone, one step at a time. Besides the sums it needs a few bl
 model.
 """
 
-import math
 import os
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -17,12 +16,21 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_aggregator.aggregation.accumulator import Accumulator, KernelChoice, Values
-from fedjob_aggregator.aggregation.clipping import fold_scaled, sum_of_squares
-from fedjob_aggregator.aggregation.elements import BLOCK_ELEMENTS, Elements, VerifiedUpload, flat_begins, pieces
+from fedjob_aggregator.aggregation.accumulator import KernelChoice
+from fedjob_aggregator.aggregation.elements import (
+    BLOCK_ELEMENTS,
+    Elements,
+    VerifiedSum,
+    VerifiedUpload,
+    flat_begins,
+    pieces,
+)
 from fedjob_aggregator.aggregation.next_model import StateFile, UnusableModelError, checked, named, narrowed, next_data
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, NewState
+from fedjob_protocol.accumulator import Accumulator, Values
 from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement, Verdict, state_name
+from fedjob_protocol.clipping import clipping, fold_scaled
+from fedjob_protocol.partial_sums import SUM_BYTES, SUM_TYPE
 from fedjob_protocol.strategies.strategy import Floats, MeanStrategy
 from fedjob_protocol.tensors import DType, TensorSchema, TensorSpec
 
@@ -68,7 +76,9 @@ class Folding:
             weight=weight,
             limit=upload.limit,
         )
-        factor = self._clip(upload, client)
+        assert self._strategy is not None
+        factor, norm = clipping((values for _, values in pieces(upload, self._begins)), self._strategy.clip_norm)
+        self._note_clipped(client, norm)
         for begin, values in pieces(upload, self._begins):
             if factor < 1.0:
                 fold_scaled(fold, begin, values, factor)
@@ -78,27 +88,33 @@ class Folding:
                 self._fold_in_parallel(fold, begin, values)
         self._weight += weight
 
+    def add_sum(self, upload: VerifiedSum, *, weight: int) -> None:
+        """Add the partial sum of a host; ``weight`` is that of all its updates.
+
+        Raises:
+            OSError: It cannot be read again; the attempt is lost.
+        """
+        begin = 0
+        for block in upload.staged.blocks(0, SUM_BYTES * self.schema.elements):
+            sums = np.frombuffer(block, dtype=SUM_TYPE)
+            self._accumulator.add(begin, sums)
+            begin += sums.size
+        for entry in upload.entries:
+            self._note_clipped(entry.client, entry.clipped_norm)
+        self._weight += weight
+
+    def _note_clipped(self, client: int, norm: float | None) -> None:
+        limit = None if self._strategy is None else self._strategy.clip_norm
+        if norm is not None and limit is not None:
+            evidence = {"norm": norm, "limit": limit}
+            self.judgements.append(Judgement(client=client, verdict=Verdict.CLIPPED, evidence=evidence))
+
     def _fold_in_parallel(self, fold: Callable[[int, Values], None], begin: int, values: Values) -> None:
         """Fold with several threads, each on sums of its own, so that the result does not depend on their number."""
         part = -(-values.size // self._folders_count)
         begins = range(0, values.size, part)
         parts = [values[at : at + part] for at in begins]
         deque(self._folders.map(fold, [begin + at for at in begins], parts), maxlen=0)
-
-    def _clip(self, upload: VerifiedUpload, client: int) -> float:
-        """Return the factor that scales an update to the largest norm: 1 / max(1, ||delta||_2 / M).
-
-        Sun et al., "Can You Really Backdoor Federated Learning?", 2019, "norm thresholding of updates".
-        """
-        limit = None if self._strategy is None else self._strategy.clip_norm
-        if limit is None:
-            return 1.0
-        norm = math.sqrt(sum_of_squares(values for _, values in pieces(upload, self._begins)))
-        if norm <= limit:
-            return 1.0
-        evidence = {"norm": norm, "limit": limit}
-        self.judgements.append(Judgement(client=client, verdict=Verdict.CLIPPED, evidence=evidence))
-        return limit / norm
 
     def next_model(self, round_number: int, base: CheckpointInfo) -> tuple[Iterator[memoryview], NewState | None]:
         """Return the data of the next model, and the strategy's next state, which has to be written first.

@@ -8,11 +8,11 @@ from typing import IO, Final
 
 import numpy as np
 
-from fedjob_aggregator.aggregation.accumulator import Values
 from fedjob_aggregator.aggregation.elements import BLOCK_ELEMENTS, VerifiedUpload, flat_begins, pieces
 from fedjob_aggregator.aggregation.next_model import UnusableModelError, checked, named, next_data
 from fedjob_aggregator.storage.checkpoints import CheckpointStore
 from fedjob_aggregator.storage.disk import read_blocks, write_all
+from fedjob_protocol.accumulator import Values
 from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement
 from fedjob_protocol.strategies.strategy import Finding, Floats, RobustStrategy
 from fedjob_protocol.tensors import TensorSchema

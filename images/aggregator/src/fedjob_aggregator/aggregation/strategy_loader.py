@@ -1,5 +1,6 @@
 """Create strategies by name: the built-in ones, and those of installed packages."""
 
+import math
 import re
 from collections.abc import Mapping
 from functools import cache
@@ -8,7 +9,7 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from fedjob_protocol.aggregator_api import RoundSpec, StrategySettings
+from fedjob_protocol.aggregator_api import RoundSpec, StrategySettings, SumRule
 from fedjob_protocol.builtin import STRATEGIES, implementation
 from fedjob_protocol.declaration import ENTRY_POINTS, MAX_COMPARED, ComparingParameters
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
@@ -101,3 +102,18 @@ def _check_kind(strategy: object) -> None:
     wrong = [name for name in strategy.initial_state if not _ARRAY_NAME.fullmatch(name)]
     if wrong:
         raise ValueError(f"{quote(wrong[0])} in its state is not a valid name; use letters, digits, '-', '_' and '.'")
+
+
+def sum_rule(spec: RoundSpec, strategy: Strategy | Newton) -> SumRule | None:
+    """Return how hosts fold their updates; ``None`` if the round needs each update, or closes before all are there."""
+    count = len(spec.participants)
+    if not (spec.has_hosts and spec.base and isinstance(strategy, MeanStrategy)) or spec.clients_per_round < count:
+        return None
+    limit = strategy.clip_norm
+    return SumRule(
+        scale_bits=spec.scale_bits,
+        weighting=spec.weighting,
+        max_weight=spec.max_weight,
+        participants=count,
+        clip_norm=None if limit == math.inf else limit,
+    )

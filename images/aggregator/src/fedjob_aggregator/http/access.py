@@ -10,7 +10,7 @@ from starlette.datastructures import Headers
 from starlette.routing import compile_path
 
 from fedjob_protocol import routes
-from fedjob_protocol.credentials import AGGREGATOR, READER, holder_of, member_boot_id
+from fedjob_protocol.credentials import AGGREGATOR, READER, holder_of, member_boot_id, named_range
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.http_server import check_host
 
@@ -24,6 +24,7 @@ RIGHTS: Final = MappingProxyType(
         ("PUT", routes.EVALUATION_PATH): (),
         ("PUT", routes.UPDATE_PATH): (_OWN_CLIENT,),
         ("PUT", routes.FAILURE_PATH): (_OWN_CLIENT,),
+        ("PUT", routes.SUM_PATH): ("client/{clients}",),
         ("GET", routes.ROUNDS_PATH): (READER, AGGREGATOR),
         ("GET", routes.FAILURES_PATH): (READER,),
         ("GET", routes.STATE_PATH): (),
@@ -43,7 +44,7 @@ RIGHTS: Final = MappingProxyType(
     }
 )
 """Holders that may use each route of ``/v1``; the operator may use all. Braces refer to a part of the path, ``*`` is
-any index. A member counts as the client with its index."""
+any index. A member counts as the client with its index, and a host as each client of its range."""
 
 _PATTERNS: Final = tuple(
     (method, compile_path(path)[0], holders) for (method, path), holders in RIGHTS.items() if holders
@@ -101,4 +102,7 @@ def may(holder: str, method: str, path: str) -> bool:
 def _fits(holder: str, name: str, match: re.Match[str]) -> bool:
     if name.endswith("/*"):
         return holder.startswith(name[:-1])
+    if name == _OWN_CLIENT and (hosted := named_range(holder.removeprefix("client/"))):
+        client = match["client"]
+        return client.isascii() and client.isdigit() and len(client) < 10 and int(client) in hosted
     return holder == name.format(**match.groupdict())

@@ -30,6 +30,7 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     checkpoint_name,
 )
+from fedjob_protocol.credentials import named_range
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.http_application import (
     MAX_ROUND,
@@ -45,6 +46,7 @@ from fedjob_protocol.http_application import (
     wait_seconds,
     whole_number,
 )
+from fedjob_protocol.partial_sums import SUM_MEDIA_TYPE, SumReceipt
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tensors import BLOCK_BYTES, sha256_of
 from fedjob_protocol.wire import Answer
@@ -61,6 +63,8 @@ UPLOAD_HEADERS: Final = [
     for name, field in UploadHeaders.model_fields.items()
     if field.description
 ]
+
+SUM_BODY: Final = {"required": True, "content": {SUM_MEDIA_TYPE: {"schema": {"type": "string", "format": "binary"}}}}
 
 
 class Accepted(Answer):
@@ -114,6 +118,11 @@ def parse_headers(headers: Headers) -> UploadHeaders:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
 
 
+def _body_of(request: Request) -> RequestBody:
+    large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
+    return RequestBody(read=partial(read_body, request), move=None if large is None else large["body"].into)
+
+
 # Routes
 
 
@@ -151,10 +160,19 @@ def _add_client_routes(router: APIRouter, service: Service) -> None:
     async def upload(request: Request) -> Response:
         """Upload a delta in float32, or in round 0 the initial model. The same bytes again change nothing."""
         round_number, client, headers = round_of(request), client_of(request), parse_headers(request.headers)
-        large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
-        body = RequestBody(read=partial(read_body, request), move=None if large is None else large["body"].into)
-        update = await service.upload(round_number, client, headers, body)
+        update = await service.upload(round_number, client, headers, _body_of(request))
         return answer(Accepted(round=round_number, client=client, digest=update.digest, examples=update.examples))
+
+    hosted = parameter("clients", "path", "First and last client of the host, such as `250-499`.", kind="string")
+
+    @router.put(routes.SUM_PATH, **described(SumReceipt, body=SUM_BODY, parameters=[ROUND, hosted, *UPLOAD_HEADERS]))
+    async def upload_sum(request: Request) -> Response:
+        """Upload the exact sum of the updates of several clients. It counts whole or not at all."""
+        clients = named_range(request.path_params["clients"])
+        if clients is None:
+            raise Refusal(ErrorCode.BAD_REQUEST, "the clients must be a range such as 250-499")
+        headers = parse_headers(request.headers)
+        return answer(await service.upload_sum(round_of(request), clients, headers, _body_of(request)))
 
     @router.put(routes.FAILURE_PATH, **described(RoundView, takes=FailureReport, parameters=[ROUND, CLIENT]))
     async def report_failure(request: Request) -> Response:

@@ -5,7 +5,7 @@ states. `service` owns the only `State` and performs the commands in order. Time
 has no clock: ``now`` is monotonic, in seconds, ``at`` is wall-clock time.
 
 Exactly once: a round is opened only on top of the last committed one, an update gets into the sums only through `Offer`
-of the open attempt, once per client, and `Committed` advances by one round. Everything else is refused.
+or `OfferSum` of the open attempt, once per client, and `Committed` advances by one round. Everything else is refused.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,7 +26,8 @@ from fedjob_protocol.aggregator_api import (
     RoundRecord,
     RoundSpec,
     StorageProblem,
-    Weighting,
+    SumRule,
+    update_weight,
 )
 from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode, Refusal, backoff_seconds, quote
 from fedjob_protocol.reasons import Reason
@@ -73,11 +74,18 @@ class Attempt:
     closing: CloseReason | None = None
     """Reason why no more reports are accepted. Folds in progress finish before the round closes."""
     storage: StorageProblem | None = None
+    sum_rule: SumRule | None = None
+    """Set if the attempt takes partial sums."""
 
     @property
     def deadline(self) -> float:
         """Monotonic seconds."""
         return self.started + self.spec.deadline_seconds
+
+    @property
+    def settled(self) -> set[int]:
+        """The participants that have reported or failed."""
+        return {*self.folding, *self.folded, *self.failed}
 
     @property
     def accepts(self) -> bool:
@@ -139,6 +147,7 @@ class Open:
     spec: RoundSpec
     now: float
     at: datetime
+    sum_rule: SumRule | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,6 +176,15 @@ class Offer:
     update: Contribution
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfferSum:
+    """A verified partial sum is ready to be added: all of its updates, or none."""
+
+    round: int
+    attempt: int
+    updates: tuple[Contribution, ...]
+
+
 # Facts. They are never refused, and ignored when they no longer matter.
 
 
@@ -177,6 +195,16 @@ class Folded:
     round: int
     attempt: int
     client: int
+    now: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SumAdded:
+    """The writer added a partial sum."""
+
+    round: int
+    attempt: int
+    clients: tuple[int, ...]
     now: float
 
 
@@ -230,8 +258,8 @@ class RecordClosed:
     record: RoundRecord
 
 
-Fact: TypeAlias = Folded | SumsLost | UploadRefused | DeadlinePassed | CommitFailed
-Event: TypeAlias = Claim | Open | ReportFailure | Evaluate | Offer | Fact | Committed | RecordClosed
+Fact: TypeAlias = Folded | SumAdded | SumsLost | UploadRefused | DeadlinePassed | CommitFailed
+Event: TypeAlias = Claim | Open | ReportFailure | Evaluate | Offer | OfferSum | Fact | Committed | RecordClosed
 
 
 # Commands, performed in order.
@@ -252,6 +280,17 @@ class Fold:
     attempt: int
     client: int
     weight: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AddSum:
+    """Add a verified partial sum to the sums, then report `SumAdded`."""
+
+    round: int
+    attempt: int
+    clients: tuple[int, ...]
+    weight: int
+    """Of all its updates."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -277,7 +316,7 @@ class KeepRecord:
     record: RoundRecord
 
 
-Command: TypeAlias = StartAttempt | Fold | StopUploads | WriteCheckpoint | KeepRecord
+Command: TypeAlias = StartAttempt | Fold | AddSum | StopUploads | WriteCheckpoint | KeepRecord
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -343,12 +382,31 @@ def admit(
     return current
 
 
+def admit_sum(state: State, round_number: int, reference: TaskReference) -> Attempt:
+    """Return the attempt that a partial sum belongs to, if its upload may start.
+
+    Raises:
+        Refusal: As `admit`; ``bad-request``: the attempt takes single updates only.
+    """
+    _check_job(state, reference.job_uid)
+    if round_number <= state.committed:
+        raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
+    current = _check_reference(state, round_number, None, reference)
+    if current.sum_rule is None:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"round {round_number} takes no partial sums; upload single updates")
+    if not current.accepts:
+        raise _closed(current)
+    return current
+
+
 def _check_job(state: State, job_uid: str) -> None:
     if state.job_uid != job_uid:
         raise Refusal(ErrorCode.WRONG_JOB, f"this aggregator serves job {state.job_uid}, not {quote(job_uid)}")
 
 
-def _check_reference(state: State, round_number: int, client: int, reference: TaskReference | FailureReport) -> Attempt:
+def _check_reference(
+    state: State, round_number: int, client: int | None, reference: TaskReference | FailureReport
+) -> Attempt:
     """Return the current attempt if a client's request belongs to it."""
     if reference.boot_id != state.boot_id:
         raise Refusal(
@@ -371,9 +429,14 @@ def _check_reference(state: State, round_number: int, client: int, reference: Ta
             f"the task is of term {reference.term} and attempt {reference.attempt}, "
             f"the round is open in term {spec.term} as attempt {spec.attempt}",
         )
+    if client is not None:
+        _check_participant(current, client)
+    return current
+
+
+def _check_participant(current: Attempt, client: int) -> None:
     if client not in current.participants:
         raise Refusal(ErrorCode.NOT_A_PARTICIPANT, f"client {client} does not take part in round {current.round}")
-    return current
 
 
 def _committed_update(state: State, round_number: int, client: int, digest: str) -> Contribution:
@@ -399,9 +462,7 @@ def _closed(current: Attempt) -> Refusal:
 
 def weight(spec: RoundSpec, examples: int) -> int:
     """Return the weight of an update in the sums."""
-    if spec.weighting is Weighting.UNIFORM:
-        return min(examples, 1)
-    return examples if spec.max_weight is None else min(examples, spec.max_weight)
+    return update_weight(spec.weighting, spec.max_weight, examples)
 
 
 # The machine
@@ -424,11 +485,13 @@ def step(state: State, event: Event) -> Step:
             return _report_failure(state, event)
         case Offer():
             return _offer(state, event)
+        case OfferSum():
+            return _offer_sum(state, event)
         case Committed():
             return _committed(state, event)
         case RecordClosed():
             return _record_closed(state, event)
-        case Folded() | SumsLost() | UploadRefused() | DeadlinePassed() | CommitFailed():
+        case Folded() | SumAdded() | SumsLost() | UploadRefused() | DeadlinePassed() | CommitFailed():
             return _fact(state, event)
         case _:
             assert_never(event)
@@ -481,6 +544,7 @@ def _open(state: State, event: Open) -> Step:
         state=RoundState.OPEN,
         started=event.now,
         started_at=event.at,
+        sum_rule=event.sum_rule,
     )
     commands = (StopUploads(detail="a new attempt was opened"), StartAttempt(attempt=attempt))
     return Step(state=replace(state, current=attempt), commands=commands)
@@ -550,10 +614,15 @@ def _give_up_evaluation(last: LastRound) -> KeepRecord:
 # Requests of the clients
 
 
-def _offer(state: State, event: Offer) -> Step:
-    current, client = state.current, event.update.client
+def _offered_to(state: State, event: Offer | OfferSum) -> Attempt:
+    current = state.current
     if current is None or (current.round, current.spec.attempt) != (event.round, event.attempt):
         raise Refusal(ErrorCode.ROUND_CLOSED, f"attempt {event.attempt} of round {event.round} is over")
+    return current
+
+
+def _offer(state: State, event: Offer) -> Step:
+    current, client = _offered_to(state, event), event.update.client
     if not current.accepts or client in current.failed:
         raise _closed(current)
     if _reported(current, client) is not None:
@@ -562,6 +631,23 @@ def _offer(state: State, event: Offer) -> Step:
     added = weight(offered.spec, event.update.examples)
     fold = Fold(round=event.round, attempt=event.attempt, client=client, weight=added)
     return Step(state=replace(state, current=offered), commands=(fold,))
+
+
+def _offer_sum(state: State, event: OfferSum) -> Step:
+    """Take all updates of a partial sum; none if one of its clients is settled, since it cannot be taken out."""
+    current, updates = _offered_to(state, event), {update.client: update for update in event.updates}
+    if not current.accepts:
+        raise _closed(current)
+    if len(updates) < len(event.updates):
+        raise Refusal(ErrorCode.BAD_REQUEST, "a client is in the partial sum twice")
+    for client in updates:
+        _check_participant(current, client)
+    if not current.settled.isdisjoint(updates):
+        return Step(state=state)
+    total = sum(weight(current.spec, update.examples) for update in event.updates)
+    add = AddSum(round=event.round, attempt=event.attempt, clients=tuple(updates), weight=total)
+    offered = replace(current, folding={**current.folding, **updates})
+    return Step(state=replace(state, current=offered), commands=(add,))
 
 
 def _report_failure(state: State, event: ReportFailure) -> Step:
@@ -589,7 +675,9 @@ def _fact(state: State, event: Fact) -> Step:
         return Step(state=state)
     match event:
         case Folded():
-            return _close_if_due(state, _with_folded(current, event))
+            return _close_if_due(state, _with_folded(current, [event.client], event.now))
+        case SumAdded():
+            return _close_if_due(state, _with_folded(current, event.clients, event.now))
         case SumsLost():
             problem = StorageProblem(message=event.message, failures=1)
             return _abandon(state, replace(current, storage=problem, folding={}))
@@ -601,11 +689,10 @@ def _fact(state: State, event: Fact) -> Step:
             assert_never(event)
 
 
-def _with_folded(current: Attempt, event: Folded) -> Attempt:
-    folding = dict(current.folding)
-    update = folding.pop(event.client)
-    folded = update.model_copy(update={"received_seconds": event.now - current.started})
-    return replace(current, folding=folding, folded={**current.folded, event.client: folded})
+def _with_folded(current: Attempt, clients: Iterable[int], now: float) -> Attempt:
+    folding, received = dict(current.folding), {"received_seconds": now - current.started}
+    folded = {client: folding.pop(client).model_copy(update=received) for client in clients}
+    return replace(current, folding=folding, folded={**current.folded, **folded})
 
 
 def _with_refused(current: Attempt, refused: RefusedUpdate) -> Attempt:

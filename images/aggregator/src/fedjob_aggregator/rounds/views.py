@@ -40,6 +40,7 @@ def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
         refused=list(attempt.refused),
         seconds_left=max(0.0, attempt.deadline - now) if is_open else None,
         storage=attempt.storage,
+        sum_rule=attempt.sum_rule if is_open else None,
     )
 
 

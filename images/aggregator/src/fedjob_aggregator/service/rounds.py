@@ -10,14 +10,15 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Final, assert_never
 
-from fedjob_aggregator.aggregation.elements import VerifiedUpload
+from fedjob_aggregator.aggregation.elements import VerifiedSum, VerifiedUpload
 from fedjob_aggregator.aggregation.next_model import UnusableModelError
-from fedjob_aggregator.aggregation.strategy_loader import load_for_round
+from fedjob_aggregator.aggregation.strategy_loader import load_for_round, sum_rule
 from fedjob_aggregator.aggregation.summing import expected_sums
 from fedjob_aggregator.members.registry import Registrations
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.replica import Replica
 from fedjob_aggregator.rounds.machine import (
+    AddSum,
     Attempt,
     Claim,
     Command,
@@ -30,21 +31,25 @@ from fedjob_aggregator.rounds.machine import (
     Folded,
     KeepRecord,
     Offer,
+    OfferSum,
     Open,
     RecordClosed,
     ReportFailure,
     StartAttempt,
     State,
     StopUploads,
+    SumAdded,
     SumsLost,
     UploadRefused,
     WriteCheckpoint,
     admit,
+    admit_sum,
     restored,
     step,
 )
 from fedjob_aggregator.rounds.views import committed_view, current_view, overview
 from fedjob_aggregator.storage.checkpoints import CheckpointStore
+from fedjob_aggregator.storage.disk import Sink
 from fedjob_aggregator.uploads import Incoming, RequestBody, UploadHeaders, UploadReceiver
 from fedjob_aggregator.writer import Writer
 from fedjob_protocol.aggregator_api import (
@@ -62,6 +67,7 @@ from fedjob_protocol.aggregator_api import (
 )
 from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.partial_sums import SumReceipt
 from fedjob_protocol.process import program_fields
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.strategies.newton import Newton
@@ -109,8 +115,8 @@ class RoundService:
         self._stopping = False
         self._operator = asyncio.Lock()
         """Held by one request of the operator at a time."""
-        self._offered: VerifiedUpload | None = None
-        """The upload that was offered to the machine last, for its command `Fold`."""
+        self._offered: VerifiedUpload | VerifiedSum | None = None
+        """The upload that was offered to the machine last, for its command `Fold` or `AddSum`."""
         self._deadline: asyncio.TimerHandle | None = None
         self._commit: asyncio.Task[None] | None = None
         if store.tensors is not None:
@@ -207,11 +213,13 @@ class RoundService:
             await self._claim_as_leader(spec.job_uid, spec.term)
             if self._replica is not None and self._replica.hides(round_number, self.state):
                 return self.view(round_number)
+            rule = None
             if round_number == self.state.committed + 1:
                 strategy = load_for_round(spec)  # may refuse it
+                rule = sum_rule(spec, strategy)
                 if isinstance(strategy, Newton) and round_number > 0:
                     self._receiver.sums = expected_sums(self.store)
-            event = Open(round=round_number, spec=spec, now=time.monotonic(), at=self._wall_clock())
+            event = Open(round=round_number, spec=spec, now=time.monotonic(), at=self._wall_clock(), sum_rule=rule)
             await self._await_steps(self._apply(event))
             program_fields["round"] = round_number
             last = self.state.last
@@ -280,7 +288,7 @@ class RoundService:
             if isinstance(admitted, Contribution):
                 return admitted
             update, upload = await self._receiver.receive(client, headers, admitted, body, incoming)
-            await self._fold(round_number, admitted.spec.attempt, update, upload)
+            await self._fold(Offer(round=round_number, attempt=admitted.spec.attempt, update=update), upload)
         except Refusal as refusal:
             self._metrics.refused.labels(refusal.code).inc()
             attempt = admitted if isinstance(admitted, Attempt) else self.state.current
@@ -292,14 +300,46 @@ class RoundService:
             self._metrics.received_bytes.inc(incoming.received_bytes)
         return update
 
-    async def _fold(self, round_number: int, attempt: int, update: Contribution, upload: VerifiedUpload) -> None:
-        self._offered = upload
+    async def upload_sum(
+        self, round_number: int, clients: range, headers: UploadHeaders, body: RequestBody
+    ) -> SumReceipt:
+        """Receive, verify and add the partial sum of a host, unless one of its clients is settled.
+
+        Raises:
+            Refusal: By `machine.admit_sum`, `UploadReceiver.receive_sum` or `machine.step`.
+        """
+        self.check_leads()
+        incoming = Incoming()
+        self._metrics.open_uploads.inc()
         try:
-            (folding,) = self._apply(Offer(round=round_number, attempt=attempt, update=update))
-        except Refusal:
-            upload.staged.close()
+            attempt = admit_sum(self.state, round_number, headers.reference)
+            updates, upload = await self._receiver.receive_sum(clients, headers, attempt, body, incoming)
+            offer = OfferSum(round=round_number, attempt=attempt.spec.attempt, updates=updates)
+            attempt = await self._fold(offer, upload)
+        except Refusal as refusal:
+            self._metrics.refused.labels(refusal.code).inc()
+            _log.info(
+                "refused sum of clients %d to %d for round %d: %s", clients[0], clients[-1], round_number, refusal
+            )
             raise
-        await asyncio.shield(folding)
+        finally:
+            self._metrics.open_uploads.dec()
+            self._metrics.received_bytes.inc(incoming.received_bytes)
+        return SumReceipt(settled=tuple(sorted(client for client in attempt.settled if client in clients)))
+
+    async def _fold(self, offer: Offer | OfferSum, upload: VerifiedUpload | VerifiedSum) -> Attempt:
+        """Offer an upload and wait until it is in the sums; return the attempt as it was after the offer."""
+        self._offered, foldings = upload, []
+        try:
+            foldings = self._apply(offer)
+        finally:
+            if not foldings:
+                upload.staged.close()
+        attempt = self.state.current
+        assert attempt is not None
+        for folding in foldings:
+            await asyncio.shield(folding)
+        return attempt
 
     def _note_refused(self, attempt: Attempt, client: int, refusal: Refusal, received_bytes: int) -> None:
         """Record a refused upload in the attempt that it was admitted to, otherwise in the current one."""
@@ -393,9 +433,13 @@ class RoundService:
             case StartAttempt():
                 return self._start(command.attempt)
             case Fold():
-                assert self._offered is not None
+                assert isinstance(self._offered, VerifiedUpload)
                 folding = self._writer.fold(self._offered, command)
-                return asyncio.create_task(self._finish_fold(command, self._offered, folding))
+                return asyncio.create_task(self._finish_fold(command, self._offered.staged, folding))
+            case AddSum():
+                assert isinstance(self._offered, VerifiedSum)
+                folding = self._writer.add_sum(self._offered, command)
+                return asyncio.create_task(self._finish_fold(command, self._offered.staged, folding))
             case WriteCheckpoint():
                 self._commit = asyncio.create_task(self._run_commit(command))
             case KeepRecord():
@@ -416,17 +460,20 @@ class RoundService:
         started.add_done_callback(lambda future: self._lost_if_failed(future, **key))
         return started
 
-    async def _finish_fold(self, command: Fold, upload: VerifiedUpload, folding: "asyncio.Future[None]") -> None:
+    async def _finish_fold(self, command: Fold | AddSum, staged: Sink, folding: "asyncio.Future[None]") -> None:
         """Report the end of a fold, even if the client has disconnected."""
         await asyncio.wait([folding])
         if command.round > 0:
-            upload.staged.close()
+            staged.close()
         if self._lost_if_failed(folding, round=command.round, attempt=command.attempt):
             raise Refusal(ErrorCode.UNAVAILABLE, "the update could not be folded")
         folding.result()  # raises `CancelledError` if the program stops
         now = time.monotonic()
-        self._apply(Folded(round=command.round, attempt=command.attempt, client=command.client, now=now))
-        self._metrics.accepted.inc()
+        if isinstance(command, AddSum):
+            self._apply(SumAdded(round=command.round, attempt=command.attempt, clients=command.clients, now=now))
+        else:
+            self._apply(Folded(round=command.round, attempt=command.attempt, client=command.client, now=now))
+        self._metrics.accepted.inc(len(command.clients) if isinstance(command, AddSum) else 1)
 
     def _lost_if_failed(self, future: "asyncio.Future[None]", *, round: int, attempt: int) -> bool:  # noqa: A002 - as in the events
         error = None if future.cancelled() else future.exception()

@@ -147,6 +147,7 @@ def _run(settings: Settings) -> NoReturn:
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client.app import serve  # noqa: PLC0415
     from fedjob_client.cuda.choice import simple_backend  # noqa: PLC0415
+    from fedjob_client.host.service import LoadedHost  # noqa: PLC0415
     from fedjob_client.program.service import load_job  # noqa: PLC0415
 
     try:
@@ -155,7 +156,8 @@ def _run(settings: Settings) -> NoReturn:
             simple_backend(settings.device)
         else:
             set_identity(os.environ, settings.config)
-            loaded = load_job(with_code(settings.config, os.environ), settings)
+            config = with_code(settings.config, os.environ)
+            loaded = LoadedHost(config, settings) if config.hosts else load_job(config, settings)
     except ClientError as error:
         if raised := raised_by_user(error):
             _log.info("traceback of the error:", exc_info=raised)

@@ -125,7 +125,7 @@ async def info(request: Request) -> Response:
         backend=backend,
         # A member keeps it to itself: it describes the site's machine, and may quote an exception.
         device_problem=problem[:MAX_MESSAGE] if problem and not service.is_outside else None,
-        **({} if loaded is None else _examples(loaded)),
+        **({} if loaded is None else data_info(loaded)),
     )
     return answer(service.last_info)
 
@@ -172,7 +172,8 @@ def _placement(service: Service) -> Placement:
     return job_placement(service.loaded.config, service.loaded.trainer)
 
 
-def _examples(loaded: Loaded) -> dict[str, Any]:
+def data_info(loaded: Loaded) -> dict[str, Any]:
+    """Return the fields of `ClientInfo` that describe a client's data."""
     trainer, config = loaded.trainer, loaded.config
     order = loaded.context.column_order
     columns = {"columns": order.told(hides_names=loaded.context.disclosure is None)} if order else {}

@@ -3,8 +3,10 @@
 import asyncio
 import logging
 import time
+from functools import partial
 from typing import Final
 
+from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import evaluate
 from fedjob_client.site import Note, Site
 from fedjob_client.tables.trainer import TableTrainer
@@ -72,47 +74,50 @@ class Evaluations:
             self._recorder.evaluation_seconds.observe(view.seconds)
 
     async def _result(self, task: EvaluateTask) -> EvaluationView:
-        base = task.base
         try:
             model = await self._transfer.load_with_retries(task.origin, seconds=FETCH_SECONDS)
         except TransferError as error:
-            return _failed(task, Reason.TRANSFER_FAILED, error.message)
+            return failed_evaluation(task, Reason.TRANSFER_FAILED, error.message)
         self._is_fetching = False
-        began = time.perf_counter()
-        result = await self._worker.call_trainer(
-            lambda: evaluate(self._job.working_trainer(task.columns), model, task), f"evaluation of round {base.round}"
-        )
-        if isinstance(result, TrainerFailed):
-            return _failed(task, result.reason, result.message)
-        metrics, left_out = result
-        count = getattr(self._job.current_trainer, "num_test_examples", None)
-        return EvaluationView(
-            base=base,
-            state=EvaluationState.DONE,
-            metrics=self._site.shown(metrics),
-            examples=int(count) if count is not None else None,
-            seconds=time.perf_counter() - began,
-            reason=Reason.NON_FINITE_METRIC if left_out else None,
-            message=NON_FINITE_METRICS + ", ".join(left_out) if left_out else None,
-            sums=self._sums(),
-        )
-
-    def _sums(self) -> dict[str, int] | None:
-        """Return the sums of a built-in model, if the site allows statistics and every metric that they tell."""
-        trainer, is_allowed = self._job.current_trainer, self._job.context.disclosure is not None
-        found = getattr(trainer, "evaluation_sums", None) if is_allowed and self._job.config.trainer is None else None
-        if not found:
-            return None
-        if isinstance(trainer, TableTrainer) and not trainer.site.holds_out:
-            found = {**found, "trained": found["rows"]}
-        try:
-            sums = {name: to_fixed(value) for name, value in found.items()}
-        except ValueError:  # the model has diverged, which its metrics show
-            return None
-        told = pooled_metrics(sums) | ({"auc": 0.0} if "yes" in sums else {})
-        return sums if self._site.shown(told) == told else None
+        work = partial(evaluation_of, self._job, site=self._site, model=model, task=task)
+        result = await self._worker.call_trainer(work, f"evaluation of round {task.base.round}")
+        return failed_evaluation(task, result.reason, result.message) if isinstance(result, TrainerFailed) else result
 
 
-def _failed(task: EvaluateTask, reason: Reason, message: str) -> EvaluationView:
+def evaluation_of(job: Loaded, *, site: Site, model: LoadedModel, task: EvaluateTask) -> EvaluationView:
+    """Evaluate a model with a client's trainer, in the worker's thread."""
+    began = time.perf_counter()
+    metrics, left_out = evaluate(job.working_trainer(task.columns), model, task)
+    count = getattr(job.current_trainer, "num_test_examples", None)
+    return EvaluationView(
+        base=task.base,
+        state=EvaluationState.DONE,
+        metrics=site.shown(metrics),
+        examples=int(count) if count is not None else None,
+        seconds=time.perf_counter() - began,
+        reason=Reason.NON_FINITE_METRIC if left_out else None,
+        message=NON_FINITE_METRICS + ", ".join(left_out) if left_out else None,
+        sums=_sums(job, site),
+    )
+
+
+def _sums(job: Loaded, site: Site) -> dict[str, int] | None:
+    """Return the sums of a built-in model, if the site allows statistics and every metric that they tell."""
+    trainer, is_allowed = job.current_trainer, job.context.disclosure is not None
+    found = getattr(trainer, "evaluation_sums", None) if is_allowed and job.config.trainer is None else None
+    if not found:
+        return None
+    if isinstance(trainer, TableTrainer) and not trainer.site.holds_out:
+        found = {**found, "trained": found["rows"]}
+    try:
+        sums = {name: to_fixed(value) for name, value in found.items()}
+    except ValueError:  # the model has diverged, which its metrics show
+        return None
+    told = pooled_metrics(sums) | ({"auc": 0.0} if "yes" in sums else {})
+    return sums if site.shown(told) == told else None
+
+
+def failed_evaluation(task: EvaluateTask, reason: Reason, message: str) -> EvaluationView:
+    """Log a failure, and return its view."""
     _log.warning("evaluation of round %d: %s: %s", task.base.round, reason, message)
     return EvaluationView(base=task.base, state=EvaluationState.FAILED, reason=reason, message=message)

@@ -95,7 +95,7 @@ def accept(task: Task | None, new: Task) -> Next:
             (``round-conflict``).
     """
     if task is not None:
-        _check_admission(task, new)
+        check_admission(task, new)
         if new.work == task.work:
             return _redirected(task, new)
     return _fetch_or_train(new)
@@ -121,7 +121,7 @@ def pause_seconds(failures: int, key: str) -> float:
     return longest * (0.5 + int.from_bytes(digest[:4], "big") / 2**33)
 
 
-def _check_admission(task: Task, new: Task) -> None:
+def check_admission(task: Task, new: Task) -> None:
     """Refuse a task that is older than the current one."""
     current, target = task.posted.destination, new.posted.destination
     if target.term < current.term:

@@ -32,6 +32,7 @@ from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import FailureReport, TrainingReport
 from fedjob_protocol.client_api import Destination, ModelOrigin
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails, Refusal
+from fedjob_protocol.partial_sums import SUM_MEDIA_TYPE, SumReceipt
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tensors import Digest
 
@@ -170,8 +171,25 @@ class Transfer:
 
     async def upload(self, target: Destination, update: EncodedUpdate, *, seconds: float) -> None:
         """Send an update without copying it."""
-        headers = {
-            "Content-Type": routes.SAFETENSORS_MEDIA_TYPE,
+        headers = self._upload_headers(target, update, routes.SAFETENSORS_MEDIA_TYPE)
+        async with self._request("PUT", self._url(target.upload_url), headers, update, seconds=seconds) as response:
+            await _read_answer(response)
+        self._recorder.sent_bytes.inc(update.size)
+
+    async def upload_sum(self, target: Destination, url: str, body: EncodedUpdate, *, seconds: float) -> SumReceipt:
+        """Send the partial sum of a host."""
+        headers = self._upload_headers(target, body, SUM_MEDIA_TYPE)
+        async with self._request("PUT", url, headers, body, seconds=seconds) as response:
+            answer = await _read_bounded(response, routes.MAX_JSON_BODY_BYTES)
+        self._recorder.sent_bytes.inc(body.size)
+        try:
+            return SumReceipt.model_validate_json(answer)
+        except ValidationError as error:
+            raise TransferError(f"{url} does not answer with a receipt", retryable=True) from error
+
+    def _upload_headers(self, target: Destination, update: EncodedUpdate, media_type: str) -> dict[str, str]:
+        return {
+            "Content-Type": media_type,
             routes.JOB_HEADER: self.job_uid,
             routes.TERM_HEADER: str(target.term),
             routes.ATTEMPT_HEADER: str(target.attempt),
@@ -181,9 +199,6 @@ class Transfer:
             routes.TRAINING_HEADER: training_header(update.report),
             **self._authority(),
         }
-        async with self._request("PUT", self._url(target.upload_url), headers, update, seconds=seconds) as response:
-            await _read_answer(response)
-        self._recorder.sent_bytes.inc(update.size)
 
     async def report_failure(
         self, target: Destination, reason: Reason, message: str, *, traceback: str, seconds: float

@@ -371,7 +371,7 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
     if reason == "OOMKilled":
         limit = f" of {one_line(memory, 32)}" if memory else ""
         cause = f"{prefix}exceeded its memory limit{limit}, exit code {code}"
-        return Cause(reason=Reason.OOM_KILLED, message=cause)
+        return Cause(reason=Reason.OOM_KILLED, message=cause).during(message)
     if _CANNOT_START.match(reason):
         return Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=one_line(prefix + _joined(reason, message)))
     if not container and (own := Cause.reported(message)):
@@ -380,6 +380,8 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
     end = Cause.with_code(code)
     if code in _NO_PROGRAM:
         end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")
+    if (busy := end.during(message)) != end:
+        return busy
     # Without a termination message this is the end of the log, whose last line is the most useful one.
     last = one_line(message.strip().rpartition("\n")[2], 256)
     return Cause(reason=end.reason, message=prefix + _joined(end.message, last))

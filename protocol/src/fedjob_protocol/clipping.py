@@ -2,11 +2,14 @@
 
 import math
 from collections.abc import Callable, Iterable
+from typing import Final
 
 import numpy as np
 
-from fedjob_aggregator.aggregation.accumulator import Values
-from fedjob_aggregator.aggregation.elements import PIECE_ELEMENTS
+from fedjob_protocol.accumulator import Values
+
+PIECE_ELEMENTS: Final = 1 << 16
+"""Elements whose squares are summed at a time."""
 
 
 def sum_of_squares(values: Iterable[Values]) -> float:
@@ -16,6 +19,18 @@ def sum_of_squares(values: Iterable[Values]) -> float:
         for piece in values
         for begin in range(0, piece.size, PIECE_ELEMENTS)
     )
+
+
+def clipping(values: Iterable[Values], limit: float | None) -> tuple[float, float | None]:
+    """Return the factor that scales an update to the largest norm, and its norm if it is above that.
+
+    The factor is 1 / max(1, ||delta||_2 / M): Sun et al., "Can You Really Backdoor Federated Learning?", 2019, "norm
+    thresholding of updates".
+    """
+    if limit is None:
+        return 1.0, None
+    norm = math.sqrt(sum_of_squares(values))
+    return (1.0, None) if norm <= limit else (limit / norm, norm)
 
 
 def fold_scaled(fold: Callable[[int, Values], None], begin: int, values: Values, factor: float) -> None:

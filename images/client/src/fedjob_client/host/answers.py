@@ -1,0 +1,33 @@
+"""Ask a host's clients the same question one after the other, for a caller that waits only some seconds."""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterable
+from contextlib import suppress
+from typing import Any, Generic, TypeVar
+
+Item = TypeVar("Item")
+
+
+class Answers(Generic[Item]):
+    """The answers to the last question. One that outlasts a request is there for the next."""
+
+    def __init__(self) -> None:
+        self._question: object = None
+        self._running: dict[int, asyncio.Task[Item]] = {}
+
+    async def collect(
+        self, question: object, clients: Iterable[int], ask: Callable[[int], Coroutine[Any, Any, Item]], seconds: float
+    ) -> dict[int, Item]:
+        """Return the answers that are there after at most some seconds."""
+        if question != self._question:
+            self._question, self._running = question, {}
+        running, found = self._running, dict[int, Item]()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                for client in clients:
+                    if client not in running:
+                        running[client] = asyncio.create_task(ask(client))
+                    found[client] = await asyncio.shield(running[client])
+        for client in found:  # the caller has them now
+            running.pop(client, None)
+        return found

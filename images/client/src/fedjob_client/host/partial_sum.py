@@ -1,0 +1,61 @@
+"""Fold the updates of a host's clients as the aggregator would, and encode their sum."""
+
+from functools import partial
+
+import numpy as np
+
+from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.tasks.transfer import training_header
+from fedjob_protocol.accumulator import Accumulator, NumpyKernels, largest_value
+from fedjob_protocol.aggregator_api import MAX_EXAMPLES, SumRule, TrainingReport
+from fedjob_protocol.clipping import clipping, fold_scaled
+from fedjob_protocol.fixed_point import LARGEST, fitting
+from fedjob_protocol.partial_sums import SUM_TYPE, SumEntries, SumEntry
+from fedjob_protocol.tensors import BLOCK_BYTES, TensorSchema, xxh3_of
+
+
+class PartialSum:
+    """The exact sum of some updates of a model with these tensors."""
+
+    def __init__(self, tensors: TensorSchema, rule: SumRule) -> None:
+        self.rule = rule
+        self.entries: dict[int, SumEntry] = {}
+        self.accumulator = Accumulator(tensors)
+
+    def add(self, client: int, update: EncodedUpdate) -> bool:
+        """Add an update. Return ``False`` if it exceeds the sums, so that the aggregator has to judge it alone."""
+        rule, kernels = self.rule, NumpyKernels()
+        values, weight = np.frombuffer(b"".join(update.blocks[1:]), dtype="<f4"), rule.weight(update.examples)
+        most = min(fitting(weight, rule.participants, rule.scale_bits), LARGEST)
+        if update.examples > MAX_EXAMPLES or largest_value(kernels, values) > most:
+            return False
+        factor, norm = clipping([values], rule.clip_norm)
+        fold = partial(self.accumulator.fold, kernels, scale_bits=rule.scale_bits, weight=weight)
+        if factor < 1.0:
+            fold_scaled(fold, 0, values, factor)
+        else:
+            fold(0, values)
+        self.entries[client] = SumEntry(
+            client=client,
+            examples=update.examples,
+            bytes=update.size,
+            digest=update.digest,
+            training=TrainingReport.model_validate_json(training_header(update.report)),
+            clipped_norm=norm,
+        )
+        return True
+
+    def merge(self, other: "PartialSum | None") -> "PartialSum":
+        """Add a sum of other clients under the same rule; return this one."""
+        if other is not None:
+            self.accumulator.add(0, other.accumulator.sums)
+            self.entries |= other.entries
+        return self
+
+    def encoded(self) -> EncodedUpdate:
+        """Return the body of its upload, which refers to the sums."""
+        sums = self.accumulator.sums.astype(SUM_TYPE, copy=False).view(np.uint8).data
+        tail = SumEntries(entries=tuple(self.entries.values())).model_dump_json(by_alias=True).encode()
+        blocks = (*(sums[at : at + BLOCK_BYTES] for at in range(0, len(sums), BLOCK_BYTES)), memoryview(tail))
+        size = len(sums) + len(tail)
+        return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=0, report=TrainingReport())

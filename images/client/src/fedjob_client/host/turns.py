@@ -1,0 +1,84 @@
+"""Give a host's clients their turns in one thread, and know whose turn it is if the host hangs or is killed."""
+
+import os
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
+
+from fedjob_client.host.clients import HostedClients
+from fedjob_client.tasks.machine import TrainerFailed
+from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_protocol.aggregator_api import MAX_TRACEBACK
+from fedjob_protocol.host_api import BUSY_WITH
+from fedjob_protocol.tables.preparation import Preparation
+
+Result = TypeVar("Result")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Turn:
+    """A running call of a client's trainer."""
+
+    client: int
+    what: str
+    began: float
+    """Monotonic seconds."""
+    thread: int
+
+    def stack(self) -> str:
+        """Return where the call is now."""
+        frame = sys._current_frames().get(self.thread)  # noqa: SLF001 - documented for this purpose
+        return "".join(traceback.format_stack(frame))[-MAX_TRACEBACK:] if frame else ""
+
+
+class Turns:
+    """Calls the trainers of some clients, one at a time. ``termination_log`` names the client meanwhile."""
+
+    def __init__(self, clients: HostedClients, termination_log: str | None) -> None:
+        self.clients = clients
+        self.current: Turn | None = None
+        self._worker = Worker()
+        self._log: int | None = None
+        if termination_log:
+            with suppress(OSError):  # then only the client's name is missing from a message
+                self._log = os.open(termination_log, os.O_WRONLY | os.O_CREAT, 0o644)
+
+    async def call(
+        self,
+        client: int,
+        what: str,
+        function: Callable[[Loaded], Result],
+        *,
+        step: tuple[int, int] | None = None,
+        columns: tuple[str, ...] | None = None,
+        preparation: Preparation | None = None,
+    ) -> Result | TrainerFailed:
+        """Return the result of `HostedClients.call`, or how it failed; ``what`` names it in messages."""
+        call = partial(self.clients.call, client, function, step=step, columns=columns, preparation=preparation)
+        return await self._worker.call_trainer(partial(self._watched, client, what, call), f"client {client}: {what}")
+
+    def close(self) -> None:
+        """Refuse all waiting calls."""
+        self._worker.stop_waiting()
+
+    def _watched(self, client: int, what: str, call: Callable[[], Result]) -> Result:
+        self.current = Turn(client=client, what=what, began=time.monotonic(), thread=threading.get_ident())
+        self._note(f"{BUSY_WITH}{client}")
+        try:
+            return call()
+        finally:
+            self.current = None
+            self._note("")
+
+    def _note(self, text: str) -> None:
+        """Overwrite the termination log; truncating it would take a commit of the file system's journal."""
+        if self._log is not None:
+            with suppress(OSError):
+                os.lseek(self._log, 0, os.SEEK_SET)
+                os.write(self._log, text.ljust(len(BUSY_WITH) + 8).encode())

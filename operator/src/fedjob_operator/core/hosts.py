@@ -1,0 +1,93 @@
+"""Calls to hosts: pods with several clients, which get one request for all that are concerned.
+
+A host counts a client's examples when the client is first selected, since the limit of a round's weights needs those of
+all participants. It is asked one round ahead, so that it can count while the aggregator commits.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from fedjob_operator.api.resolve import has_on_demand_pods
+from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator.core.actions import AskSummary, CountExamples, Evaluate
+from fedjob_operator.core.clients import clients_per_pod, hosted_clients
+from fedjob_operator.core.context import Context
+from fedjob_operator.core.csv_columns import with_columns
+from fedjob_operator.core.observed import PodView
+from fedjob_operator.core.selection import draw
+from fedjob_protocol.client_api import ClientInfo, EvaluateTask, SurveyTask
+from fedjob_protocol.host_api import ClientCount, CountRequest, HostEvaluateTask, HostSurveyTask
+
+MAX_ASKED: Final = 1000
+"""Clients in one request for counts or metrics, so that the answer stays within the limit."""
+MAX_SURVEYED: Final = 8
+
+
+def has_hosts(spec: FederatedJobSpec) -> bool:
+    """Return whether any clients of a job share a pod."""
+    return any(clients_per_pod(group) > 1 for group in spec.client_groups)
+
+
+def is_host(context: Context, pod: PodView) -> bool:
+    """Return whether a pod speaks the protocol of hosts."""
+    return hosted_clients(context.job, pod.role, pod.index) is not None
+
+
+def by_pod(context: Context, clients: Iterable[int]) -> Iterator[tuple[PodView, list[int]]]:
+    """Yield the ready pods of some clients, each with its share of them."""
+    pods, shares = context.pods, dict[int, list[int]]()
+    for index in clients:
+        if index in pods.ready:
+            shares.setdefault(pods.clients[index].index, []).append(index)
+    for share in shares.values():
+        yield pods.clients[share[0]], share
+
+
+def announced(context: Context, index: int) -> ClientInfo | ClientCount | None:
+    """Return a participant's report about its data.
+
+    With on-demand pods most participants are not there yet, and a repeated request has to be the same: none is used.
+    """
+    pod, seen = context.pods.clients.get(index), context.seen
+    if pod is None or has_on_demand_pods(context.spec):
+        return None
+    if index == pod.index:
+        return seen.infos.get(pod.incarnation)
+    return seen.counts.get(pod.incarnation, {}).get(index)
+
+
+def countings(context: Context, clients: Sequence[int], *, is_ahead: bool = False) -> list[CountExamples]:
+    """Return the calls that ask hosts about those of some clients that have not been `announced`."""
+    if has_on_demand_pods(context.spec) or not has_hosts(context.spec):
+        return []
+    unknown = (index for index in clients if announced(context, index) is None)
+    uid = context.job.training_uid
+    return [
+        CountExamples(pod=pod, request=CountRequest(job_uid=uid, clients=tuple(share[:MAX_ASKED]), is_ahead=is_ahead))
+        for pod, share in by_pod(context, unknown)
+    ]
+
+
+def countings_ahead(context: Context, number: int) -> list[CountExamples]:
+    """Return the `countings` for the round after this one, if its participants follow from the seed."""
+    if not has_hosts(context.spec) or context.seen.direction or number >= context.spec.rounds:
+        return []
+    return countings(context, draw(context, round_number=number + 1, resample=0), is_ahead=True)
+
+
+def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) -> tuple[Evaluate, ...]:
+    """Return the calls that ask the ready ones among some clients to evaluate a model."""
+    calls = []
+    for pod, share in by_pod(context, clients):
+        own = HostEvaluateTask(**dict(task), clients=tuple(share[:MAX_ASKED])) if is_host(context, pod) else task
+        calls.append(Evaluate(pod=pod, task=with_columns(context, pod, own)))
+    return tuple(calls)
+
+
+def surveys(context: Context, clients: Iterable[int], task: SurveyTask) -> tuple[AskSummary, ...]:
+    """Return the calls that ask the ready ones among some clients for the summaries of their tables."""
+    calls = []
+    for pod, share in by_pod(context, clients):
+        own = HostSurveyTask(**dict(task), clients=tuple(share[:MAX_SURVEYED])) if is_host(context, pod) else task
+        calls.append(AskSummary(pod=pod, task=own))
+    return tuple(calls)
