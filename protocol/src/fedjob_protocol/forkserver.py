@@ -7,6 +7,8 @@ elsewhere libraries do not survive a fork.
 ``import MODULE …`` it imports more, and after ``start`` it forks. The latter carries the new program's standard input,
 output and error, a file with its `Invocation`, and possibly a listening socket. The answers are ``started PID`` and
 later ``ended PID CODE``, or ``failed ERRNO``.
+
+Only the forking process imports pydantic, so that its parent can start it before its own slow imports.
 """
 
 import asyncio
@@ -28,14 +30,18 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import IO, Any, Final, NoReturn
 
-from fedjob_protocol.config import ONE_THREAD
-from fedjob_protocol.process import LISTENING_VARIABLE
 from fedjob_protocol.system import HAS_FORK_SERVER
 
 MAX_MESSAGE_BYTES: Final = 1024
 PR_SET_PDEATHSIG: Final = 1
 """Of ``prctl``: the signal that the kernel sends when the parent ends."""
-PROGRAM_MODULES: Final = ("fedjob_aggregator.command", "fedjob_client.app", "fedjob_client.program.command")
+PROGRAM_MODULES: Final = (
+    "fedjob_aggregator.command",
+    "fedjob_client.app",
+    "fedjob_client.program.command",
+    "uvicorn.lifespan.on",
+    "uvloop",
+)
 """Modules that the programs import, whatever their job."""
 _NO_ALLOCATOR_THREAD: Final = {"JE_ARROW_MALLOC_CONF": "background_thread:false"}
 """scikit-learn imports pandas if it is installed, and so pyarrow, whose jemalloc would start a thread."""
@@ -103,13 +109,15 @@ class ForkServer:
 
     def __init__(self, environment: Mapping[str, str], modules: Sequence[str] = PROGRAM_MODULES) -> None:
         self._modules = [*modules]
-        self._environment = {**ONE_THREAD, **_NO_ALLOCATOR_THREAD, **environment}
+        self._environment = {**_NO_ALLOCATOR_THREAD, **environment}
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._pending: deque[Forked] = deque()
         self._programs: dict[int, Forked] = {}
         self._outputs: set[int] = set()
+        self._later: Sequence[str] = ()
+        self._starts_left = 0
 
     def prepare(self) -> None:
         """Start the forking process, so that it imports its modules meanwhile; only on systems that use it."""
@@ -132,6 +140,10 @@ class ForkServer:
         if added and self._control is not None:
             with suppress(OSError):  # it is gone; the next one imports them
                 self._control.send(" ".join(["import", *added]).encode())
+
+    def load_later(self, modules: Sequence[str], *, after_starts: int) -> None:
+        """Call `load` once this many further programs are requested, so that those do not wait for the modules."""
+        self._later, self._starts_left = modules, after_starts
 
     async def start(self, invocation: Invocation, errors: IO[bytes], listening: socket.socket | None = None) -> Forked:
         """Start a program whose standard input stays open as long as this process lives.
@@ -162,6 +174,9 @@ class ForkServer:
             os.close(its_input)
             os.close(its_output)
         self._pending.append(program)
+        self._starts_left -= 1
+        if self._starts_left == 0:
+            self.load(self._later)
         await asyncio.shield(program.started)
         return program
 
@@ -228,6 +243,9 @@ def main() -> None:
     """Import the modules, then fork on request until the parent is gone."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # the end of the socket is not seen during imports
     gc.disable()  # until a program is forked: imports make objects that stay
+    from fedjob_protocol.config import ONE_THREAD  # noqa: PLC0415 - slow
+
+    os.environ.update({**ONE_THREAD, **os.environ})
     _import(sys.argv[1:])
     control = socket.socket(fileno=os.dup(0))
     woken, waking = _wakeup_pipe()
@@ -304,6 +322,8 @@ def _run(descriptors: Sequence[int]) -> NoReturn:
         os.environ.clear()
         os.environ.update(invocation["environment"])
         if listening := descriptors[4:]:
+            from fedjob_protocol.process import LISTENING_VARIABLE  # noqa: PLC0415 - slow
+
             os.environ[LISTENING_VARIABLE] = str(listening[0])
         os.chdir(invocation["folder"])
         if numpy := sys.modules.get("numpy"):

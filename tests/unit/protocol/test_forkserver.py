@@ -97,6 +97,18 @@ async def test_modules_are_imported_before_programs_start(server, tmp_path):
     assert await asyncio.to_thread(Path("imported").read_text) == parent
 
 
+async def test_the_first_programs_do_not_wait_for_the_modules_of_later_ones(server, tmp_path):
+    (tmp_path / "large_library.py").write_text("")
+    (tmp_path / "program_under_test.py").write_text("import sys\nsys.exit(int('large_library' in sys.modules))")
+    server.load_later(["large_library"], after_starts=2)
+    assert [await end_of(await start(server, tmp_path)) for _ in range(3)] == [0, 0, 1]
+
+
+def test_the_server_can_be_started_before_pydantic_is_imported():
+    code = "import sys, fedjob.__main__, fedjob_protocol.forkserver; sys.exit('pydantic' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
 async def test_when_the_server_is_killed_its_programs_end_and_the_next_one_starts_another(server, tmp_path):
     program = await start(server, tmp_path, "wait")
     process = psutil.Process(program.pid)

@@ -12,6 +12,7 @@ from fedjob._engine.code_changes import warn_of_changes, with_code_digest
 from fedjob._engine.listening import join_command, open_listening, public_url
 from fedjob._engine.loop import execute
 from fedjob._engine.packing import packed
+from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import check_resumed, created, resumed
 from fedjob._engine.runner import Runner
 from fedjob._errors import UsageError, file_errors
@@ -69,7 +70,8 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
     listening = open_listening(wanted, plan.listen, plan.environment)
     with listening or nullcontext(), _claimed(wanted, plan) as folder:
         code_path = plan.code.write(folder.path / MODULES_FOLDER)
-        wanted = packed(wanted, folder.load() if plan.resume else None, code_path or str(plan.home))
+        wanted = packed(wanted, folder.load() if plan.resume else None, code_path)
+        preload(runner.forks, wanted, code_path)
         with file_errors(folder.job_file):
             if plan.resume:
                 warn_of_changes(resumed(wanted, folder), wanted)

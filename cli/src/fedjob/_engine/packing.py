@@ -1,14 +1,12 @@
 """Choose ``clientsPerPod`` for a run on this machine, where a process for each client would not fit."""
 
 import math
-import os
 from collections.abc import Collection, Mapping
-from pathlib import Path
 from typing import Final
 
+from fedjob._engine.preloading import libraries_of
 from fedjob._local.machine import Machine, this_machine
 from fedjob._observer import inform, observer, warn
-from fedjob_operator.adapters.local import trainer_libraries
 from fedjob_operator.api.resolve import clients_per_round, group_size, has_on_demand_pods, over_select
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -122,7 +120,7 @@ def packed(wanted: FederatedJob, stored: FederatedJob | None, import_path: str) 
         return packed_like(wanted, stored)
     before = packing_of(stored.spec) if stored else {}
     spec = with_packing(wanted.spec, {name: own or before.get(name) for name, own in packing_of(wanted.spec).items()})
-    libraries = {name for folder in import_path.split(os.pathsep) for name in trainer_libraries(wanted, Path(folder))}
+    libraries = libraries_of(wanted, import_path)
     machine, is_command = this_machine(), observer().has_terminal
     chosen = choose_packing(spec, machine, own_bytes=process_bytes(libraries), built_in_bytes=process_bytes(()))
     if chosen:

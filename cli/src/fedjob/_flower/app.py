@@ -10,6 +10,7 @@ from typing import IO, Any
 from fedjob._engine.execution import Plan, announce, caution, run_job, start_job, supervise
 from fedjob._engine.listening import open_listening
 from fedjob._engine.packing import packed, packed_like
+from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import check_resumed, created, resumed
 from fedjob._engine.runner import Runner
 from fedjob._errors import FedjobError, ManifestError, ProgramError, UsageError, file_errors
@@ -168,6 +169,7 @@ class _AppRun:
             return earlier(folder, stage).load()
         listening = open_listening(wanted, self._plan.listen, self._plan.environment)
         self._write(wanted)
+        preload(self._runner.forks, wanted, str(self._home))
         announce(wanted, folder)
         caution(request["warnings"])
         self._app.answer()
