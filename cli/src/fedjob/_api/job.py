@@ -5,7 +5,7 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Self, Unpack, cast
+from typing import Any, Final, NamedTuple, Self, Unpack, cast
 
 from typing_extensions import override
 
@@ -42,6 +42,16 @@ from fedjob_protocol.tables.summary import TABLE, TableSurvey
 _REPLICAS: Final = "spec.clientGroups[0].replicas"
 
 
+class _Shortcuts(NamedTuple):
+    """Arguments that stand for nested fields; ``None`` changes nothing."""
+
+    name: str | None
+    trainer: type | str | None
+    clients: int | None
+    clients_per_round: int | str | None
+    clients_per_pod: int | None
+
+
 class Job:
     """A valid manifest, with the folder at which its relative paths start. It never changes.
 
@@ -50,6 +60,9 @@ class Job:
         folder: Start of relative data paths, and of imports.
         trainer: Your trainer for all client groups: a class, or `module:Class`.
         clients: Number of clients, if there is one group.
+        clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`. Default: all.
+        clients_per_pod: Clients that share a pod or process, in all groups that are not external. Default: 1 on a
+            cluster; `run` chooses more if a process for each would not fit.
         **spec: [Fields of the spec](federatedjob.md), as for `replace`.
     """
 
@@ -65,6 +78,8 @@ class Job:
         folder: StrPath = ".",
         trainer: type | str | None = None,
         clients: int | None = None,
+        clients_per_round: int | str | None = None,
+        clients_per_pod: int | None = None,
         **spec: Any,
     ) -> None:
         start = {"model": {"name": "own"}} if trainer else {}
@@ -73,7 +88,8 @@ class Job:
         self._code = Code(self.folder)
         if clients is None and not {"client_groups", "clientGroups"} & spec.keys():
             raise UsageError("a job needs clients=N, or client_groups=[…]; to read a manifest, use Job.from_yaml")
-        self._change((), name, trainer, clients, spec)
+        shortcuts = _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod)
+        self._change((), shortcuts, spec)
 
     @classmethod
     def from_dict(cls, document: Mapping[str, Any], *overrides: str, folder: StrPath = ".") -> Self:
@@ -146,6 +162,8 @@ class Job:
         name: str | None = None,
         trainer: type | str | None = None,
         clients: int | None = None,
+        clients_per_round: int | str | None = None,
+        clients_per_pod: int | None = None,
         **spec: Any,
     ) -> Self:
         """Return a changed copy.
@@ -155,22 +173,25 @@ class Job:
             name: Name of the job.
             trainer: Your trainer for all client groups: a class, or `module:Class`.
             clients: Number of clients, if there is one group.
+            clients_per_round: Participants of a round: a count, or a percentage such as `"5%"`.
+            clients_per_pod: Clients that share a pod or process, in all groups that are not external.
             **spec: Fields of the spec, in camelCase or snake_case. A mapping is merged, a list is replaced, and `None`
                 restores the default. `strategy="FedAdam"` sets the name of a section; a new name drops its parameters.
         """
         job = copy.copy(self)
-        job._change(overrides, name, trainer, clients, spec)
+        job._change(overrides, _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod), spec)
         if job.spec.data != self.spec.data or job.spec.model != self.spec.model:
             job.notes = ()
         return job
 
-    def _change(
-        self, overrides: Sequence[str], name: str | None, trainer: type | str | None, clients: int | None, spec: Any
-    ) -> None:
+    def _change(self, overrides: Sequence[str], shortcuts: _Shortcuts, spec: Any) -> None:
+        name, trainer, clients, clients_per_round, clients_per_pod = shortcuts
         if not all(isinstance(each, str) for each in overrides):
             raise UsageError('changes are keyword arguments, such as rounds=3, or texts, such as "spec.rounds=3"')
         changes = {"spec": spec, "metadata": {} if name is None else {"name": name}}
         document = merged(self.to_dict(), changes, FederatedJob)
+        if clients_per_round is not None:
+            document = merged(document, {"spec": {"roundPolicy": {"clientsPerRound": clients_per_round}}}, FederatedJob)
         groups = document["spec"].setdefault("clientGroups", [{"name": "clients"}])
         groups = [group for group in groups if isinstance(group, dict)] if isinstance(groups, list) else []
         if clients is not None:
@@ -178,6 +199,8 @@ class Job:
                 raise UsageError(f'clients= needs one group, but there are {len(groups)}; use "{_REPLICAS}={clients}"')
             groups[0]["replicas"] = merged(None, clients, None)
         for group in groups:
+            if clients_per_pod is not None and group.get("external") is None:
+                group["clientsPerPod"] = merged(None, clients_per_pod, None)
             if (own := trainer or group.get("trainer")) is not None:
                 group["trainer"], self._code = (own, self._code) if isinstance(own, str) else locate(own, self._code)
         self._accept(apply_overrides(document, overrides))

@@ -24,6 +24,18 @@ def test_texts_and_numbers_keep_their_types_in_yaml(tmp_path):
     assert Job.from_yaml(tmp_path / "job.yaml").spec.training.parameters == parameters
 
 
+def test_shortcuts_set_the_participants_and_the_hosts_of_all_own_groups():
+    job = Job(clients=1000, clients_per_round="5%", clients_per_pod=250, rounds=3, model="mlp", data="digits")
+    spec = job.replace(strategy="FedAdam", round_policy={"max_attempts": 2}, clients_per_round=np.int64(10)).spec
+    assert (spec.round_policy.clients_per_round, spec.round_policy.max_attempts) == (10, 2)
+    assert (job.spec.round_policy.clients_per_round, spec.client_groups[0].clients_per_pod) == ("5%", 250)
+    groups = [{"name": "a", "replicas": 9}, {"name": "b", "external": {}}]
+    spec = JOB.replace(client_groups=groups, clients_per_pod=3).spec
+    assert [group.clients_per_pod for group in spec.client_groups] == [3, None]
+    with pytest.raises(ManifestError, match="clientsPerPod"):
+        JOB.replace(clients_per_pod=0)
+
+
 def test_replace_merges_and_leaves_the_original_alone():
     first = JOB.replace(training={"learning_rate": np.float32(0.5)}, seed=np.int64(4), clients=5)
     spec = first.replace("spec.rounds=9", training={"batchSize": 7}, seed=None, model="softmax").spec
