@@ -188,7 +188,7 @@ class Run:
     def logs(self, *, role: str | None = None, index: int | None = None, tail: int = 100) -> Logs:
         """Return the last `tail` lines of each program, or all with -1.
 
-        `role` is `client`, `aggregator`, `evaluator` or `server`.
+        `role` is `client`, `aggregator`, `evaluator` or `server`. A client's log is that of its host, if it has one.
         """
         lines = self.iter_logs(role=role, index=index, tail=tail, follow=False)
         return Logs(printable_lines("\n".join(map(str, lines))))
@@ -200,6 +200,7 @@ class Run:
         if role not in (None, *ROLES):
             raise UsageError(f"there is no role {role!r}; use one of {', '.join(ROLES)}")
         which = ProgramFilter(job=self.name, role=role, index=index)
+        which = which if index is None else which.within(self._source.load())
         if isinstance(self._source, RunFolder):
             return run_logs(self._source, which, follow=follow, tail=tail)
         return (followed_logs if follow else pod_logs)(self._source, which, tail=tail)

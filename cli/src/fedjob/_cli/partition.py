@@ -4,6 +4,7 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
+from typing import Final
 
 from rich.table import Table
 
@@ -11,7 +12,10 @@ from fedjob._api.job import Job
 from fedjob._cli.output import answer
 from fedjob._cli.tables import table_of
 from fedjob._results.partition import MAX_COLUMNS, class_count, label_distance, padded
-from fedjob_protocol.client_api import Survey
+from fedjob_protocol.client_api import ClientShare, Survey
+
+MAX_ROWS: Final = 100
+SAMPLED_ROWS: Final = 21
 
 
 def show_partition(file: Path, overrides: Sequence[str], *, plot: Path | None) -> None:
@@ -24,17 +28,28 @@ def show_partition(file: Path, overrides: Sequence[str], *, plot: Path | None) -
 
 def _summary(survey: Survey) -> tuple[Table, str]:
     """Return the table of clients, and a line about their differences."""
-    shares = survey.clients
+    shares, shown = survey.clients, _shown(survey.clients)
     classes = class_count(shares)
     if classes <= MAX_COLUMNS:
         columns = [str(label) for label in range(classes)]
-        cells = [[str(count or "·") for count in padded(share, classes)] for share in shares]
+        cells = [[str(count or "·") for count in padded(share, classes)] for share in shown]
     else:
         columns = ["classes"]
-        cells = [[f"{sum(count > 0 for count in share.labels or ())} of {classes}"] for share in shares]
-    rows = [[share.name, str(share.examples), *row] for share, row in zip(shares, cells, strict=True)]
+        cells = [[f"{sum(count > 0 for count in share.labels or ())} of {classes}"] for share in shown]
+    rows = [[share.name, str(share.examples), *row] for share, row in zip(shown, cells, strict=True)]
     table = table_of(["client", "examples", *columns], rows, left=["client"])
     sizes = [share.examples for share in shares]
     text = f"{len(shares)} clients, {sum(sizes)} examples: {min(sizes)} to {max(sizes)}, median {median(sizes):g}"
-    distance = label_distance(shares)
-    return table, text if distance is None else f"{text}; label skew {distance:.2f} (0: equal, 1: nothing in common)"
+    if (distance := label_distance(shares)) is not None:
+        text += f"; label skew {distance:.2f} (0: equal, 1: nothing in common)"
+    if len(shown) < len(shares):
+        text += f"\nthe table has {len(shown)} clients, from the smallest to the largest; -o json has all"
+    return table, text
+
+
+def _shown(shares: Sequence[ClientShare]) -> Sequence[ClientShare]:
+    """Return all clients, or of many those at evenly spaced ranks by size."""
+    if len(shares) <= MAX_ROWS:
+        return shares
+    ranked = sorted(shares, key=lambda share: share.examples)
+    return [ranked[step * (len(ranked) - 1) // (SAMPLED_ROWS - 1)] for step in range(SAMPLED_ROWS)]

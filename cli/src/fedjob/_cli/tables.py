@@ -23,6 +23,8 @@ from fedjob_protocol.errors import shortened
 
 MAX_NAMED = 10
 """Limit of the clients that a row names for each verdict."""
+MAX_CONTRIBUTORS = 20
+"""Limit of the clients that a row lists."""
 
 
 def table_of(columns: Iterable[str], rows: Iterable[Iterable[str]], *, left: Iterable[str]) -> Table:
@@ -96,7 +98,7 @@ def _row(record: RoundRecord, names: list[str], *, has_judged: bool) -> list[str
     metrics = record.metrics or {}
     return [
         str(record.round) if record.base is None else f"{record.round} (from {record.base.round})",
-        ",".join(str(client) for client in sorted(item.client for item in record.contributors)),
+        _contributors(record),
         str(record.examples),
         *(rounded(metrics[name]) if name in metrics else "-" for name in names),
         f"{record.duration_seconds:.3f}",
@@ -105,6 +107,12 @@ def _row(record: RoundRecord, names: list[str], *, has_judged: bool) -> list[str
         *([_judged(record)] if has_judged else []),
         record.digest.removeprefix("sha256:")[:12],
     ]
+
+
+def _contributors(record: RoundRecord) -> str:
+    """Name the clients of a round, or count them if they are many."""
+    clients = sorted(item.client for item in record.contributors)
+    return ",".join(map(str, clients)) if len(clients) <= MAX_CONTRIBUTORS else f"{len(clients)} clients"
 
 
 def _judged(record: RoundRecord) -> str:

@@ -17,7 +17,7 @@ from fedjob_protocol.wire import printable
 LINES: Final = 10
 WIDTH: Final = 500
 _CULPRIT: Final = re.compile(
-    r"(?P<role>client|evaluator|aggregator)(?:[ -](?P<index>\d+))?(?: is lost)?: "
+    r"(?P<role>client|evaluator|aggregator)s?(?:[ -](?P<index>\d+)(?: to \d+)?)?(?: is lost)?: "
     r"(?:Crashed|InitContainerFailed|SidecarFailed|WaitingForContainer): "
     r"(?:(?:init container|container|sidecar) (?P<container>[a-z0-9-]+))?"
 )
@@ -39,8 +39,8 @@ def telling_log(source: ClusterJob, job: FederatedJob, message: str) -> tuple[st
     records, lines = list(job.status.ended_pods or ()), list[LogLine]()
     if found := _CULPRIT.search(message):
         index = int(found["index"]) if found["index"] else None
-        which = ProgramFilter(job=job.metadata.name, role=found["role"], index=index)
-        records = [record for record in records if record.role == which.role and index in (None, record.index)]
+        which = ProgramFilter(job=job.metadata.name, role=found["role"], index=index).within(job)
+        records = [record for record in records if which.matches(record.role, record.index)]
         with suppress(FedjobError):  # the description matters more than its details
             lines = _newest_log(source, f"{which.selector()},{JOB_UID_LABEL}={job.metadata.uid}", found["container"])
     if not lines and records:

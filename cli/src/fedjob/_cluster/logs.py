@@ -59,7 +59,7 @@ def container_log(source: ClusterJob, pod: Document, container: str, *, tail: in
 def saved_logs(job: FederatedJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:
     """Yield the last lines of the failed pods that the operator has deleted."""
     for record in job.status.ended_pods or ():
-        if which.role in (None, record.role) and which.index in (None, record.index):
+        if which.matches(record.role, record.index):
             yield from saved_log(job, record, tail=tail)
 
 

@@ -12,6 +12,7 @@ from fedjob_operator.adapters.kube.documents import CLAIMS
 from fedjob_operator.adapters.kube.pod_view import view
 from fedjob_operator.api.types import Document, Phase
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator.core.clients import hosted_clients, pod_title
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_protocol.reasons import Reason
 
@@ -38,6 +39,14 @@ def read_unreported(source: ClusterJob, job: FederatedJob, now: datetime, *, is_
     return found
 
 
+def program_title(job: FederatedJob, role: str, index: int) -> str:
+    """Return the title of a pod's program, which is a range of clients for a host."""
+    with suppress(LookupError):  # a pod may have any index in its labels
+        if hosted_clients(job, role, index):
+            return pod_title(job, index)
+    return f"{role} {index}"
+
+
 def of_claims(claims: list[Document]) -> Iterator[Unreported]:
     """Yield the claims that last only as long as their pods."""
     for claim in claims:
@@ -52,7 +61,10 @@ def of_pods(job: FederatedJob, pods: list[Document], now: datetime) -> Iterator[
     views = [(pod, document["spec"]) for document in pods if (pod := view(document))]
     ready = {(pod.role, pod.index) for pod, _ in views if pod.phase is PodPhase.READY}
     for pod, spec in views:
-        subject, matters = f"{pod.role} {pod.index}", pod.since >= began or (pod.role, pod.index) not in ready
+        subject, matters = (
+            program_title(job, pod.role, pod.index),
+            pod.since >= began or (pod.role, pod.index) not in ready,
+        )
         scheduler = spec.get("schedulerName", "default-scheduler")
         is_untouched = pod.phase is PodPhase.STARTING and not spec.get("nodeName") and not pod.waiting
         # The default scheduler is also silent while a volume is provisioned.
@@ -62,4 +74,4 @@ def of_pods(job: FederatedJob, pods: list[Document], now: datetime) -> Iterator[
             yield Unreported(subject, cause.reason, cause.message)
     for ended in job.status.ended_pods or ():
         if ended.ended_at >= began and ended.reason in set(Reason):
-            yield Unreported(f"{ended.role} {ended.index}", Reason(ended.reason), ended.message)
+            yield Unreported(program_title(job, ended.role, ended.index), Reason(ended.reason), ended.message)

@@ -2,16 +2,19 @@
 
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Self
 
 from typing_extensions import override
 
 from fedjob._errors import ResultError
 from fedjob._local.folder import RunFolder
-from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_LABEL, ROLE_LABEL
+from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_LABEL, ROLE_LABEL, FederatedJob
+from fedjob_operator.core.clients import pod_clients
 from fedjob_operator.core.conditions import is_finished
+from fedjob_operator.core.observed import PodRole
 
 MAX_WARNINGS = 3
 """Limit of the warnings printed after a run; the logs have all."""
@@ -52,10 +55,27 @@ class ProgramFilter:
     job: str
     role: str | None = None
     index: int | None = None
+    host: int | None = None
+    """Index of the pod that holds client `index`, if it is another one."""
+
+    def within(self, job: FederatedJob) -> Self:
+        """Return the filter that finds a client in its host."""
+        if self.index is not None and self.role in (None, PodRole.CLIENT):
+            with suppress(LookupError):  # there is no such client
+                first = pod_clients(job, self.index)[0]
+                return self if first == self.index else replace(self, host=first)
+        return self
+
+    def matches(self, role: str, index: int) -> bool:
+        """Return whether a process or pod is one of the programs."""
+        is_host = (role, index) == (PodRole.CLIENT, self.host)
+        return is_host or (self.role in (None, role) and self.index in (None, index))
 
     def selector(self) -> str:
         """Return the label selector of their pods."""
         labels = {JOB_LABEL: self.job, ROLE_LABEL: self.role, INDEX_LABEL: self.index}
+        if self.host is not None:
+            labels |= {ROLE_LABEL: PodRole.CLIENT, INDEX_LABEL: self.host}
         return ",".join(f"{name}={value}" for name, value in labels.items() if value is not None)
 
 
@@ -77,7 +97,7 @@ def _new_lines(path: Path, which: ProgramFilter, offsets: dict[Path, int], tail:
     """Yield the complete lines after the offset of each log, of a new log the last ones; update the offsets."""
     for file in sorted(path.glob("logs/*.log")):
         role, _, index = file.stem.partition("-")
-        if which.role not in (None, role) or which.index not in (None, int(index or 0)):
+        if not which.matches(role, int(index or 0)):
             continue
         is_new = file not in offsets
         with file.open("rb") as log:

@@ -1,5 +1,6 @@
 """The data of a job on the page: its state, a row for each round, and the last report of each client."""
 
+import heapq
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
@@ -8,7 +9,7 @@ from typing import Any, Final
 
 from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
-from fedjob._results.description import description, timeline, with_operator
+from fedjob._results.description import description, hosts, timeline, with_operator
 from fedjob._results.models import choose_round
 from fedjob._results.report.assembly import read_study, report_of
 from fedjob._results.report.webpage import as_html
@@ -23,6 +24,9 @@ Row = dict[str, Any]
 MAX_NAMED: Final = 20
 """Maximum number of clients that a row names."""
 MAX_MOMENTS: Final = 100
+MAX_ROWS: Final = 100
+"""Maximum number of clients in the table."""
+MAX_FAILURES: Final = 10
 ROUNDS_AT_ONCE: Final = 10
 READ_SECONDS: Final = 0.2
 """Time for reading rounds in one request. The next one continues, so that a long job is shown at once."""
@@ -66,7 +70,7 @@ class JobPage:
             except FedjobError as error:
                 problem = error.message
             events = source.events(job)
-            status = job.status
+            status, clients = job.status, client_rows(job, self._rounds.clients, failures)
             found = description(
                 job, source.target, utc_now(), is_running=is_running, continuation=source.continuation()
             )
@@ -79,12 +83,14 @@ class JobPage:
                 "committed": max(status.rounds.committed, 0),
                 "objective": dump(job.spec.objective) if job.spec.objective else None,
                 "summary": dump(status.summary) if status.summary else {},
-                "lost": status.clients.lost_indices,
+                "lost": sorted({row["client"] for row in clients}.intersection(status.clients.lost_indices)),
                 "rounds": self._rounds.rows[since if uid == self._uid else 0 :],
-                "clients": client_rows(job, self._rounds.clients, failures),
+                "clients": clients,
+                "population": population(job, self._rounds.clients),
+                "hosts": hosts(job),
                 "more": problem is None and status.rounds.committed >= len(self._rounds.rows),
                 "problem": problem,
-                "failures": [failure.model_dump(mode="json") for failure in failures],
+                "failures": [failure.model_dump(mode="json") for failure in failures[-MAX_FAILURES:]],
                 "timeline": [
                     {"at": item.at.timestamp(), "text": item.text, "warning": item.is_warning}
                     for item in timeline(job, failures, events)[-MAX_MOMENTS:]
@@ -155,17 +161,35 @@ class Rounds:
 
 
 def client_rows(job: FederatedJob, known: Mapping[int, Row], failures: Iterable[LoggedFailure]) -> list[Row]:
-    """Return a row for each client of a job, with its last problem, also if it has not reported yet."""
-    rows = {
-        index: known.get(index) or {"client": index, "name": client_name(job, index), "reports": 0, "bytes": 0}
-        for index in client_indices(job.status.layout)
+    """Return a row for each client, with its last problem, also if it has not reported yet.
+
+    Of more than `MAX_ROWS` clients, those with a problem are chosen first, then lost ones, then the latest reports.
+    """
+    problems = {
+        failure.client: {"problem": f"round {failure.round}: {failure.reason}: {failure.message}"}
+        for failure in failures
+        if failure.round > known.get(failure.client, {}).get("round", -1)
     }
-    for failure in failures:
-        row = rows.get(failure.client, {})
-        if failure.round > row.get("round", -1):
-            problem = f"round {failure.round}: {failure.reason}: {failure.message}"
-            rows[failure.client] = {**row, "problem": problem}
-    return [rows[index] for index in sorted(rows)]
+    lost, indices = frozenset(job.status.clients.lost_indices), client_indices(job.status.layout)
+
+    def rank(index: int) -> tuple[bool, bool, int]:
+        row = known.get(index, {})
+        return index in problems or bool(row.get("problem")), index in lost, row.get("round", -1)
+
+    return [
+        (known.get(index) or {"client": index, "name": client_name(job, index), "reports": 0, "bytes": 0})
+        | problems.get(index, {})
+        for index in sorted(heapq.nlargest(MAX_ROWS, indices, key=rank))
+    ]
+
+
+def population(job: FederatedJob, known: Mapping[int, Row]) -> dict[str, int]:
+    """Count all clients, those that have sent an update, and the lost ones."""
+    return {
+        "all": len(client_indices(job.status.layout)),
+        "trained": sum(row["reports"] > 0 for row in known.values()),
+        "lost": len(job.status.clients.lost_indices),
+    }
 
 
 def _row(record: RoundRecord) -> Row:

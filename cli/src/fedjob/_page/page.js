@@ -144,7 +144,7 @@ function show() {
 }
 
 function facts(data) {
-  const found = { clients: data.summary.clients, GPUs: data.summary.gpus, metric: data.summary.metric };
+  const found = { clients: data.summary.clients, hosts: data.hosts, GPUs: data.summary.gpus, metric: data.summary.metric };
   if (data.seconds_left !== null) found["time left"] = `about ${span(data.seconds_left)}`;
   const listed = Object.entries(found).filter(([, value]) => value).map(([name, value]) => {
     const pair = element("div");
@@ -166,6 +166,10 @@ function facts(data) {
 
 function clients(data) {
   const lost = new Set(data.lost);
+  const { population } = data;
+  $("population").hidden = population.all <= data.clients.length;
+  $("population").textContent = `${population.all} clients: ${population.trained} have trained, ${population.lost} are lost. `
+    + `The table has ${data.clients.length}: those with problems, then those with the latest reports.`;
   table($("clients"), ["client", "problem", "last report", "took", "updates", "sent", "examples", "metrics in training"], data.clients.map((client) => [
     client.name,
     element("td", lost.has(client.client) ? "lost" : client.problem ?? "", { class: "text bad" }),

@@ -1,5 +1,6 @@
 """Explain the state of a job: its cause, the next step and the timeline."""
 
+import math
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
@@ -7,19 +8,20 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from fedjob._cluster.evidence import missing_operator, telling_log
-from fedjob._cluster.unreported import Unreported, read_unreported
+from fedjob._cluster.unreported import Unreported, program_title, read_unreported
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
-from fedjob._results.progress import rounded, seconds_left, slow_round
+from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
+from fedjob_operator.api.resolve import group_size
 from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import clients_per_pod
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.aggregator_api import LoggedFailure
-from fedjob_protocol.errors import shortened
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import HEALTHY, Reason
 
@@ -27,6 +29,8 @@ UNSEEN_AFTER: Final = timedelta(seconds=20)
 """Time for the operator to react to a new job."""
 _WAITING: Final = re.compile(r"waiting for client (\d+)\b(?!,)")
 """The one client that a round waits for."""
+MAX_ALIKE: Final = 5
+"""Failures of one kind and attempt that get a line each."""
 WITH_CLIENTS: Final = frozenset({Phase.STARTING, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
 _UNEXPLAINED: Final = frozenset({Reason.WAITING_FOR_CLIENTS, Reason.AGGREGATOR_STARTING, Reason.ROUND_IN_PROGRESS})
 _NEXT: Final = {
@@ -220,14 +224,25 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
         if row.committed_at:
             metrics = "".join(f", {metric.name} {rounded(metric.value)}" for metric in row.metrics)
             found.append(Moment(at=row.committed_at, text=f"round {row.number} committed{metrics}"))
-    for failure in failures:
-        text = f"client {failure.client} failed in round {failure.round}: {failure.reason}: {failure.message}"
-        found.append(Moment(at=failure.at, text=text, is_warning=True))
+    found += _failure_moments(failures)
     for pod in status.ended_pods or ():
-        text = f"pod {pod.ordinal} of {pod.role} {pod.index} failed and was deleted: {pod.reason}: {pod.message}"
+        title = program_title(job, pod.role, pod.index)
+        text = f"pod {pod.ordinal} of {title} failed and was deleted: {pod.reason}: {pod.message}"
         found.append(Moment(at=pod.ended_at, text=text, is_warning=True))
     found += [moment for event in events if (moment := _moment(event))]
     return sorted(found, key=lambda moment: moment.at)
+
+
+def _failure_moments(failures: Iterable[LoggedFailure]) -> Iterator[Moment]:
+    """Yield a line for each failure, or one for the many clients that failed alike in an attempt."""
+    alike: dict[tuple[int, int, str], list[LoggedFailure]] = {}
+    for failure in failures:
+        alike.setdefault((failure.round, failure.attempt, failure.reason), []).append(failure)
+    for same in alike.values():
+        shown, others = (same, "") if len(same) <= MAX_ALIKE else (same[:1], f" and {len(same) - 1} more")
+        for each in shown:
+            text = f"client {each.client}{others} failed in round {each.round}: {each.reason}: {each.message}"
+            yield Moment(at=each.at, text=text, is_warning=True)
 
 
 def _moment(event: Document) -> Moment | None:
@@ -240,13 +255,23 @@ def _moment(event: Document) -> Moment | None:
     return Moment(at=at, text=text, is_warning=event.get("type") != "Normal")
 
 
+def hosts(job: FederatedJob) -> str:
+    """Say how many hosts each group has, and how many clients they hold; empty if there are none."""
+    groups, parts = job.spec.client_groups, []
+    for group in groups:
+        if (each := min(clients_per_pod(group), size := group_size(group))) > 1:
+            name = f"{group.name}: " if len(groups) > 1 else ""
+            parts.append(f"{name}{math.ceil(size / each)} with {'up to ' if size % each else ''}{each} clients")
+    return "; ".join(parts)
+
+
 def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
     """Return the lines of a description, each with its title; some are empty."""
     status = job.status
     summary = status.summary or Summary()
     best = f" (best: {rounded(status.best.value)} in round {status.best.round})" if status.best else ""
     left = "" if found.seconds_left is None else f", about {timedelta(seconds=round(found.seconds_left))} left"
-    lost = f"; lost: client {shortened(status.clients.lost_indices, 10)}" if status.clients.lost_indices else ""
+    lost = f"; lost: client {index_ranges(status.clients.lost_indices)}" if status.clients.lost_indices else ""
     return [
         ("job", job.metadata.name),
         ("state", found.state if found.reason in {None, found.state} else f"{found.state} ({found.reason})"),
@@ -255,6 +280,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("rounds", f"{summary.rounds or f'0/{job.spec.rounds}'}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),
+        ("hosts", hosts(job)),
         ("GPUs", summary.gpus),
         ("model", f"round {status.model.round}, {status.model.digest}" if status.model else ""),
         *(("warning", warning) for warning in found.warnings),

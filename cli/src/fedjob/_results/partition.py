@@ -78,13 +78,18 @@ def label_distance(shares: Sequence[ClientShare]) -> float | None:
     """
     if any(share.labels is None for share in shares):
         return None
-    rows = [padded(share, class_count(shares)) for share in shares]
+    classes = class_count(shares)
+    rows = [padded(share, classes) for share in shares]
     totals = [sum(column) for column in zip(*rows, strict=True)]
     everything = sum(totals)
+    if not everything:
+        return None
     apart = sum(
-        abs(count - total * sum(row) / everything) for row in rows for count, total in zip(row, totals, strict=True)
+        abs(count - total * size / everything)
+        for row, size in zip(rows, map(sum, rows), strict=True)
+        for count, total in zip(row, totals, strict=True)
     )
-    return apart / 2 / everything if everything else None
+    return float(apart / 2 / everything)
 
 
 def draw(survey: Survey, file: Path, *, title: str) -> None:

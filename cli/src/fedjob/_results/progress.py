@@ -1,7 +1,9 @@
 """Describe the progress of a job in words and figures. Pure."""
 
 import statistics
+from collections.abc import Sequence
 from datetime import datetime
+from itertools import groupby
 from typing import Final
 
 from fedjob_operator.api.status import FederatedJobStatus, RecentRound
@@ -9,6 +11,7 @@ from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_operator.core.inventory import NOT_LISTED, ORDINARY
+from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import ROUTINE
 
 LARGE: Final = 1e6
@@ -17,6 +20,8 @@ SLOW: Final = 3.0
 """A round is slow from this multiple of the usual time, and `SLOW_SECONDS`."""
 SLOW_SECONDS: Final = 10.0
 MAX_NAMED_MEMBERS: Final = 20
+MAX_LOST_LINES: Final = 5
+MAX_RANGES: Final = 10
 SLOW_WITHOUT_HISTORY: Final = 30.0
 """Time after which the first round is slow."""
 
@@ -47,10 +52,7 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
         changed = False
     if changed and status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE:
         lines.append(f"{status.phase}: {status.message}")
-    lines += [
-        f"client {index} is lost"
-        for index in sorted(set(status.clients.lost_indices) - set(before.clients.lost_indices))
-    ]
+    lines += _lost(sorted(set(status.clients.lost_indices) - set(before.clients.lost_indices)))
     lines += [
         f"round {row.number} has no complete evaluation: {row.evaluation_problem}"
         for row in committed_rows(job, before)
@@ -64,6 +66,22 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     if now and then and now.number == then.number and now.attempt > then.attempt:
         lines.append(f"retrying round {now.number}: attempt {now.attempt}")
     return lines
+
+
+def _lost(clients: list[int]) -> list[str]:
+    """Return a line for each lost client, or one for all if they are many, like those of a host."""
+    if len(clients) <= MAX_LOST_LINES:
+        return [f"client {index} is lost" for index in clients]
+    return [f"{len(clients)} clients are lost: {index_ranges(clients)}"]
+
+
+def index_ranges(indices: Sequence[int]) -> str:
+    """Format ascending indices in a short line, such as ``3, 4, 250 to 499``."""
+    parts: list[str] = []
+    for _, pairs in groupby(enumerate(indices), key=lambda pair: pair[1] - pair[0]):
+        run = [index for _, index in pairs]
+        parts += [f"{run[0]} to {run[-1]}"] if len(run) > MAX_LOST_LINES else map(str, run)
+    return shortened(parts, MAX_RANGES)
 
 
 def _findings(status: FederatedJobStatus) -> list[str]:
@@ -82,7 +100,11 @@ def _has_few_members(job: FederatedJob) -> bool:
 def _client_problems(status: FederatedJobStatus) -> set[str]:
     """Return the parts of a status message about clients that are not merely starting."""
     parts = (status.message or "").split("; ")
-    return {part for part in parts if part.startswith("client ") and part.partition(": ")[2] not in ORDINARY}
+    return {
+        part
+        for part in parts
+        if part.startswith(("client ", "the host of ")) and part.partition(": ")[2] not in ORDINARY
+    }
 
 
 def committed_rows(job: FederatedJob, before: FederatedJobStatus) -> list[RecentRound]:

@@ -42,7 +42,20 @@ _REFUSALS: Final = {
         "`securityContext: {{allowPrivilegeEscalation: false, capabilities: {{drop: [ALL]}}}}`."
     ),
 }
+_HOST: Final = r"the host of clients (\d+) to (\d+)(?: is lost)?"
+_HOST_CRASH: Final = {
+    rf"{_HOST}: Crashed: killed by SIGKILL": (
+        "The host of clients {0} to {1} was killed, most likely for lack of memory. Keep less data in each client, or "
+        "change `clientsPerPod`: on one machine, fewer hosts need less memory in total; on a cluster, smaller ones "
+        "need less each. See `fedjob logs {target} --role client --index {0}`."
+    ),
+    rf"{_HOST}: Crashed: (exit code \d+|killed by \w+)": (
+        "The host of clients {0} to {1} ended: {2}. Correct its trainer or image; see "
+        "`fedjob logs {target} --role client --index {0}`."
+    ),
+}
 _CRASH: Final = {
+    **_HOST_CRASH,
     r"client (\d+): Crashed: (exit code \d+)": (
         "Client {0} ended with {1}. Correct its trainer or image; see `fedjob logs {target} --role client --index {0}`."
     ),
@@ -50,6 +63,7 @@ _CRASH: Final = {
 _SPECIFIC: Final[dict[str, dict[str, str]]] = {
     Reason.CRASHED: _CRASH,
     Reason.QUORUM_LOST: _CRASH,
+    Reason.WAITING_FOR_CLIENTS: _HOST_CRASH,
     Reason.VOLUME_UNAVAILABLE: {
         r"claim (\S+) has no volume yet: it is being provisioned": (
             "Wait for the volume. If that takes minutes, check its provisioner: `kubectl describe pvc {0}`."
@@ -67,6 +81,10 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
     },
     Reason.OOM_KILLED: {
         r"container (\S+): exceeded its memory": "Raise the memory limit of the container {0} in `template`.",
+        rf"{_HOST}: OOMKilled": (
+            "The host of clients {0} to {1} ran out of memory. Raise the memory limit in `template`, or start a new "
+            "job with a lower `clientsPerPod`; the model does not depend on it."
+        ),
         r"aggregator[^;]*exceeded its memory": "Raise the memory limit in the aggregator's `template`.",
         r"exceeded its memory limit": "Raise the memory limit in `template`.",
     },

@@ -20,7 +20,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
 
 MAX_CLIENTS: Final = 50
-"""Limit of the clients with curves of their own, the first by index."""
+"""Limit of the clients with curves of their own, the first by index. A sample of others in each round would add up."""
 LOOK_SECONDS: Final = 1.0
 """Polling interval for new rounds."""
 MAX_PARAMETER: Final = 500
@@ -310,6 +310,8 @@ def scalars(record: RoundRecord) -> Iterator[tuple[str, float]]:
     yield "round/updates", float(len(record.contributors))
     yield "round/refused", float(len(record.refused))
     yield "round/failed", float(len(record.failed))
-    for item in sorted(record.contributors, key=lambda item: item.client)[:MAX_CLIENTS]:
+    for item in sorted(
+        (item for item in record.contributors if item.client < MAX_CLIENTS), key=lambda item: item.client
+    ):
         for name, value in sorted(item.metrics.items()):
             yield f"clients/{item.name}/{name}", value
