@@ -109,4 +109,4 @@ def test_a_client_that_hangs_is_named_with_how_long_the_others_took(tmp_path):
         assert re.search(r"round 3 .*1 reported, waiting for client 1 since .* s so far, where the last", run.output)
         description = json.loads(invoke("describe", "./run", "-o", "json", cwd=tmp_path).stdout)
         assert "waiting for client 1" in description["cause"]
-        assert "fedjob logs ./run --role client" in description["remedy"]
+        assert "fedjob logs run --role client --index 1" in description["remedy"]
