@@ -163,7 +163,7 @@ def plot(comparisons: Sequence[Comparison], file: Path) -> None:
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=positive, default=60, metavar="N", help="rounds of a run [default: 60]")
+    parser.add_argument("--rounds", type=positive, default=40, metavar="N", help="rounds of a run [default: 40]")
     parser.add_argument("--seeds", type=positive, default=3, metavar="N", help="runs of each setting [default: 3]")
     parser.add_argument(
         "--evaluate-every", type=positive, default=2, metavar="N", help="rounds between evaluations [default: 2]"

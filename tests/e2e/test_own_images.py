@@ -27,6 +27,7 @@ LARGE = (HAS_ROOM, pytest.mark.timeout(2400))
         ("51-scikit-learn", "client", "BASE"),
         pytest.param("50-pytorch", "client", "BASE", marks=LARGE),
         pytest.param("52-flower", "client", "BASE", marks=LARGE),
+        pytest.param("55-simulation", "client", "BASE", marks=LARGE),
     ],
 )
 def test_a_job_with_an_image_of_an_example(kubectl, cluster, loaded_images, example, program, argument):

@@ -15,7 +15,7 @@ from tests.support.kubectl import command
 from tests.support.runs import fedjob
 from tests.support.tcp_ports import free_port
 
-WITH_ADAPTERS = ("50-", "52-", "54-")
+WITH_ADAPTERS = ("50-", "52-", "54-", "55-")
 # With over-selection, the fastest clients decide the digest. These settings take that race away.
 WITHOUT_RACE = {"32-participation.yaml": ("spec.roundPolicy.overSelect=0", "spec.minClients=20")}
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_client.cuda.choice import TrainOnGpu, choose_training
+from fedjob_client.cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import DataError, SettingsError, TrainerError
@@ -101,10 +101,17 @@ class BuiltinTrainer:
         if context.role is Role.TRAINER:
             trainer._min_cell = context.disclosure.min_cell if context.disclosure else 1
             trainer._check_size(context.max_model_bytes)
-            _warn_of_scales(trainer.dataset.train)
+            context.once("scales", lambda: _warn_of_scales(trainer.dataset.train))
         if device is not Device.CPU:
-            trainer._gpu  # noqa: B018 - reports errors at the start
+            trainer._choose_once(context)  # reports errors at the start
         return trainer
+
+    def _choose_once(self, context: ClientContext) -> None:
+        """Choose the device. The other clients of a host follow the first one, without its checks and log lines."""
+        problem = context.once(("built-in device", self._device), lambda: self._choice[1])
+        if "_choice" not in vars(self):
+            gpu = None if problem else checked_gpu_training(self._model, self._train, self.dataset.num_classes)
+            self._choice = gpu, problem
 
     @property
     def backend(self) -> str:

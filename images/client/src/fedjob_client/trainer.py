@@ -7,7 +7,7 @@ import importlib
 import inspect
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
@@ -18,7 +18,7 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.downloads import local_copy
 from fedjob_client.data.registry import load_dataset
-from fedjob_client.data.shared import SharedData
+from fedjob_client.data.shared import SharedData, Value
 from fedjob_client.errors import ClientError, DataError, TrainerError, one_line
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import DataConfig, Device, ModelConfig, Role
@@ -138,6 +138,10 @@ class ClientContext:
     """Folder for files of this client in this job that outlast its process. It may not exist yet."""
     shared_data: SharedData | None = field(default=None, repr=False, compare=False)
     """On a host: the cache from which `load_data` takes this client's part."""
+
+    def once(self, name: Hashable, compute: Callable[[], Value]) -> Value:
+        """Return the result of a check that is the same for all clients of a host, which runs it only once."""
+        return compute() if self.shared_data is None else self.shared_data.checks.once(name, compute)
 
     def data_path(self) -> Path:
         """Return the file or folder of ``data.path``; for an object's URL, a local copy."""

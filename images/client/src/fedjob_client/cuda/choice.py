@@ -148,6 +148,13 @@ def choose_training(
     return training, None
 
 
+def checked_gpu_training(model: Model, train: Split, classes: int | None) -> TrainOnGpu:
+    """Return the training on a GPU that `choose_training` has checked already, with examples of the same shape."""
+    if isinstance(model, NETWORKS):
+        return _network(model, train, is_checked=True)
+    return _regression(model, train, classes, is_checked=True)
+
+
 def _cause(error: Exception) -> str:
     """Return a message without the words that are about ``device: GPU``."""
     return str(error).removeprefix("device is GPU, but ").removesuffix(": use Auto or CPU")
@@ -159,28 +166,32 @@ def _link_of(model: Model) -> str:
     return LINKS[type(model)]
 
 
-def _network(model: Model, train: Split) -> TrainOnGpu:
-    check_gpu_for_networks()
+def _network(model: Model, train: Split, *, is_checked: bool = False) -> TrainOnGpu:
+    if not is_checked:
+        check_gpu_for_networks()
     from fedjob_client.cuda.networks import GpuNetwork  # noqa: PLC0415 - imports PyTorch
 
     with _trying():
         network = GpuNetwork(model, train, device=NETWORKS_DEVICE)
-        network.try_out()
+        if not is_checked:
+            network.try_out()
     return network.train
 
 
-def _regression(model: Model, train: Split, classes: int | None) -> TrainOnGpu:
+def _regression(model: Model, train: Split, classes: int | None, *, is_checked: bool = False) -> TrainOnGpu:
     scores = classes or 1 if isinstance(model, SoftmaxRegression) else 1
     link = _link_of(model)
-    check_gpu()
+    if not is_checked:
+        check_gpu()
     with _trying():  # Numba takes half a second to import, and fails if CUDA's packages do not fit together
         from fedjob_client.cuda.gradient import GpuGradient, try_out  # noqa: PLC0415
         from fedjob_client.cuda.kernels import shape_of  # noqa: PLC0415
 
     shape = shape_of(train.x.shape[1], scores)
     gradient = GpuGradient(link, train, shape)
-    with _trying():
-        try_out(link, model, shape)
+    if not is_checked:
+        with _trying():
+            try_out(link, model, shape)
     return lambda params, config, validate: descend(
         model, gradient, GradientDescent(params, model, config), len(train), config, validate
     )

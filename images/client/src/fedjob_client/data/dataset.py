@@ -5,7 +5,7 @@ import random
 import sys
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, replace
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -168,5 +168,20 @@ def seed_everything(seed: int) -> None:
     """Seed the global random number generators of Python, NumPy and, if it is loaded, PyTorch."""
     random.seed(seed)
     np.random.seed(seed % 2**32)  # noqa: NPY002 - the global generator is used by other code
+    seed_torch(seed)
+
+
+def seed_torch(seed: int) -> None:
+    """Seed the generators of PyTorch, if it is loaded."""
     if torch := sys.modules.get("torch"):
-        torch.manual_seed(seed)
+        # manual_seed formats the call stack for each kind of accelerator, which takes as long as a small training.
+        (torch if _has_accelerator(torch) else torch.default_generator).manual_seed(int(seed))
+
+
+@cache
+def _has_accelerator(torch: Any) -> bool:
+    """Return whether PyTorch may find a device. CUDA's are counted without starting its driver."""
+    if not hasattr(torch, "accelerator"):
+        return True
+    kind = torch.accelerator.current_accelerator()
+    return kind is not None and (kind.type != "cuda" or torch.cuda.device_count() > 0)

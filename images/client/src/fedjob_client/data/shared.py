@@ -29,6 +29,8 @@ class SharedData:
 
     def __init__(self) -> None:
         self._data_sets: dict[Hashable, Results] = {}
+        self.checks = Results()
+        """Results that depend on the process and the job only, such as the choice of a device."""
 
     def of(self, config: DataConfig) -> Results:
         """Return the results for a data set, which are the same for all parts of its partition."""

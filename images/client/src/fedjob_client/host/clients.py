@@ -1,10 +1,15 @@
 """The clients of one process, each of which behaves as if it had a process of its own."""
 
+import logging
 import os
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import TypeVar
 
 from fedjob_client.data.shared import SharedData
+from fedjob_client.host.generators import States, current_states, set_states
+from fedjob_client.host.keeper import Keeper, Observations
+from fedjob_client.host.pickling import NotStorableError
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.tables.trainer import TableTrainer
@@ -14,9 +19,20 @@ from fedjob_protocol.tables.preparation import Preparation
 
 Result = TypeVar("Result")
 
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Resident:
+    """A client whose state cannot be stored, so that its trainer stays in memory."""
+
+    loaded: Loaded
+    keeper: Keeper
+    generators: States = field(default_factory=current_states)
+
 
 class HostedClients:
-    """Imports the trainer, and creates a client's trainer for each call. Use it from one thread.
+    """Imports the trainer once, and creates a client's trainer for each call. Use it from one thread.
 
     Raises:
         ClientError: The trainer, the data or the model file cannot be used.
@@ -24,10 +40,13 @@ class HostedClients:
 
     def __init__(self, config: ClientConfig, settings: Settings) -> None:
         self.indices = range(config.index, config.index + (config.hosts or 1))
-        self._config = config
+        self._config, self._has_folder = config, settings.state_dir is not None
+        self._observations = Observations()
+        self._residents: dict[int, _Resident] = {}
+        self._has_warned = False
         set_identity(os.environ, config)
-        self._loader = JobLoader(config, settings, SharedData())
-        self._alive: dict[int, Loaded] = {}
+        with self._observations.first_states.importing():
+            self._loader = JobLoader(config, settings, SharedData())
 
     def call(
         self,
@@ -38,13 +57,51 @@ class HostedClients:
         columns: tuple[str, ...] | None = None,
         preparation: Preparation | None = None,
     ) -> Result:
-        """Call a function with one client's job."""
+        """Call a function with one client's job, and store what its trainer keeps.
+
+        Args:
+            index: The client.
+            function: Must not keep the job. If it raises, nothing is stored.
+            step: The round, and 0 for the initial model or a training, 1 for an evaluation. ``None`` for a question,
+                which neither needs nor leaves a state.
+            columns: The order of the features of the data set ``csv``.
+            preparation: For the data set ``table``.
+
+        Raises:
+            ClientError: The trainer, its data or its stored state cannot be used.
+        """
         config = self._config.of_client(index)
         set_identity(os.environ, config)
-        loaded = self._alive.get(index) or self._loader.load(config, columns)
+        if (resident := self._residents.get(index)) is not None:
+            loaded, keeper = resident.loaded, resident.keeper
+            keeper.step = step
+            set_states(resident.generators)
+        else:
+            keeper = Keeper(index, self._loader.state_folder(config), self._observations)
+            keeper.step = step
+            loaded = self._loader.load(config, columns, keeper.create)
         trainer = loaded.working_trainer(columns)
         if preparation is not None and isinstance(trainer, TableTrainer):
             trainer.prepare(preparation)
-        if step is not None and (config.trainer or config.model.exclude):
-            self._alive[index] = loaded
-        return function(loaded)
+        result = function(loaded)
+        if step is not None and (resident is not None or not self._stored(index, keeper)):
+            self._residents[index] = _Resident(loaded=loaded, keeper=keeper)
+        return result
+
+    def _stored(self, index: int, keeper: Keeper) -> bool:
+        """Store a client's state; return whether its trainer can be dropped."""
+        if not self._has_folder:
+            return self._config.trainer is None and not self._config.model.exclude
+        try:
+            keeper.store()
+        except NotStorableError as error:
+            if not self._has_warned:
+                _log.warning(
+                    "keeping the trainers of such clients in memory, where a restart loses their state: "
+                    "the attribute %s (client %d)",
+                    error,
+                    index,
+                )
+            self._has_warned = True
+            return False
+        return True

@@ -102,6 +102,11 @@ class Personal:
         """Return an optional attribute of the trainer, such as ``num_examples``."""
         return getattr(self._trainer, name)
 
+    @property
+    def inner(self) -> Trainer:
+        """The trainer of the whole model."""
+        return self._trainer
+
     def init(self, seed: int) -> Params:
         """Create the initial model without the excluded tensors.
 

@@ -1,10 +1,12 @@
 """Load a job's trainer, data and model."""
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from operator import call
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.csv_order import column_order
@@ -29,6 +31,9 @@ from fedjob_protocol.tables.summary import TABLE
 MODEL_SECONDS: Final = 300.0
 """Time limit for fetching the model to serve. Then the process ends, and is restarted."""
 
+Create: TypeAlias = Callable[[Callable[[], Trainer]], Trainer]
+"""Runs the construction of a trainer; a host restores the client's state there."""
+
 
 class JobLoader:
     """Downloads a job's data, imports its trainer and reads its model, once for all clients of a process.
@@ -41,7 +46,7 @@ class JobLoader:
         self._settings, self._shared_data = settings, shared_data
         self._data = _data_of(config, is_member=bool(settings.server_urls))
         own = config.trainer
-        self.factory = BuiltinTrainer.from_context if own is None else load_trainer(own, config.trainer_path)
+        self._factory = BuiltinTrainer.from_context if own is None else load_trainer(own, config.trainer_path)
         self._model = None
         if config.model_file is not None:
             self._model = read_model_file(config.model_file, config.model_digest)
@@ -53,7 +58,7 @@ class JobLoader:
         root = self._settings.state_dir
         return root.joinpath(config.job_uid, f"client-{config.index}") if root else None
 
-    def load(self, config: ClientConfig, columns: tuple[str, ...] | None = None) -> Loaded:
+    def load(self, config: ClientConfig, columns: tuple[str, ...] | None = None, create: Create = call) -> Loaded:
         """Create a client's trainer, which reads its examples in the order of ``columns``.
 
         Raises:
@@ -65,7 +70,7 @@ class JobLoader:
         store: Store = {}
         if context.state_folder is not None and config.role is Role.TRAINER:
             store = Folder(context.state_folder)
-        return Loaded(config, context, partial(self._make, config, context, store), self._model)
+        return Loaded(config, context, partial(self._make, config, context, store, create), self._model)
 
     def _context(self, config: ClientConfig) -> ClientContext:
         settings = self._settings
@@ -87,8 +92,10 @@ class JobLoader:
             shared_data=self._shared_data,
         )
 
-    def _make(self, config: ClientConfig, context: ClientContext, store: Store) -> Trainer:
-        make_for = partial(self._make_for, config, store)
+    def _make(self, config: ClientConfig, context: ClientContext, store: Store, create: Create) -> Trainer:
+        def make_for(context: ClientContext) -> Trainer:
+            return create(partial(self._make_for, config, store, context))
+
         if not _has_table(config, self._model):
             with suppress(NotSurveyedError):  # which shows that a custom trainer means our data set by that name
                 trainer = make_for(context)
@@ -104,7 +111,7 @@ class JobLoader:
         return table
 
     def _make_for(self, config: ClientConfig, store: Store, context: ClientContext) -> Trainer:
-        trainer = make_trainer(self.factory, context)
+        trainer = make_trainer(self._factory, context)
         if config.model.exclude:
             trainer = Personal(trainer, config.model.exclude, seed=config.seed, store=store)
         if config.role is Role.TRAINER:

@@ -55,12 +55,15 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
     Raises:
         TrainerError: They do not fit the module.
     """
-    tensors, saved = tensors_of(model), model.state_dict(keep_vars=True).keys()
+    saved = model.state_dict(keep_vars=True)
+    tensors = tensors_of(model, saved)
     _check_settings(tensors, shared, also_shared)
     names = _adapter_names(model) if shared == "trainable" and is_adapter(model) else {}
-    running, unread = {id(item) for item in _running(model)}, {id(item) for item in _unread(model)}
+    buffers = {id(item) for item in model.buffers()}
+    running = {id(item) for item in _running(model)} if buffers else set()
+    unread = {id(item) for item in _unread(model)} if buffers else set()
     # PEFT refuses to load an adapter without the buffers that it would save.
-    running |= names.keys() & {id(item) for item in model.buffers()}
+    running |= names.keys() & buffers
     unread -= names.keys()
     entries = []
     for key, value in tensors.items():
@@ -94,11 +97,15 @@ def is_adapter(model: Any) -> bool:
     return peft is not None and isinstance(model, peft.PeftModel) and not model.active_peft_config.is_prompt_learning
 
 
-def constants_of(model: Any, entries: Sequence[Entry]) -> dict[str, Fingerprint]:
-    """Return the fingerprints of the tensors that have to stay as they are."""
-    tensors = tensors_of(model)
-    keys = [entry.key for entry in entries if entry.fate is Fate.CONSTANT and entry.key in tensors]
-    extra = {key: value for key, value in model.state_dict(keep_vars=True).items() if isinstance(value, PLAIN)}
+def constants_of(
+    model: Any, entries: Sequence[Entry], state: Mapping[str, Any] | None = None
+) -> dict[str, Fingerprint]:
+    """Return the fingerprints of the tensors that have to stay as they are. ``state`` saves taking the state dict."""
+    state = model.state_dict(keep_vars=True) if state is None else state
+    keys = [entry.key for entry in entries if entry.fate is Fate.CONSTANT]
+    tensors = tensors_of(model, state) if keys else {}
+    keys = [key for key in keys if key in tensors]
+    extra = {key: value for key, value in state.items() if isinstance(value, PLAIN)}
     return {key: fingerprint(tensors[key]) for key in keys} | {
         key: Fingerprint(None, (), hash(repr(value))) for key, value in extra.items()
     }
@@ -107,7 +114,8 @@ def constants_of(model: Any, entries: Sequence[Entry]) -> dict[str, Fingerprint]
 def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint]) -> None:
     """Raise `TrainerError` if a training has changed something that the job's model would lose."""
     saved = {entry.key for entry in entries if entry.is_saved}
-    now = {key for key, value in model.state_dict(keep_vars=True).items() if torch.is_tensor(value)}
+    state = model.state_dict(keep_vars=True)
+    now = {key for key, value in state.items() if torch.is_tensor(value)}
     if now != saved:
         raise TrainerError(
             f"the training added the tensors {sorted(now - saved)[:3]} and removed {sorted(saved - now)[:3]}; create "
@@ -115,7 +123,7 @@ def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Finger
         )
     changed = [
         key
-        for key, after in constants_of(model, entries).items()
+        for key, after in constants_of(model, entries, state).items()
         # A change of type is the precision of a loop. A buffer outside the state dict that is resized is a cache.
         if (old := before.get(key, after)) != after
         and old.dtype == after.dtype

@@ -1,7 +1,7 @@
 """Find, copy and compare the tensors of a module."""
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
@@ -12,9 +12,10 @@ from fedjob_client.trainer import Array
 from fedjob_protocol.state_dict import as_floats, as_type
 
 
-def tensors_of(model: Any) -> dict[str, Any]:
-    """Return the tensors of a module's state dict, and the buffers that it leaves out."""
-    found = {name: value for name, value in model.state_dict(keep_vars=True).items() if torch.is_tensor(value)}
+def tensors_of(model: Any, state: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Return the tensors of a module's state dict, which may be given, and the buffers that it leaves out."""
+    state = model.state_dict(keep_vars=True) if state is None else state
+    found = {name: value for name, value in state.items() if isinstance(value, torch.Tensor)}
     saved = {id(value) for value in found.values()}
     return {name: value for name, value in model.named_buffers() if id(value) not in saved} | found
 

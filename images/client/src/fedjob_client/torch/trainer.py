@@ -18,10 +18,14 @@ from fedjob_client.randomness import seed_training
 from fedjob_client.torch import fates, state_dict
 from fedjob_client.torch.device import choose_device, devices_of_steps
 from fedjob_client.torch.proximal import WatchedConfig, check_term, each_step
+from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
 from fedjob_client.torch.tensors import from_array, in_mode, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import shortened
+
+MODULE_BOOKKEEPING: Final = frozenset(vars(torch.nn.Module()))
+"""PyTorch's own attributes of every module."""
 
 _log = logging.getLogger(__name__)
 
@@ -51,7 +55,7 @@ class Means:
         self.count += count
         for name, value in means.items():
             try:
-                exact = value.detach().double().reshape(()) if isinstance(value, torch.Tensor) else float(value)
+                exact = _in_double(value)
             except (TypeError, ValueError, RuntimeError):
                 self._others[name] = value
             else:
@@ -89,10 +93,17 @@ class TorchTrainer:
     device_problem: str | None = None
     """The reason why it trains on the CPU although ``device`` allows a GPU."""
     _stepped_on_cpu = False
+    BOOKKEEPING: Final = frozenset(
+        {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples"}
+        | {"_initial", "_buffers", "_fates", "_stepped_on_cpu"}
+    )
+    """Attributes that no training depends on beyond the constructor's work, so that a host does not store them."""
 
     def __init__(self, context: ClientContext) -> None:
         self.context = context
-        self.device, self.device_problem = choose_device(context.device)
+        self.device, self.device_problem = context.once(
+            ("device", context.device), lambda: choose_device(context.device)
+        )
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
@@ -204,7 +215,7 @@ class TorchTrainer:
             The number of training examples, which is the weight of the update, and metrics by name.
         """
         loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
-        optimizer = self.make_optimizer([item for item in self.model.parameters() if item.requires_grad], config)
+        loader, optimizer = in_whole_batches(loader), self._new_optimizer(config)
         sums = Means()
         for epoch in range(1, config.epochs + 1):
             before, sums = sums.count, self._train_epoch(loader, optimizer)
@@ -235,13 +246,13 @@ class TorchTrainer:
             seed_training(config.seed)
             self.model.train()
             constants = fates.constants_of(self.model, self._fates)
-            watched = WatchedConfig(**dict(config))
+            watched = WatchedConfig(**dict(config)) if config.proximal_mu else None
             with each_step(config, () if self.adds_proximal_term else self.model.parameters()) as term:
-                count, metrics = self._checked_fit(watched if config.proximal_mu else config)
+                count, metrics = self._checked_fit(watched or config)
             fates.check_kept(self.model, self._fates, constants)
             after = _arrays(self._tensors())
         check_shapes(after, before, "the training resized a tensor; give it its final shape in make_model")
-        if config.proximal_mu and count and not self.adds_proximal_term:
+        if watched and count and not self.adds_proximal_term:
             check_term(was_added=term.was_added, was_read=watched.has_told_mu)
         if lost := [name for name in after if name not in params and (after[name] != before[name]).any()]:
             self.lacks_tensors = True
@@ -257,7 +268,7 @@ class TorchTrainer:
         with named("evaluating on the GPU"), torch.no_grad(), reproducible():
             self.load(params)
             self.model.eval()
-            for batch in self.make_loader("test", config.batch_size, torch.Generator()):
+            for batch in in_whole_batches(self.make_loader("test", config.batch_size, torch.Generator())):
                 outputs, targets = self.forward(_on(self.device, batch))
                 sums.add({"loss": self.loss(outputs, targets), **self.metrics(outputs, targets)}, self.count(batch))
             if sums.count == 0:
@@ -301,6 +312,15 @@ class TorchTrainer:
         """Convert floating-point inputs to the type of the parameters; integers are indices of embeddings."""
         kind = next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
         return x.to(kind) if x.is_floating_point() else x
+
+    def _new_optimizer(self, config: TrainConfig) -> Any:
+        parameters = [item for item in self.model.parameters() if item.requires_grad]
+        is_own = getattr(self.make_optimizer, "__func__", None) is not TorchTrainer.make_optimizer
+        # Reading config.proximal_mu would look like a loop that adds FedProx's term itself.
+        is_plain = config.optimizer.name == "SGD" and not (config.optimizer.parameters or vars(config)["proximal_mu"])
+        if is_plain and not is_own and PlainSgd.fits(parameters):
+            return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
+        return self.make_optimizer(parameters, config)
 
     def _train_epoch(self, loader: Iterable[Any], optimizer: Any) -> Means:
         self.model.train()
@@ -378,6 +398,13 @@ _PLAIN: Final = {
     "epsilon": "eps",
 }
 """Names of optimizer parameters in the manifest, and in PyTorch."""
+
+
+def _in_double(value: Any) -> Any:
+    """Return a single number in float64; as a tensor if reading it would make a GPU wait."""
+    if not isinstance(value, torch.Tensor):
+        return float(value)
+    return value.item() if value.is_cpu and value.is_floating_point() else value.detach().double().reshape(())
 
 
 def _arrays(tensors: Mapping[str, Any]) -> Params:

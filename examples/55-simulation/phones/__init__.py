@@ -1,0 +1,1 @@
+"""A trainer for many simulated clients: see `client`."""

@@ -1,0 +1,93 @@
+"""The attributes in which a trainer may keep something."""
+
+import copyreg
+import sys
+from dataclasses import dataclass
+from typing import Any, Final
+
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.local.personal import Personal
+from fedjob_client.trainer import Trainer
+
+FROZEN: Final = "requires_grad of model"
+"""Stands for the flags of a module's parameters, as if they were one attribute."""
+HOOKS: Final = ("_forward_hooks", "_forward_pre_hooks", "_backward_hooks", "_backward_pre_hooks")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attributes:
+    """A trainer's attributes at one moment."""
+
+    values: dict[str, Any]
+    named: dict[str, Any]
+    """Objects that every new trainer has too, and whose content needs no storing."""
+    structure: object = None
+    """Properties of a module that cannot be stored."""
+
+
+def unwrapped(trainer: Trainer) -> Any:
+    """Return a trainer without the wrapper for personal layers, which stores them itself."""
+    return trainer.inner if isinstance(trainer, Personal) else trainer
+
+
+def keeps_nothing(trainer: Any) -> bool:
+    """Return whether a trainer is one of ours that has no state, or stores it itself."""
+    flower = sys.modules.get("fedjob_client.flower.client_app")
+    return type(trainer) is BuiltinTrainer or (flower is not None and type(trainer) is flower.App)
+
+
+def seeds_each_training(trainer: Any) -> bool:
+    """Return whether a training does not depend on the earlier states of the global generators."""
+    base = _torch_base(trainer)
+    return base is not None and type(trainer).train is base.train
+
+
+def attributes_of(trainer: Any) -> Attributes:
+    """Return the attributes of a trainer. Those of a `TorchTrainer`'s layers count as its own."""
+    values = dict(getattr(trainer, "__dict__", {}))
+    values |= {name: getattr(trainer, name) for name in _slots(trainer) if hasattr(trainer, name)}
+    named = {"self": trainer}
+    if (base := _torch_base(trainer)) is None:
+        return Attributes(values=values, named=named)
+    values = {name: value for name, value in values.items() if name not in base.BOOKKEEPING}
+    own = sys.modules["fedjob_client.torch.trainer"].MODULE_BOOKKEEPING
+    flags, structure = [], []
+    for path, layer in trainer.model.named_modules(prefix="model"):
+        found = vars(layer)
+        named[path] = layer
+        values |= {f"{path}.{name}": value for name, value in found.items() if name not in own}
+        tensors = {
+            name: item for name, item in {**found["_buffers"], **found["_parameters"]}.items() if item is not None
+        }
+        named |= {f"{path}.{name}": item for name, item in tensors.items()}
+        parameters = [item for item in found["_parameters"].values() if item is not None]
+        flags += [item.requires_grad for item in parameters]
+        structure.append((path, [item.dtype for item in parameters], [len(found.get(name, ())) for name in HOOKS]))
+    return Attributes(values=values | {FROZEN: tuple(flags)}, named=named, structure=structure)
+
+
+def put_back(trainer: Any, fresh: Attributes, values: dict[str, Any], removed: list[str]) -> None:
+    """Set and delete attributes of a new trainer, without running its own code."""
+    for name in (*values, *removed):
+        path, _, attribute = name.rpartition(".")
+        owner, key = (fresh.named[path], attribute) if path in fresh.named else (trainer, name)
+        if name == FROZEN:
+            layers = trainer.model.modules()
+            parameters = [item for layer in layers for item in vars(layer)["_parameters"].values() if item is not None]
+            for item, flag in zip(parameters, values[name], strict=True):
+                item.requires_grad_(flag)
+        elif name not in values:
+            object.__delattr__(owner, key)
+        elif key in _slots(owner):
+            object.__setattr__(owner, key, values[name])
+        else:
+            vars(owner)[key] = values[name]
+
+
+def _slots(owner: Any) -> list[str]:
+    return copyreg._slotnames(type(owner))  # type: ignore[attr-defined,no-any-return]  # noqa: SLF001 - as pickle does
+
+
+def _torch_base(trainer: Any) -> Any:
+    module = sys.modules.get("fedjob_client.torch.trainer")
+    return module.TorchTrainer if module and isinstance(trainer, module.TorchTrainer) else None

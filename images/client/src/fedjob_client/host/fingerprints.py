@@ -1,0 +1,188 @@
+"""Fingerprints of attributes, which tell whether a call has changed them."""
+
+import copyreg
+import marshal
+import sys
+import threading
+import weakref
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from types import FunctionType, ModuleType
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+import xxhash
+
+from fedjob_client.data.dataset import Dataset
+from fedjob_client.host.attributes import Attributes
+from fedjob_client.trainer import ClientContext, TrainConfig
+
+ATOMS: Final = frozenset({type(None), bool, int, float, complex, str, bytes})
+WITHOUT_STATE: Final = (ClientContext, ModuleType, type, weakref.ref, type(threading.Lock()), type(threading.RLock()))
+CALLBACKS: Final = ("on_epoch", "check_cancelled")
+
+IsShared: TypeAlias = Callable[[str, int, Any], bool]
+"""Takes an attribute's name, a position among its objects, and the object there."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Fingerprint:
+    """One attribute, with everything that it refers to."""
+
+    digest: object = None
+    objects: list[Any] = field(default_factory=list)
+    """In a fixed order, so that a position names the same object of every trainer that a constructor creates."""
+    shared: list[int] = field(default_factory=list)
+    """Positions of objects that belong to the process. They are not looked into."""
+    unreadable: str | None = None
+    """Type of an object whose state cannot be seen, such as a generator."""
+
+
+class Snapshot:
+    """Fingerprints of all attributes of a trainer.
+
+    Args:
+        attributes: The attributes.
+        is_shared: Tells the objects that other clients' trainers refer to as well.
+        earlier: The snapshot of the same trainer that this one will be compared with.
+    """
+
+    def __init__(self, attributes: Attributes, is_shared: IsShared, earlier: "Snapshot | None" = None) -> None:
+        self.attributes = attributes
+        self.leaves: dict[int, object] = {}
+        """Digests of arrays, and of other objects that are not taken apart, by identity."""
+        self._names = {id(item): name for name, item in attributes.named.items()}
+        self._is_shared, self._earlier = is_shared, earlier
+        self.plain = {name: value for name, value in attributes.values.items() if type(value) in ATOMS}
+        self.prints = {
+            name: self._walk(name, value) for name, value in attributes.values.items() if name not in self.plain
+        }
+
+    def differences(self, other: "Snapshot") -> list[str]:
+        """Return the attributes that another snapshot lacks, or has with another value."""
+        return [name for name in self.attributes.values if self.digest(name) != other.digest(name)]
+
+    def digest(self, name: str) -> object:
+        """Return the digest of an attribute; ``None`` if there is none of that name."""
+        if name in self.plain:
+            value = self.plain[name]
+            return type(value), repr(value) if isinstance(value, float) else value  # NaN equals itself
+        return self.prints[name].digest if name in self.prints else None
+
+    def _walk(self, name: str, value: Any) -> Fingerprint:
+        found, stack = Fingerprint(), [value]
+        parts: list[object] = []
+        positions: dict[int, int] = {}
+        while stack:
+            item = stack.pop()
+            if type(item) in ATOMS:
+                parts.append(item)
+            elif type(item) is tuple:  # its identity means nothing
+                parts.append(_spread(item, stack))
+            elif (label := self._names.get(id(item)) or _global_name(item)) is not None:
+                parts.append(("name", label))
+            elif id(item) in positions:
+                parts.append(("again", positions[id(item)]))
+            else:
+                positions[id(item)] = len(found.objects)
+                parts.append((type(item).__qualname__, self._visit(name, item, found, stack)))
+                found.objects.append(item)
+        found.digest = xxhash.xxh3_128_digest(marshal.dumps(parts, 2))  # later versions depend on identities
+        return found
+
+    def _visit(self, name: str, item: Any, found: Fingerprint, stack: list[Any]) -> object:
+        """Return the digest of a leaf, or put an object's contents on the stack."""
+        if self._is_shared(name, len(found.objects), item):
+            found.shared.append(len(found.objects))
+            self.leaves[id(item)] = id(item)
+        elif id(item) not in self.leaves:
+            try:
+                if (digest := self._leaf(item)) is None:
+                    return _spread(_contents(item), stack)
+            except Exception:  # noqa: BLE001 - objects refuse pickling with errors of many types
+                found.unreadable = type(item).__name__
+                return None
+            self.leaves[id(item)] = digest
+        return self.leaves[id(item)]
+
+    def _leaf(self, item: Any) -> object:
+        if is_array(item):
+            return _array_digest(item)
+        if isinstance(item, Dataset):
+            was_unread = self._earlier is not None and self._earlier.leaves.get(id(item)) == "unread"
+            train = None if was_unread else vars(item).get("train")
+            return "unread" if train is None else (_array_digest(train.x), _array_digest(train.y))
+        if isinstance(item, FunctionType):
+            held = _contents(item)
+            if all(type(value) in ATOMS or id(value) in self._names for value in held):
+                return tuple(self._names.get(id(value), value) for value in held)
+        return getattr(item, "__qualname__", "") if isinstance(item, WITHOUT_STATE) else None
+
+
+def is_array(item: Any) -> bool:
+    """Return whether an object is an array or a dense tensor of numbers."""
+    if type(item) in (np.ndarray, np.memmap):
+        return not item.dtype.hasobject
+    torch = sys.modules.get("torch")
+    if torch is None or type(item) not in (torch.Tensor, torch.nn.Parameter):
+        return False
+    return item.layout == torch.strided and not (item.is_quantized or item.is_meta or item.is_nested)
+
+
+def without_callbacks(config: TrainConfig) -> dict[str, Any]:
+    """Return the settings of a training that a trainer has kept. Its callbacks ended with the training."""
+    return {name: value for name, value in vars(config).items() if name not in CALLBACKS}
+
+
+def _array_digest(item: Any) -> tuple[object, ...]:
+    if isinstance(item, np.memmap) and item.mode == "r":  # may be larger than the memory
+        return str(item.filename), item.shape, item.strides
+    if isinstance(item, np.ndarray):
+        content = np.ravel(item, order="K").view(np.uint8) if item.itemsize else b""
+        return item.dtype.str, item.shape, item.flags.c_contiguous, xxhash.xxh3_128_digest(content)
+    flat = item.detach().cpu().resolve_conj().resolve_neg().contiguous().view(-1)
+    content = flat.as_strided((len(flat),), (1,)).view(sys.modules["torch"].uint8).numpy()
+    return str(item.dtype), tuple(item.shape), item.device.type, item.requires_grad, xxhash.xxh3_128_digest(content)
+
+
+def _global_name(item: Any) -> str | None:
+    """Return the name of a class or function that pickle can import."""
+    if isinstance(item, type | FunctionType) and "<" not in item.__qualname__:
+        return f"{item.__module__}:{item.__qualname__}"
+    return None
+
+
+def _spread(items: tuple[Any, ...], stack: list[Any]) -> object:
+    """Return plain items, or put others on the stack and return their number."""
+    if ATOMS.issuperset(map(type, items)):
+        return items
+    stack.extend(items)
+    return ("items", len(items))
+
+
+def _contents(item: Any) -> tuple[Any, ...]:
+    """Return the objects that pickle would store of one; for a function, those that it has captured."""
+    kind = type(item)
+    if kind in (list, set, frozenset):
+        return tuple(item)
+    if kind is dict:
+        return (*item, *item.values())
+    if kind is bytearray:
+        return (bytes(item),)
+    if isinstance(item, FunctionType):
+        defaults = (*(item.__defaults__ or ()), *(item.__kwdefaults__ or {}).values())
+        return (id(item.__code__), *defaults, *_captured(item))
+    if isinstance(item, TrainConfig):
+        return (without_callbacks(item),)
+    reducer = copyreg.dispatch_table.get(kind)
+    reduced = reducer(item) if reducer else item.__reduce_ex__(4)
+    if isinstance(reduced, str):
+        return (reduced,)
+    return (*reduced[1:3], *(tuple(iterator or ()) for iterator in reduced[3:5]))
+
+
+def _captured(function: FunctionType) -> Iterable[Any]:
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # not assigned yet
+            yield cell.cell_contents

@@ -1,0 +1,134 @@
+"""Pickle changed attributes, with references to the objects that a new trainer has again."""
+
+import io
+import pickle
+from collections.abc import Callable, Collection, Iterable
+from itertools import pairwise
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+from numpy.lib.array_utils import byte_bounds
+from typing_extensions import override
+
+from fedjob_client.errors import one_line
+from fedjob_client.host.fingerprints import Snapshot, is_array, without_callbacks
+from fedjob_client.trainer import TrainConfig
+
+LARGE_BYTES: Final = 1 << 16
+"""Size from which an array is worth not being copied or held."""
+
+Reference: TypeAlias = str | tuple[str, int, str]
+"""The name of an object; or an attribute, a position among its objects, and the type there."""
+
+
+class NotStorableError(Exception):
+    """An attribute cannot be stored. The message names it and says why."""
+
+
+def pickled(
+    fresh: Snapshot, now: Snapshot, changed: list[str], unstable: Collection[str], is_shared: Callable[[Any], bool]
+) -> tuple[bytes, list[Any]]:
+    """Return some attributes as one stream, so that they keep their common objects, and the arrays that it contains.
+
+    Args:
+        fresh: The trainer after its constructor.
+        now: The trainer after a call.
+        changed: The attributes to store.
+        unstable: Attributes that the constructor creates differently each time.
+        is_shared: Tells the arrays that belong to the process.
+
+    Raises:
+        NotStorableError: A new trainer would not get the same attributes back.
+    """
+    stream = io.BytesIO()
+    pickler = _Pickler(stream, _references(fresh, now, changed, unstable))
+    arrays: list[tuple[str, Any]] = []
+    for name in changed:
+        try:
+            pickler.dump(now.attributes.values[name])
+        except Exception as error:
+            raise NotStorableError(f"{name} cannot be pickled ({one_line(error)})") from error
+        if any(item.nbytes >= LARGE_BYTES and is_shared(item) for item in pickler.arrays.values()):
+            raise NotStorableError(f"{name} has data of all clients, which each would store; set it in the constructor")
+        arrays += [(name, item) for item in pickler.arrays.values()]
+        pickler.arrays.clear()
+    _check_separate(arrays, now.attributes.named)
+    return stream.getvalue(), [item for _, item in arrays]
+
+
+def unpickled(data: bytes, names: Iterable[str], fresh: Snapshot) -> dict[str, Any]:
+    """Undo `pickled` for a new trainer. Raises any exception if the data do not fit it."""
+    unpickler = _Unpickler(io.BytesIO(data), fresh)
+    return {name: unpickler.load() for name in names}
+
+
+def _references(fresh: Snapshot, now: Snapshot, changed: list[str], unstable: Collection[str]) -> dict[int, Reference]:
+    """Name the objects of unchanged attributes, and the unchanged leaves of the others, such as a loader's data."""
+    found: dict[int, Reference] = {}
+    for name, before in fresh.prints.items():
+        is_same = name in now.prints and name not in changed
+        for position, item in enumerate(now.prints[name].objects if is_same else before.objects):
+            is_same_leaf = id(item) in fresh.leaves and fresh.leaves[id(item)] == now.leaves.get(id(item))
+            if is_same or (is_same_leaf and name not in unstable):
+                found.setdefault(id(item), (name, position, type(item).__qualname__))
+    return found | {id(item): name for name, item in now.attributes.named.items() if name in fresh.attributes.named}
+
+
+def _check_separate(arrays: list[tuple[str, Any]], named: dict[str, Any]) -> None:
+    """Refuse arrays that are views of each other or of the module's tensors, since copies would not change together."""
+    own = {id(item): (name, item) for name, item in arrays}
+    others = {id(item): (name, item) for name, item in named.items() if is_array(item)} if own else {}
+    spans = sorted((*_span(item), key in own, name) for key, (name, item) in (others | own).items() if item.nbytes)
+    for (_, end, is_own, name), (begin, _, is_next_own, next_name) in pairwise(spans):
+        if begin < end and (is_own or is_next_own):
+            first, second = (name, next_name) if is_own else (next_name, name)
+            raise NotStorableError(f"{first} has an array that shares memory with one of {second}; keep a copy")
+
+
+def _span(item: Any) -> tuple[int, int]:
+    if isinstance(item, np.ndarray):
+        return byte_bounds(item)
+    last = sum((size - 1) * stride for size, stride in zip(item.shape, item.stride(), strict=True))
+    return item.data_ptr(), item.data_ptr() + (last + 1) * item.element_size()
+
+
+def _config(values: dict[str, Any]) -> TrainConfig:
+    return TrainConfig.model_construct(**values)
+
+
+class _Pickler(pickle.Pickler):
+    def __init__(self, stream: io.BytesIO, references: dict[int, Reference]) -> None:
+        super().__init__(stream, pickle.HIGHEST_PROTOCOL)
+        self._references = references
+        self.arrays: dict[int, Any] = {}
+
+    @override
+    def persistent_id(self, obj: Any) -> Reference | None:
+        return self._references.get(id(obj))
+
+    @override
+    def reducer_override(self, obj: Any) -> Any:
+        if isinstance(obj, TrainConfig):
+            return _config, (without_callbacks(obj),)
+        if is_array(obj):
+            self.arrays[id(obj)] = obj
+            is_slice = not isinstance(obj, np.ndarray) and obj.untyped_storage().nbytes() > obj.nbytes
+            if is_slice and not obj.requires_grad:  # PyTorch would store all that it is a slice of
+                return obj.clone().__reduce_ex__(pickle.HIGHEST_PROTOCOL)
+        return NotImplemented
+
+
+class _Unpickler(pickle.Unpickler):
+    def __init__(self, stream: io.BytesIO, fresh: Snapshot) -> None:
+        super().__init__(stream)
+        self._fresh = fresh
+
+    @override
+    def persistent_load(self, pid: Any) -> Any:
+        if isinstance(pid, str):
+            return self._fresh.attributes.named[pid]
+        name, position, kind = pid
+        objects = self._fresh.prints[name].objects if name in self._fresh.prints else []
+        if position >= len(objects) or type(objects[position]).__qualname__ != kind:
+            raise pickle.UnpicklingError(f"the constructor no longer puts the same {kind} into {name}")
+        return objects[position]

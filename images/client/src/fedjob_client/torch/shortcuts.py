@@ -1,0 +1,69 @@
+"""Faster equivalents of PyTorch's usual loader and optimizer. With small batches, these cost more than the module."""
+
+import math
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+import torch
+from torch.optim import optimizer
+from torch.utils.data import DataLoader, TensorDataset, default_collate
+
+
+class PlainSgd:
+    """``torch.optim.SGD`` without options, on the CPU. The first real optimizer imports the compiler, for seconds."""
+
+    def __init__(self, parameters: Sequence[Any], learning_rate: float, before_step: Callable[[], None]) -> None:
+        self._parameters, self._learning_rate, self._before_step = parameters, learning_rate, before_step
+
+    @staticmethod
+    def fits(parameters: Sequence[Any]) -> bool:
+        """Return whether nothing but the client's own hook would notice the difference."""
+        before, after = (getattr(optimizer, f"_global_optimizer_{when}_hooks", None) for when in ("pre", "post"))
+        if before is None or after is None or len(before) > 1 or after:
+            return False
+        return bool(parameters) and all(type(item) is torch.nn.Parameter and item.is_cpu for item in parameters)
+
+    def zero_grad(self) -> None:
+        """Drop the gradients."""
+        for item in self._parameters:
+            item.grad = None
+
+    def step(self) -> None:
+        """Move the parameters against their gradients."""
+        self._before_step()
+        with torch.no_grad():
+            for item in self._parameters:
+                if (gradient := item.grad) is not None:
+                    item.add_(gradient, alpha=-self._learning_rate)
+
+
+def in_whole_batches(loader: Iterable[Any]) -> Iterable[Any]:
+    """Return a loader with the same batches and random numbers, which takes a batch of tensors in one operation."""
+    given: Any = loader
+    if type(given) is not DataLoader or type(given.dataset) is not TensorDataset:
+        return loader
+    is_usual = given.collate_fn is default_collate and given.batch_size and not (given.num_workers or given.pin_memory)
+    is_drawn = type(given.sampler) in (torch.utils.data.RandomSampler, torch.utils.data.SequentialSampler)
+    if not (is_usual and is_drawn and all(map(_is_plain, given.dataset.tensors))):
+        return loader
+    rows: Any = _Rows(given.dataset.tensors)
+    faster: Iterable[Any] = DataLoader(
+        rows, batch_sampler=given.batch_sampler, generator=given.generator, collate_fn=list
+    )
+    return faster
+
+
+def _is_plain(item: Any) -> bool:
+    """Return whether a tensor is in C order. Other strides may select other kernels, which round differently."""
+    if type(item) is not torch.Tensor or not item.is_cpu or item.layout != torch.strided or item.requires_grad:
+        return False
+    return item.ndim == 1 or item.stride() == tuple(math.prod(item.shape[axis + 1 :]) for axis in range(item.ndim))
+
+
+class _Rows:
+    def __init__(self, tensors: Sequence[Any]) -> None:
+        self._tensors = tensors
+
+    def __getitems__(self, rows: list[int]) -> list[Any]:
+        index = torch.tensor(rows, device="cpu")
+        return [item.index_select(0, index) for item in self._tensors]
