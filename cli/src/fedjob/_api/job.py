@@ -16,6 +16,7 @@ from fedjob._api.run import Run, launch
 from fedjob._api.trainers import locate
 from fedjob._cluster.submission import SubmitOptions, create_job
 from fedjob._engine.execution import start_job
+from fedjob._engine.hosting import hosting_here
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._local.locations import local_path, location
@@ -236,7 +237,7 @@ class Job:
         """Train one client for one epoch on a few examples, as `fedjob try` does, and return its figures."""
         check_here(self._job, self.folder)
         with self._code.import_path() as path:
-            return run_trial(self._job, client, self.folder, path)
+            return run_trial(self._job, client, self.folder, path, hosting_here(self._job, path))
 
     def survey(self) -> Records[TableSurvey]:
         """Compare the tables of the sites: a record for each column. `details.errors` would make the job fail."""

@@ -7,6 +7,7 @@ from pathlib import Path
 from fedjob._api.job import Job
 from fedjob._cli.output import answer, wants_json
 from fedjob._cli.run import load_for_here
+from fedjob._engine.hosting import hosting_here
 from fedjob._errors import ManifestError
 from fedjob._manifest.checks import home_of
 from fedjob._manifest.trial import TRIAL, trial_settings
@@ -35,8 +36,9 @@ def validate(file: Path, overrides: tuple[str, ...]) -> None:
 def try_client(file: Path, overrides: tuple[str, ...], *, index: int) -> None:
     """Replace this process by a client that trains for one epoch, so that it has the terminal."""
     job = load_for_here(file, overrides, substitute=file.is_dir())  # a trial aggregates nothing
-    training, environment = trial_settings(job, index, str(home_of(file)))
-    program = [sys.executable, "-P", "-m", TRIAL, "json" if wants_json() else "text", training]
+    path = str(home_of(file))
+    arguments, environment = trial_settings(job, index, path, hosting_here(job, path))
+    program = [sys.executable, "-P", "-m", TRIAL, "json" if wants_json() else "text", *arguments]
     sys.stdout.flush()
     os.chdir(home_of(file))
     replace_process(program, environment)

@@ -3,6 +3,8 @@
 import json
 import os
 import subprocess
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,18 +15,34 @@ from fedjob._manifest.reading import with_layout
 from fedjob._observer import option, warn
 from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.api.problems import Problem
+from fedjob_operator.api.resolve import evaluation_modes, group_size
 from fedjob_operator.api.rules import unsupported_on_cluster
+from fedjob_operator.api.spec import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
-from fedjob_operator.core.clients import client_indices
+from fedjob_operator.core.clients import client_group, client_indices, clients_per_pod
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.rounds import training_config
-from fedjob_protocol.config import CONFIG_VARIABLE
+from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 from fedjob_protocol.system import UTF8_STREAMS
+from fedjob_protocol.training import TrainingConfig
+from fedjob_protocol.trial import LeakCheck, TrialOptions
 
 TRIAL: Final = "fedjob_client.checks.trial"
 NOT_INSTALLED: Final = 3
 """Exit code of the trial if a module that the trainer needs is not installed."""
+MAX_LIMITED_CLIENTS: Final = 32
+"""Among more clients, all examples are divided: the parts are small anyway, and a few would leave some empty."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Hosting:
+    """How a run on this machine would start the clients of a job."""
+
+    libraries: Sequence[str]
+    """Large libraries of its trainers."""
+    chosen: Mapping[str, int]
+    """``clientsPerPod`` by name, for the groups that have none and need hosts."""
 
 
 def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
@@ -53,32 +71,67 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
     return here
 
 
-def trial_settings(job: FederatedJob, index: int, import_path: str) -> tuple[str, dict[str, str]]:
-    """Return last argument and environment of a client that trains for one epoch on a few examples."""
+def trial_settings(
+    job: FederatedJob, index: int, import_path: str, hosting: Hosting
+) -> tuple[list[str], dict[str, str]]:
+    """Return last arguments and environment of a client that trains for one epoch on a few examples."""
     job = with_layout(job)
     indices = client_indices(job.status.layout)
     if index not in indices:
         raise UsageError(f"{option('--client')} {index}: the job has the clients 0 to {len(indices) - 1}")
+    config = _config(job, index, import_path).model_dump_json(by_alias=True, exclude_none=True)
+    by_clients = EvaluationMode.CLIENTS in evaluation_modes(job.spec)
+    options = TrialOptions(clients_evaluate=by_clients, leaks=_leak_check(job, index, import_path, hosting))
+    arguments = [_training(job, index).model_dump_json(by_alias=True), options.model_dump_json(by_alias=True)]
+    return arguments, {**os.environ, CONFIG_VARIABLE: config}
+
+
+def _training(job: FederatedJob, index: int) -> TrainingConfig:
+    return training_config(job, round_number=1, index=index).model_copy(update={"epochs": 1})
+
+
+def _config(job: FederatedJob, index: int, import_path: str) -> ClientConfig:
     initial = job.spec.model.init_from.file if job.spec.model.init_from else None
     config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path, model_file=initial)
-    training = training_config(job, round_number=1, index=index).model_copy(update={"epochs": 1})
-    few = training.batch_size * len(indices)
-    data = config.data.model_copy(update={"max_train_samples": few, "max_test_samples": few})
-    if data.name != "table":  # its columns and classes follow from all rows
-        config = config.model_copy(update={"data": data})
-    environment = {**os.environ, CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True)}
-    return training.model_dump_json(by_alias=True), environment
+    data, clients = config.data, len(client_indices(job.status.layout))
+    if data.name == "table":  # its columns and classes follow from all rows
+        return config
+    if data.partition and clients > MAX_LIMITED_CLIENTS:
+        return config
+    few = max(_training(job, index).batch_size, data.partition.shards_per_client if data.partition else 1) * clients
+    limits = {name: min(getattr(data, name) or few, few) for name in ("max_train_samples", "max_test_samples")}
+    return config.model_copy(update={"data": data.model_copy(update=limits)})
 
 
-def run_trial(job: FederatedJob, index: int, home: Path, import_path: str) -> dict[str, Any]:
+def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hosting) -> LeakCheck | None:
+    """Pair a client with a neighbour, if they have their own trainer and could share a process."""
+    group = client_group(job, index)
+    if group.trainer is None or group.external is not None or group_size(group) < 2:
+        return None
+    entry = next(entry for entry in job.status.layout if entry.group == group.name)
+    first = max(index - 1, entry.first)
+    packing = None
+    if clients_per_pod(group) > 1:
+        packing = f"group {group.name} has {clients_per_pod(group)}"
+    elif group.name in hosting.chosen:
+        packing = f"a run on this machine would choose {hosting.chosen[group.name]}, to fit into its memory"
+    return LeakCheck(
+        host=_config(job, first, import_path).model_copy(update={"hosts": 2, "newton": False}),
+        trainings=(_training(job, first), _training(job, first + 1)),
+        libraries=tuple(hosting.libraries),
+        packing=packing,
+    )
+
+
+def run_trial(job: FederatedJob, index: int, home: Path, import_path: str, hosting: Hosting) -> dict[str, Any]:
     """Return the figures of a trial.
 
     Raises:
-        ProgramError: If the trainer fails, with its traceback.
+        ProgramError: If the trainer fails, with its traceback; or if it leaks state in a job with hosts.
     """
-    training, environment = trial_settings(job, index, import_path)
+    arguments, environment = trial_settings(job, index, import_path, hosting)
     done = subprocess.run(  # noqa: S603 - our own program
-        module_command(TRIAL, "json", training),
+        module_command(TRIAL, "json", *arguments),
         cwd=home,
         env={**environment, **UTF8_STREAMS},
         encoding="utf-8",
@@ -91,4 +144,7 @@ def run_trial(job: FederatedJob, index: int, home: Path, import_path: str) -> di
         last = (done.stderr.strip().splitlines() or [f"exit code {done.returncode}"])[-1].removeprefix("fedjob: ")
         _, start, rest = done.stderr.partition("Traceback (most recent call last):")
         raise ProgramError(f"client {index}: {last}", traceback=start + rest)
-    return dict(json.loads(done.stdout.splitlines()[-1]))
+    found = dict(json.loads(done.stdout.splitlines()[-1]))
+    if "warning" in found:
+        warn(found["warning"])
+    return found

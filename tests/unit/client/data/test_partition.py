@@ -134,3 +134,9 @@ NOTHING = np.zeros(100, dtype=np.int64)
 def test_an_impossible_partition_is_rejected(labels, config, expected_message):
     with pytest.raises(DataError, match=expected_message):
         partition(labels, config)
+
+
+@pytest.mark.parametrize("scheme", PartitionScheme)
+def test_every_scheme_refuses_more_clients_than_examples(scheme):
+    with pytest.raises(DataError, match="1437 examples cannot be divided among 10000 clients; use at most 1437"):
+        partition(np.arange(1437) % 10, a_config(scheme, count=10_000))

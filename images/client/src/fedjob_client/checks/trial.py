@@ -4,17 +4,27 @@ import json
 import os
 import re
 import sys
+import tempfile
 import textwrap
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import redirect_stdout
-from typing import Any, Final
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
 
+from fedjob_client.checks.leaks import Verdict, judge, unknown
+from fedjob_client.checks.orders import Orders, UnfinishedError
 from fedjob_client.errors import ArchitectureError, DataError, SettingsError, TrainerError, explained
 from fedjob_client.settings import Settings, prepare_environment, read_config
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import log_to_stderr
 from fedjob_protocol.training import TrainingConfig
+from fedjob_protocol.trial import LeakCheck, TrialOptions
+
+if TYPE_CHECKING:
+    from fedjob_client.trainer import Params
+    from fedjob_protocol.tables.preparation import Preparation
 
 FATES: Final = {
     "shared": "in the job's model",
@@ -25,21 +35,27 @@ FATES: Final = {
 MAX_LISTED: Final = 20
 MISSING_MODULE: Final = 3
 """Exit code if a module that the trainer imports is not installed."""
+MAX_OPTIONAL_SECONDS: Final = 5.0
+"""Longest training after which a job without hosts is checked for leaks, which takes two more."""
+CHECK_SECONDS: Final = 120.0
+"""Time for two clients in one process, on top of ten times that of the trial."""
 
 
 def main() -> None:
-    """Call a trainer, or only import it: ``json|text HYPERPARAMETERS`` or ``import TRAINER FOLDER``."""
+    """Call a trainer, or only import it: ``json|text HYPERPARAMETERS OPTIONS`` or ``import TRAINER FOLDER``."""
     log_to_stderr("warning")
     prepare_environment(os.environ)
     config = read_config(os.environ)
     match sys.argv[1:]:
         case ["import", trainer, folder]:
             sys.exit(_import(trainer, folder))
-        case ["text", training] if config:
-            call_once(config, TrainingConfig.model_validate_json(training))
-        case ["json", training] if config:
+        case ["text", training, options] if config:
+            _try(config, TrainingConfig.model_validate_json(training), TrialOptions.model_validate_json(options))
+        case ["json", training, options] if config:
             with redirect_stdout(sys.stderr):
-                found = call_once(config, TrainingConfig.model_validate_json(training))
+                found = _try(
+                    config, TrainingConfig.model_validate_json(training), TrialOptions.model_validate_json(options)
+                )
             print(json.dumps(found))
         case _:
             sys.exit("start this program with: fedjob try FILE")
@@ -56,13 +72,58 @@ def _import(trainer: str, folder: str) -> int:
     return 0
 
 
+def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> dict[str, Any]:
+    """Call the trainer, and then check it for leaks. Exit if it has one that would change the job's model."""
+    check, began = options.leaks, time.monotonic()
+    orders = Orders(check.libraries) if check else None
+    found, base, preparation = _call(config, training, must_evaluate=options.clients_evaluate)
+    if check is None or orders is None:
+        return found
+    if check.packing is None and found["seconds"] > MAX_OPTIONAL_SECONDS:
+        verdict = unknown("it takes two more trainings; set clientsPerPod above 1 to have it checked")
+    else:
+        verdict = _verdict(orders, check, base, preparation, CHECK_SECONDS + 10 * (time.monotonic() - began))
+    found["isolation"] = verdict.isolation
+    if verdict.isolation != "Leaks":
+        print(f"{'note' if verdict.isolation == 'Unknown' else 'isolation'}: {verdict.text}")
+    elif check.packing is not None:
+        sys.stdout.flush()
+        sys.exit(f"fedjob: {verdict.text}; or set clientsPerPod: 1 ({check.packing})")
+    else:
+        found["warning"] = f"{verdict.text}; until then, keep clientsPerPod at 1"
+        print(f"warning: {found['warning']}", file=sys.stderr)
+    return found
+
+
+def _verdict(
+    orders: Orders, check: LeakCheck, base: "Params", preparation: "Preparation | None", seconds: float
+) -> Verdict:
+    from fedjob_client.checks.pair import Pair  # noqa: PLC0415 - imports NumPy
+
+    trainings = dict(enumerate(check.trainings, check.host.index))
+    with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
+        pair = Pair(config=check.host, trainings=trainings, base=base, preparation=preparation, folder=Path(folder))
+        try:
+            return judge(str(check.host.trainer), partial(orders.train_both, pair, seconds))
+        except UnfinishedError as error:
+            return unknown(str(error))
+
+
 def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     """Create a trainer, its initial model and one update, and evaluate the result if the trainer can.
 
     Returns:
         The results that were printed.
     """
+    return _call(config, training, must_evaluate=True)[0]
+
+
+def _call(
+    config: ClientConfig, training: TrainingConfig, *, must_evaluate: bool
+) -> "tuple[dict[str, Any], Params, Preparation | None]":
+    """Return the results of `call_once`, the initial model and its preparation."""
     # Imported here, because they import NumPy, which then reads its number of threads.
+    from fedjob_client.data.partition import FewHeldOutError  # noqa: PLC0415
     from fedjob_client.local.training import (  # noqa: PLC0415
         checked_params,
         delta_of,
@@ -78,7 +139,7 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     from fedjob_client.trainer import EvalConfig, TrainConfig  # noqa: PLC0415
 
     job = load_job(config.model_copy(update={"newton": False}), Settings())
-    trainer = job.trainer
+    trainer, preparation = job.trainer, None
     if isinstance(trainer, TableTrainer):
         survey, preparation = survey_here({config.group: trainer})
         for line in (*survey.notes, *survey.warnings):
@@ -88,6 +149,7 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     base = checked_params(trainer.init(config.seed))
     if job.model is not None and job.model.preparation is None:  # one table may have other inputs than all together
         base = fitted(trainer, job.model.params, base)
+    base = {name: array.copy() for name, array in base.items()}  # the trainer may reuse its arrays
     values = sum(array.size for array in base.values())
     print(f"init: {len(base)} arrays, {values} values")
     fates: dict[str, str] = getattr(trainer, "tensor_fates", dict)()
@@ -106,10 +168,15 @@ def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
     found |= {"tensors": fates} if fates else {}
     if callable(getattr(trainer, "evaluate", None)):
         after = {name: (array + delta[name]).astype(array.dtype) for name, array in base.items()}
-        metrics, _ = evaluated(trainer, after, EvalConfig(round=1))
-        print(f"evaluate, on this client's own examples: {metrics_text(metrics)}")
-        found["evaluation"] = metrics
-    return found
+        try:
+            found["evaluation"], _ = evaluated(trainer, after, EvalConfig(round=1))
+        except FewHeldOutError:
+            if must_evaluate:
+                raise
+            print("evaluate: skipped, since there are fewer held-out examples than clients; the evaluator has them all")
+        else:
+            print(f"evaluate, on this client's own examples: {metrics_text(found['evaluation'])}")
+    return found, base, preparation
 
 
 def _fate_lines(fates: Mapping[str, str]) -> Iterator[str]:

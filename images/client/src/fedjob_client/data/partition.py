@@ -18,6 +18,10 @@ STREAM: Final = 0x706172
 MAX_DRAWS: Final = 100
 
 
+class FewHeldOutError(DataError):
+    """There are fewer held-out examples than clients, which only matters if the clients evaluate."""
+
+
 class Parts:
     """The rows of all parts, from the part of every example. Taking one costs no more than its size."""
 
@@ -70,7 +74,7 @@ def held_out_part(labels: Array, held_out: Array, config: PartitionConfig) -> Ar
 def held_out_owners(labels: Array, held_out: Array, config: PartitionConfig) -> Array:
     """Return the part of every held-out example, as in `held_out_part`."""
     if len(held_out) < config.count:
-        raise DataError(
+        raise FewHeldOutError(
             f"partition: {len(held_out)} held-out examples cannot be divided among {config.count} clients; "
             "use fewer clients, more held-out examples, or no evaluation by clients"
         )
@@ -167,7 +171,8 @@ def _shards(labels: Array, config: PartitionConfig, generator: np.random.Generat
     if len(labels) < shards:
         raise DataError(
             f"partition: {len(labels)} examples cannot be cut into {shards} shards "
-            f"({config.count} clients, {config.shards_per_client} each); use fewer clients, or a lower shardsPerClient"
+            f"({config.count} clients, {config.shards_per_client} each); "
+            f"use at most {len(labels) // config.shards_per_client} clients, or a lower shardsPerClient"
         )
     shard_owner = generator.permutation(shards) // config.shards_per_client
     owner = np.empty(len(labels), dtype=np.int64)

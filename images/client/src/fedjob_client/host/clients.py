@@ -34,14 +34,19 @@ class _Resident:
 class HostedClients:
     """Imports the trainer once, and creates a client's trainer for each call. Use it from one thread.
 
+    Args:
+        config: The job, as the first client has it.
+        settings: Of the process.
+        secret: Seeds the global generators that the trainer leaves unseeded. Default: a random one.
+
     Raises:
         ClientError: The trainer, the data or the model file cannot be used.
     """
 
-    def __init__(self, config: ClientConfig, settings: Settings) -> None:
+    def __init__(self, config: ClientConfig, settings: Settings, secret: bytes | None = None) -> None:
         self.indices = range(config.index, config.index + (config.hosts or 1))
         self._config, self._has_folder = config, settings.state_dir is not None
-        self._observations = Observations()
+        self._observations = Observations(secret)
         self._residents: dict[int, _Resident] = {}
         self._has_warned = False
         set_identity(os.environ, config)

@@ -55,8 +55,8 @@ class FirstStates:
     different numbers, and a constructor draws the same ones each time.
     """
 
-    def __init__(self) -> None:
-        self._secret = secrets.token_bytes(32)
+    def __init__(self, secret: bytes | None = None) -> None:
+        self._secret = secret or secrets.token_bytes(32)
         self._seeded: States = {}
         self._torch_seed: int | None = None
 

@@ -27,8 +27,8 @@ MAX_GARBAGE_BYTES: Final = 32 << 20
 class Observations:
     """Facts about the trainer's class that a host learns once, for all its clients."""
 
-    def __init__(self) -> None:
-        self.first_states = FirstStates()
+    def __init__(self, secret: bytes | None = None) -> None:
+        self.first_states = FirstStates(secret)
         self.keeps_nothing = False
         self.unstable: frozenset[str] | None = None
         """Attributes that the constructor creates differently each time; ``None`` until that is known."""

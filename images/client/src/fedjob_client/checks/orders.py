@@ -1,0 +1,79 @@
+"""Train two clients in both orders, each order in a fresh process. Must not import NumPy before those processes do."""
+
+import multiprocessing
+import os
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from multiprocessing.connection import Connection
+from typing import TYPE_CHECKING, Any, Final
+
+from fedjob_client.checks.leaks import Order
+from fedjob_client.errors import ClientError
+from fedjob_protocol.system import HAS_FORK_SERVER
+
+if TYPE_CHECKING:
+    from fedjob_client.checks.pair import Pair
+
+PAIR: Final = "fedjob_client.checks.pair"
+
+
+class UnfinishedError(ClientError):
+    """A process did not start, ended without a result, or took too long."""
+
+
+class Orders:
+    """Has some libraries imported in the background, so that the processes start at once when they are needed."""
+
+    def __init__(self, libraries: Sequence[str]) -> None:
+        os.environ.setdefault("PYTHONHASHSEED", "0")  # else the order of sets would differ between the processes
+        self._context: Any = multiprocessing.get_context("spawn")
+        if HAS_FORK_SERVER:
+            from multiprocessing import forkserver  # noqa: PLC0415 - not on all systems
+
+            forkserver.set_forkserver_preload([PAIR, *libraries])
+            with suppress(OSError):  # such as a temporary folder whose name is too long for a socket
+                forkserver.ensure_running()
+                self._context = multiprocessing.get_context("forkserver")
+
+    def train_both(self, pair: "Pair", seconds: float, watches: bool) -> list[Order]:  # noqa: FBT001 - for `judge`
+        """Return the results of both orders, which run at the same time; or raise `UnfinishedError`."""
+        deadline = time.monotonic() + seconds
+        with ExitStack() as stack:
+            try:
+                started = [self._start(stack, pair, each, watches) for each in (pair.clients, pair.clients[::-1])]
+                if not all(results.poll(max(deadline - time.monotonic(), 0)) for results in started):
+                    raise UnfinishedError(f"two clients in one process did not finish within {seconds:.0f} s")
+                return [results.recv() for results in started]
+            except (EOFError, OSError) as error:
+                raise UnfinishedError("a process with two clients ended without a result") from error
+
+    def _start(self, stack: ExitStack, *arguments: Any) -> Connection:
+        results: Connection
+        results, sender = self._context.Pipe(duplex=False)
+        stack.enter_context(results)
+        with sender:
+            process = self._context.Process(target=_work, args=(sender, *arguments))
+            process.start()
+        stack.callback(process.join)
+        stack.callback(process.kill)  # a trainer's threads would keep it alive
+        return results
+
+
+def _work(sender: Connection, pair: "Pair", clients: tuple[int, ...], watches: bool) -> None:  # noqa: FBT001
+    from fedjob_client.checks.pair import train_in_order  # noqa: PLC0415
+
+    threading.Thread(target=_end_with_parent, daemon=True).start()
+    multiprocessing.set_start_method(None, force=True)  # the trainer's own workers start as in a client
+    os.environ["PYTHONBREAKPOINT"] = "0"
+    nothing = os.open(os.devnull, os.O_RDWR)
+    for stream in range(3):  # the trial has shown the trainer's output
+        os.dup2(nothing, stream)
+    sender.send(train_in_order(pair, clients, watches=watches))
+
+
+def _end_with_parent() -> None:
+    if parent := multiprocessing.parent_process():
+        parent.join()
+        os._exit(1)

@@ -1,0 +1,24 @@
+"""What ``fedjob try`` tells the client program about the rest of the job."""
+
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import TrainingConfig
+from fedjob_protocol.wire import Message
+
+
+class LeakCheck(Message):
+    """Two neighbouring clients to train in both orders."""
+
+    host: ClientConfig
+    trainings: tuple[TrainingConfig, TrainingConfig]
+    libraries: tuple[str, ...] = ()
+    """Large libraries to import ahead."""
+    packing: str | None = None
+    """Why the clients would share a process, which makes a leak an error; ``None`` if they would not."""
+
+
+class TrialOptions(Message):
+    """The checks of a trial."""
+
+    clients_evaluate: bool = False
+    """Each client needs held-out examples."""
+    leaks: LeakCheck | None = None
