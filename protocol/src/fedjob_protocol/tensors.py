@@ -19,7 +19,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import pairwise
 from math import prod
 from pathlib import Path
@@ -119,10 +119,7 @@ class TensorSchema:
     @classmethod
     def of_arrays(cls, arrays: Mapping[str, Array]) -> "TensorSchema":
         """Return the schema of arrays in memory; refuse those that are neither float32 nor float64."""
-        return cls.of(
-            TensorSpec(name=name, dtype=_dtype_of(name, array), shape=tuple(array.shape))
-            for name, array in arrays.items()
-        )
+        return _schema(tuple((name, _dtype_of(name, array), tuple(array.shape)) for name, array in arrays.items()))
 
     @cached_property
     def elements(self) -> int:
@@ -142,6 +139,11 @@ class TensorSchema:
             placements.append(Placement(spec=spec, begin=begin, end=begin + spec.nbytes))
             begin += spec.nbytes
         return tuple(placements)
+
+    @cached_property
+    def plain_header(self) -> bytes:
+        """The `header_bytes` without metadata."""
+        return header_bytes(self)
 
     def as_delta(self) -> "TensorSchema":
         """Return the schema of an update of this model: the same tensors, all in float32."""
@@ -377,7 +379,7 @@ def encode_chunks(arrays: Mapping[str, Array], metadata: Mapping[str, str] | Non
         Refusal: ``wrong-dtype``: an array is neither float32 nor float64; ``malformed-weights``: see `header_bytes`.
     """
     schema = TensorSchema.of_arrays(arrays)
-    yield memoryview(header_bytes(schema, metadata))
+    yield memoryview(header_bytes(schema, metadata) if metadata else schema.plain_header)
     for placement in schema.placements:
         data = np.ascontiguousarray(arrays[placement.spec.name], dtype=placement.spec.dtype.numpy)
         view = data.reshape(-1).view(np.uint8).data.toreadonly()
@@ -388,6 +390,11 @@ def encode_chunks(arrays: Mapping[str, Array], metadata: Mapping[str, str] | Non
 def encode(arrays: Mapping[str, Array], metadata: Mapping[str, str] | None = None) -> bytes:
     """Return the canonical file in one piece; see `encode_chunks`."""
     return b"".join(encode_chunks(arrays, metadata))
+
+
+@lru_cache(maxsize=4)  # a host encodes thousands of updates of one model
+def _schema(tensors: tuple[tuple[str, DType, tuple[int, ...]], ...]) -> TensorSchema:
+    return TensorSchema.of(TensorSpec(name=name, dtype=dtype, shape=shape) for name, dtype, shape in tensors)
 
 
 def _dtype_of(name: str, array: Array) -> DType:

@@ -81,7 +81,7 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
         model_url: Where the server fetches it.
         **local: Instead of a URL: ``model_file``, and ``trainer_path`` as for `client_config`.
     """
-    config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, **local)
+    config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, as_host=False, **local)
     data = config.data if needs_evaluator(job) else client_config(job, role=PodRole.CLIENT, index=0).data
     update = {"role": Role.SERVER, "name": SERVER_ROLE, "group": SERVER_ROLE, "data": data, "model_url": model_url}
     columns = job.status.columns.model if job.status.columns else None

@@ -35,7 +35,13 @@ def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[
 def _first(prefix: bytes, candidates: tuple[int, ...], count: int) -> tuple[int, ...]:
     if count >= len(candidates):
         return tuple(sorted(candidates))
-    return tuple(sorted(nsmallest(count, candidates, key=lambda index: sha256(b"%b%d" % (prefix, index)).digest())))
+    ranks = [sha256(prefix + digits).digest() for digits in _digits(candidates)]
+    return tuple(sorted(index for _, index in nsmallest(count, zip(ranks, candidates, strict=True))))
+
+
+@lru_cache(maxsize=8)
+def _digits(candidates: tuple[int, ...]) -> list[bytes]:
+    return [b"%d" % index for index in candidates]
 
 
 def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ...]:

@@ -36,7 +36,7 @@ class SharedData:
         """Return the results for a data set, which are the same for all parts of its partition."""
         scheme = config.partition and {**vars(config.partition), "index": None}
         key = repr({**vars(config), "partition": scheme})
-        results = self._data_sets[key] = self._data_sets.pop(key, None) or Results()
+        results = self._data_sets[key] = self._data_sets.pop(key, Results())
         if len(self._data_sets) > MAX_DATA_SETS:
             del self._data_sets[next(iter(self._data_sets))]
         return results

@@ -57,7 +57,8 @@ def _is_plain(item: Any) -> bool:
     """Return whether a tensor is in C order. Other strides may select other kernels, which round differently."""
     if type(item) is not torch.Tensor or not item.is_cpu or item.layout != torch.strided or item.requires_grad:
         return False
-    return item.ndim == 1 or item.stride() == tuple(math.prod(item.shape[axis + 1 :]) for axis in range(item.ndim))
+    strides = tuple(math.prod(item.shape[axis + 1 :]) for axis in range(item.ndim))
+    return bool(item.ndim == 1 or item.stride() == strides)
 
 
 class _Rows:
