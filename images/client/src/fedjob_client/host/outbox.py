@@ -61,7 +61,12 @@ class Outbox:
             return
         if self._rule is not None and tensors is not None and isinstance(result, EncodedUpdate):
             target = self.open or PartialSum(tensors, self._rule)
-            if target.add(client, result):
+            try:
+                is_added = target.add(client, result)
+            except MemoryError:  # a part of the update may be in the sum
+                self.open, self.missing = None, self.missing | dict.fromkeys(target.entries)
+                raise
+            if is_added:
                 self.open = target
                 del self.missing[client]
                 return

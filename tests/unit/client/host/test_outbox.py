@@ -1,0 +1,119 @@
+"""Each result of a host is delivered once, and kept for another attempt if it can be."""
+
+import numpy as np
+import pytest
+
+from fedjob_client.host import outbox as module
+from fedjob_client.host.outbox import Outbox
+from fedjob_client.local.encoding import encode_update
+from fedjob_client.tasks.machine import TrainerFailed
+from fedjob_protocol.accumulator import Accumulator
+from fedjob_protocol.aggregator_api import SumRule, TrainingReport
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.tensors import TensorSchema
+
+RULE = SumRule(scale_bits=0, weighting="Uniform", participants=4)
+TENSORS = TensorSchema.of_arrays({"w": np.zeros(1, np.float32)})
+FAILURE = TrainerFailed(reason=Reason.TRAINER_ERROR, message="no")
+
+
+def update(value):
+    return encode_update({"w": np.float32([value])}, 1, TrainingReport())
+
+
+def train(outbox, *clients):
+    """Each client has a decimal digit of the sum."""
+    for client in clients:
+        outbox.add(client, update(10**client), TENSORS)
+
+
+def an_outbox(*trained, rule=RULE):
+    outbox = Outbox()
+    outbox.direct(range(4), rule)
+    train(outbox, *trained)
+    return outbox
+
+
+def sealed(outbox):
+    partial = outbox.seal()
+    return sorted(partial.entries), partial.accumulator.sums.item()
+
+
+def test_a_sum_does_not_change_during_its_upload():
+    outbox = an_outbox(0, 1, 1)
+    assert sealed(outbox) == ([0, 1], 11)
+    train(outbox, 2, 3)
+    assert sealed(outbox) == ([0, 1], 11)
+    outbox.sum_answered({0, 1})
+    assert sealed(outbox) == ([2, 3], 1100)
+    assert not outbox.is_empty
+    outbox.sum_answered({0, 1, 2, 3})
+    assert outbox.is_empty
+
+
+def test_another_attempt_gets_all_sums_as_one_and_trains_only_those_that_failed():
+    outbox = an_outbox(0)
+    outbox.seal()
+    outbox.sum_answered({0})
+    train(outbox, 1)
+    outbox.seal()
+    train(outbox, 2)
+    outbox.add(3, FAILURE, TENSORS)
+    outbox.direct(range(4), RULE)
+    assert (sealed(outbox), list(outbox.missing), outbox.singles) == (([0, 1, 2], 111), [3], {})
+
+
+@pytest.mark.parametrize(
+    ("clients", "rule"), [([1, 2], RULE), ([0, 1], RULE.model_copy(update={"max_weight": 1})), ([0, 1], None)]
+)
+def test_a_sum_of_other_clients_or_under_another_rule_is_trained_again(clients, rule):
+    outbox = an_outbox(0, 1)
+    outbox.direct(clients, rule)
+    assert (outbox.seal(), list(outbox.missing)) == (None, clients)
+
+
+def test_clients_that_an_earlier_process_settled_spoil_their_sums():
+    outbox = an_outbox(0, 1)
+    outbox.seal()
+    train(outbox, 2, 3)
+    outbox.sum_answered({0, 2})
+    assert sorted(outbox.missing) == [1, 3]
+    train(outbox, 1, 3)
+    assert sealed(outbox) == ([1, 3], 1010)
+
+
+def test_failures_and_updates_that_exceed_the_sums_go_alone():
+    outbox = an_outbox(0)
+    outbox.add(1, update(1e30), TENSORS)
+    outbox.add(2, FAILURE, TENSORS)
+    assert (sealed(outbox), list(outbox.singles)) == (([0], 1), [1, 2])
+    outbox.sum_refused(FAILURE)
+    assert (outbox.seal(), outbox.singles[0]) == (None, FAILURE)
+
+
+def test_an_update_that_is_folded_in_part_never_leaves_the_host(monkeypatch):
+    outbox, fold = an_outbox(0), Accumulator.fold
+
+    def interrupted(*arguments, **settings):
+        fold(*arguments, **settings)
+        raise MemoryError
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Accumulator, "fold", interrupted)
+        with pytest.raises(MemoryError):
+            train(outbox, 1)
+    outbox.add(1, FAILURE, TENSORS)
+    train(outbox, *outbox.missing)
+    assert sealed(outbox) == ([0, 2, 3], 1101)
+
+
+def test_single_updates_stay_within_their_budget(monkeypatch):
+    monkeypatch.setattr(module, "SINGLES_BYTES", 2 * update(1).size)
+    outbox = an_outbox(0, 1, rule=None)
+    assert not outbox.is_full
+    train(outbox, 2)
+    assert outbox.is_full
+    for client in (0, 1, 2):
+        outbox.single_answered(client)
+    outbox.direct(range(4), None)
+    assert (list(outbox.singles), list(outbox.missing)) == ([0, 1], [2, 3])
