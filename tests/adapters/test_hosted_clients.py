@@ -20,7 +20,7 @@ from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.sklearn import SklearnTrainer
 from fedjob_client.torch import TorchTrainer
-from fedjob_client.torch.shortcuts import in_whole_batches
+from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
 from fedjob_client.trainer import TrainConfig, Update
 from fedjob_protocol.config import Device
 from tests.support.hosted import a_host_config, alone, assert_same_on_hosts, hosted, state_files, trained
@@ -128,6 +128,19 @@ class Plain:
         return Update(params=self.init(0), num_examples=16)
 
 
+class Accumulating(Plain):
+    """Its gradients outlast a training."""
+
+    def __init__(self, context):
+        super().__init__(context)
+        self.optimizer = torch.optim.SGD(self.model.parameters(), 0.1)
+
+    def train(self, params, config):
+        nn.functional.cross_entropy(self.model(self.x[:16]), self.y[:16]).backward()
+        self.optimizer.step()
+        return Update(params=self.init(0), num_examples=16)
+
+
 class Hooking(Net):
     def fit(self, config):
         self.model[0].register_forward_hook(lambda _module, _inputs, outputs: outputs / 2)
@@ -158,7 +171,9 @@ def test_a_trainer_without_state_writes_nothing(tmp_path, trainer, caplog):
     assert "in memory" not in caplog.text
 
 
-@pytest.mark.parametrize("trainer", [KeptOptimizer, LateOptimizer, KeptLoader, CountingLayer, Freezing, Plain])
+@pytest.mark.parametrize(
+    "trainer", [KeptOptimizer, LateOptimizer, KeptLoader, CountingLayer, Freezing, Plain, Accumulating]
+)
 @pytest.mark.filterwarnings("ignore:Seems like `optimizer.step")
 def test_state_belongs_to_the_client_and_outlasts_its_host(tmp_path, trainer, caplog):
     assert_same_on_hosts(a_host_config(trainer), tmp_path)
@@ -210,6 +225,17 @@ def test_the_shortcuts_change_no_bit():
     fast, usual = (kind(context).train(base, config) for kind in (Net, Unhurried))
     assert fast.metrics == usual.metrics
     assert all(fast.delta[name].tobytes() == usual.delta[name].tobytes() for name in base)
+
+
+def test_the_comparison_of_the_shortcuts_takes_them_on_one_side_only():
+    context = replace(a_context(clients=9), device=Device.CPU)
+    for kind, is_fast in ((Net, True), (Unhurried, False)):
+        trainer = kind(context)
+        loader = trainer.make_loader("train", 7)
+        assert (in_whole_batches(loader) is not loader) == is_fast
+        with mock.patch.object(PlainSgd, "step", autospec=True, side_effect=PlainSgd.step) as step:
+            trainer.train(trainer.init(1), TrainConfig(round=1))
+        assert step.called == is_fast
 
 
 def test_whole_batches_draw_the_same_global_random_numbers():

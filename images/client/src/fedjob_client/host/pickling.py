@@ -2,6 +2,7 @@
 
 import io
 import pickle
+import sys
 from collections.abc import Callable, Collection, Iterable
 from itertools import pairwise
 from typing import Any, Final, TypeAlias
@@ -96,11 +97,17 @@ def _config(values: dict[str, Any]) -> TrainConfig:
     return TrainConfig.model_construct(**values)
 
 
+def _set_gradient(parameter: Any, gradient: Any) -> None:
+    parameter.grad = gradient
+
+
 class _Pickler(pickle.Pickler):
     def __init__(self, stream: io.BytesIO, references: dict[int, Reference]) -> None:
         super().__init__(stream, pickle.HIGHEST_PROTOCOL)
         self._references = references
         self.arrays: dict[int, Any] = {}
+        self._contents: dict[int, Any] = {}
+        """The tensors as which parameters are pickled. They share their memory, but are no second view of it."""
 
     @override
     def persistent_id(self, obj: Any) -> Reference | None:
@@ -111,8 +118,15 @@ class _Pickler(pickle.Pickler):
         if isinstance(obj, TrainConfig):
             return _config, (without_callbacks(obj),)
         if is_array(obj):
-            self.arrays[id(obj)] = obj
-            is_slice = not isinstance(obj, np.ndarray) and obj.untyped_storage().nbytes() > obj.nbytes
+            if id(obj) not in self._contents:
+                self.arrays[id(obj)] = obj
+            if isinstance(obj, np.ndarray):
+                return NotImplemented
+            if isinstance(obj, sys.modules["torch"].nn.Parameter):
+                rebuild, arguments = obj.__reduce_ex__(pickle.HIGHEST_PROTOCOL)
+                self._contents[id(arguments[0])] = arguments[0]
+                return rebuild, arguments, obj.grad, None, None, _set_gradient  # PyTorch would drop the gradient
+            is_slice = obj.untyped_storage().nbytes() > obj.nbytes
             if is_slice and not obj.requires_grad:  # PyTorch would store all that it is a slice of
                 return obj.clone().__reduce_ex__(pickle.HIGHEST_PROTOCOL)
         return NotImplemented
