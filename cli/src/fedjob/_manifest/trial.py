@@ -17,7 +17,7 @@ from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import evaluation_modes, group_size
 from fedjob_operator.api.rules import unsupported_on_cluster
-from fedjob_operator.api.spec import EvaluationMode
+from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.clients import client_group, client_indices, clients_per_pod

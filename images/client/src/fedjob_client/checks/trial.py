@@ -123,6 +123,8 @@ def _call(
 ) -> "tuple[dict[str, Any], Params, Preparation | None]":
     """Return the results of `call_once`, the initial model and its preparation."""
     # Imported here, because they import NumPy, which then reads its number of threads.
+    import numpy as np  # noqa: PLC0415
+
     from fedjob_client.data.partition import FewHeldOutError  # noqa: PLC0415
     from fedjob_client.local.training import (  # noqa: PLC0415
         checked_params,
@@ -167,7 +169,8 @@ def _call(
     found["examples"], found["training"] = int(update.num_examples), metrics
     found |= {"tensors": fates} if fates else {}
     if callable(getattr(trainer, "evaluate", None)):
-        after = {name: (array + delta[name]).astype(array.dtype) for name, array in base.items()}
+        # The sum of arrays without dimensions is a number, which Flower refuses.
+        after = {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
         try:
             found["evaluation"], _ = evaluated(trainer, after, EvalConfig(round=1))
         except FewHeldOutError:
