@@ -44,7 +44,8 @@ def test_a_built_in_model_and_its_evaluation_by_clients(tmp_path):
     assert last.client_evaluations
 
 
-@pytest.mark.parametrize("parameters", [{"clipNorm": 2}, pytest.param({}, marks=slow)], ids=["clipped", "unclipped"])
+@slow
+@pytest.mark.parametrize("parameters", [{"clipNorm": 2}, {}], ids=["clipped", "unclipped"])
 def test_a_trainer_with_state_whose_updates_are_clipped_and_limited(tmp_path, parameters):
     (tmp_path / "uneven.py").write_text(UNEVEN, encoding="utf-8")
     strategy = {"maxWeightRatio": 2, "parameters": parameters}
