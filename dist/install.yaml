@@ -324,6 +324,14 @@ spec:
                       maximum: 1000
                       minimum: 0
                       type: integer
+                    clientsPerPod:
+                      description: Clients that share a pod, or a process of `fedjob
+                        run`, and train there one after the other. The model does
+                        not depend on it. Immutable on a cluster. Default 1; `fedjob
+                        run` chooses more if a process for each would not fit.
+                      maximum: 10000
+                      minimum: 1
+                      type: integer
                     data:
                       description: 'Data of this group. Immutable. Default: `spec.data`.'
                       properties:
@@ -522,7 +530,7 @@ spec:
                         rule: has(self.tokenSecretRef) == has(oldSelf.tokenSecretRef)
                     gpus:
                       default: 0
-                      description: GPUs of each client, as a limit of nvidia.com/gpu.
+                      description: GPUs of each pod, as a limit of nvidia.com/gpu.
                         May be changed while the job is suspended. Default 0.
                       maximum: 64
                       minimum: 0
@@ -565,8 +573,8 @@ spec:
                       type: string
                     volumeClaimTemplates:
                       default: []
-                      description: 'PersistentVolumeClaims created for each client
-                        and kept when it restarts. Immutable. Default: none.'
+                      description: 'PersistentVolumeClaims created for each pod and
+                        kept when it restarts. Immutable. Default: none.'
                       items:
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
@@ -589,6 +597,10 @@ spec:
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
                     rule: '!has(self.external) || !has(self.maxReplicas)'
+                  - fieldPath: .clientsPerPod
+                    message: is not allowed for external groups
+                    reason: FieldValueForbidden
+                    rule: '!has(self.external) || !has(self.clientsPerPod)'
                   - fieldPath: .image
                     message: is not allowed for external groups
                     reason: FieldValueForbidden
@@ -620,6 +632,11 @@ spec:
                     reason: FieldValueForbidden
                     rule: has(self.maxReplicas) == has(oldSelf.maxReplicas) && (!has(self.maxReplicas)
                       || self.maxReplicas == oldSelf.maxReplicas)
+                  - fieldPath: .clientsPerPod
+                    message: cannot be changed
+                    reason: FieldValueForbidden
+                    rule: has(self.clientsPerPod) == has(oldSelf.clientsPerPod) &&
+                      (!has(self.clientsPerPod) || self.clientsPerPod == oldSelf.clientsPerPod)
                   - fieldPath: .trainer
                     message: cannot be changed
                     reason: FieldValueForbidden

@@ -35,7 +35,8 @@ def try_command(file: Path, overrides: tuple[str, ...], index: int) -> None:
     """Run the trainer of one client for one epoch, in this terminal.
 
     Creates the initial model, trains it on a few examples (with your own `fit`, on all) and evaluates it. Tracebacks
-    are complete, and breakpoint() works.
+    are complete, and breakpoint() works. Then trains two clients in both orders, to find state that they would share in
+    one process.
     """
     from fedjob._cli.checks import try_client
 

@@ -139,7 +139,7 @@ def _array_digest(item: Any) -> tuple[object, ...]:
     if isinstance(item, np.memmap) and item.mode == "r":  # may be larger than the memory
         return str(item.filename), item.shape, item.strides
     if isinstance(item, np.ndarray):
-        content = np.ravel(item, order="K").view(np.uint8) if item.itemsize else b""
+        content = np.ravel(item, order="K").view(np.uint8).data if item.itemsize else b""
         return item.dtype.str, item.shape, item.flags.c_contiguous, xxhash.xxh3_128_digest(content)
     flat = item.detach().cpu().resolve_conj().resolve_neg().contiguous().view(-1)
     content = flat.as_strided((len(flat),), (1,)).view(sys.modules["torch"].uint8).numpy()
