@@ -20,6 +20,8 @@ from bench.simulation.systems import Fedjob, Pfl, System, add_options, install_p
 
 ROUGHLY: Final = 1.25
 """Largest ratio that counts as the same."""
+SAMPLED_ROUNDS: Final = 10
+"""Length of the runs that measure sizes. The status has as many rounds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +68,9 @@ def alternate(contenders: Mapping[str, tuple[System, Experiment]], options: argp
             if not options.quick:
                 wait_until_idle()
             series.timed.append(system.run(replace(experiment, seed=pair)))
-            series.sampled.append(system.run(replace(experiment, seed=pair), sample=True))
+            series.sampled.append(
+                system.run(replace(experiment, seed=pair, rounds=min(experiment.rounds, SAMPLED_ROUNDS)), sample=True)
+            )
     return results
 
 

@@ -261,7 +261,7 @@ def hosts(job: FederatedJob) -> str:
     for group in groups:
         if (each := min(clients_per_pod(group), size := group_size(group))) > 1:
             name = f"{group.name}: " if len(groups) > 1 else ""
-            parts.append(f"{name}{math.ceil(size / each)} with {'up to ' if size % each else ''}{each} clients")
+            parts.append(f"{name}{math.ceil(size / each)} with {'up to ' if size % each else ''}{each} clients each")
     return "; ".join(parts)
 
 
@@ -277,6 +277,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("state", found.state if found.reason in {None, found.state} else f"{found.state} ({found.reason})"),
         ("cause", found.cause),
         ("next", found.remedy),
+        ("strategy", "" if job.spec.strategy.name == "FedAvg" else job.spec.strategy.name),
         ("rounds", f"{summary.rounds or f'0/{job.spec.rounds}'}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),

@@ -11,10 +11,13 @@ from pydantic import ValidationError
 from fedjob._errors import EXIT_USAGE, DataError, UsageError, file_errors
 from fedjob._local.processes import run_module
 from fedjob._manifest.reading import with_layout
+from fedjob_operator.api.spec import ClientGroup
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.observed import PodRole
+from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.client_api import ClientShare, Survey, SurveyedClient, SurveyRequest
+from fedjob_protocol.group_data import effective_data
 
 MAX_COLUMNS: Final = 20
 """Limit of the classes with a column in the table, and with an entry in the legend of the chart."""
@@ -31,7 +34,9 @@ def count_examples(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     """
     request, own = survey_request(job)
     if not request.clients:
-        raise DataError(f"{job.metadata.name}: all groups have their own trainer, which reads its own data")
+        raise DataError(
+            f"{job.metadata.name}: all groups have their own trainer, which reads its own data; to divide a built-in data set, set spec.data.partition"
+        )
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
     done = run_module("fedjob_client.checks.shares", folder=home, task="reading the data", text=text)
@@ -47,7 +52,7 @@ def count_examples(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
 def survey_request(job: FederatedJob) -> tuple[SurveyRequest, list[str]]:
     """Return the request for a job's data, and the groups with their own trainer, whose data are not known."""
     accepted = with_layout(job)
-    own = {group.name for group in job.spec.client_groups if group.trainer is not None}
+    own = {group.name for group in job.spec.client_groups if group.trainer and not _is_divided(job, group)}
     clients = []
     for entry in accepted.status.layout:
         for index in range(entry.first, entry.first + entry.count) if entry.group not in own else ():
@@ -58,6 +63,12 @@ def survey_request(job: FederatedJob) -> tuple[SurveyRequest, list[str]]:
         seed=job.spec.seed,
         clients=tuple(clients),
     ), sorted(own)
+
+
+def _is_divided(job: FederatedJob, group: ClientGroup) -> bool:
+    """Return whether a group has a part of a built-in data set, which its trainer gets from ``load_data``."""
+    data = effective_data(job.spec.data, group.data)
+    return group.external is None and data.name in DATA_SETS and data.partition is not None
 
 
 def class_count(shares: Sequence[ClientShare]) -> int:

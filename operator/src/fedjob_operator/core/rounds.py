@@ -233,7 +233,8 @@ def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step
     named = view.failed
     if has_hosts(context.spec):  # the client that held up a host comes before the many that waited behind it
         times = Counter(failure.message for failure in named)
-        named = sorted(named, key=lambda failure: times[failure.message])
+        firsts = {failure.message: failure for failure in reversed(named)}
+        named = sorted(firsts.values(), key=lambda failure: (times[failure.message], failure.client))
     failures = (
         f"{client_title(context.job, failure.client)}: {failure.reason}: {failure.message}" for failure in named[:3]
     )

@@ -50,8 +50,8 @@ def test_the_description_counts_hosts_and_their_clients():
         return dict(facts(builder.build(), description(builder.build(), "j", EPOCH)))["hosts"]
 
     groups = [{"name": "a", "replicas": 10, "clientsPerPod": 7}, {"name": "b", "replicas": 3}]
-    assert hosts(JOB) == "4 with 2500 clients"
-    assert hosts(a_job().having(clientGroups=groups)) == "a: 2 with up to 7 clients"
+    assert hosts(JOB) == "4 with 2500 clients each"
+    assert hosts(a_job().having(clientGroups=groups)) == "a: 2 with up to 7 clients each"
     assert hosts(a_job()) == ""
 
 

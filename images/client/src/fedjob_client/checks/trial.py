@@ -178,7 +178,9 @@ def _call(
                 raise
             print("evaluate: skipped, since there are fewer held-out examples than clients; the evaluator has them all")
         else:
-            print(f"evaluate, on this client's own examples: {metrics_text(found['evaluation'])}")
+            count = getattr(trainer, "num_test_examples", None)
+            examples = "examples" if count is None else f"{count} held-out examples"
+            print(f"evaluate, on this client's own {examples}: {metrics_text(found['evaluation'])}")
     return found, base, preparation
 
 

@@ -137,7 +137,7 @@ def _dirichlet(classes: list[Array], config: PartitionConfig, generator: np.rand
             return owner
     raise DataError(
         f"partition: {config.scheme} with alpha {config.alpha:g} left clients without an example in each of "
-        f"{MAX_DRAWS} draws, in the last one {shortened(empty.tolist(), 5)} of {config.count}; "
+        f"{MAX_DRAWS} draws, in the last one clients {shortened(empty.tolist(), 5)} of {config.count}; "
         "use a larger alpha, or fewer clients"
     )
 
