@@ -34,9 +34,8 @@ def count_examples(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     """
     request, own = survey_request(job)
     if not request.clients:
-        raise DataError(
-            f"{job.metadata.name}: all groups have their own trainer, which reads its own data; to divide a built-in data set, set spec.data.partition"
-        )
+        found = "all groups have their own trainer, which reads its own data"
+        raise DataError(f"{job.metadata.name}: {found}; to divide a built-in data set, set spec.data.partition")
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
     done = run_module("fedjob_client.checks.shares", folder=home, task="reading the data", text=text)
