@@ -7,6 +7,8 @@ from typing import Annotated, Any, Final
 from pydantic import Field, model_validator
 
 from fedjob_protocol.description import ModelDescription
+from fedjob_protocol.privacy.secure_api import Roster
+from fedjob_protocol.privacy.settings import Privacy, Spending
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.sums import NamedSums
 from fedjob_protocol.tables.fit import Fit
@@ -250,6 +252,8 @@ class RoundSpec(Message):
     """In round 0 of a job on tables, for its record."""
     has_hosts: bool = Field(default=False, exclude_if=is_absent)
     """True if participants share a program, which may upload their partial sum."""
+    privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
+    """Secure sums and differential privacy. An older aggregator refuses the field, and so the job."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "RoundSpec":
@@ -290,6 +294,8 @@ class TrainingReport(Answer):
     round 0 of clients that only pass on a model."""
     notices: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
     """Members of `Notice`; strings, because a newer peer may know more."""
+    spending: Spending | None = Field(default=None, exclude_if=is_absent)
+    """With differential privacy for records: of this client in this job, including this training."""
 
 
 class Contribution(TrainingReport):
@@ -474,6 +480,10 @@ class RoundRecord(Answer):
     """In round 0, if the trainer describes its tensors."""
     fit: Fit | None = Field(default=None, exclude_if=is_absent)
     """With the strategy Newton."""
+    spending: Spending | None = Field(default=None, exclude_if=is_absent)
+    """With differential privacy: the most that any client has spent in this job, up to this round."""
+    seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
+    """With secure sums: digest of the parties and their inputs. Sites have it in their audit logs."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
     """In a job on tables: the sums behind the metrics, see `fedjob_protocol.scores`."""
 
@@ -500,7 +510,9 @@ class RoundView(Answer):
     """While the commit or the evaluation waits for standbys."""
     standbys: list[StandbyView] = Field(default_factory=list)
     sum_rule: SumRule | None = Field(default=None, exclude_if=is_absent)
-    """While open, if the round has hosts and takes partial sums."""
+    """While open, if the round takes partial sums or is a secure sum."""
+    roster: Roster | None = Field(default=None, exclude_if=is_absent)
+    """Of a secure sum, while masking and unmasking."""
 
 
 class CheckpointInfo(Answer):

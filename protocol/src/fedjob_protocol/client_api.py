@@ -8,6 +8,7 @@ from pydantic import Field
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.csv_columns import CsvColumns, Names
+from fedjob_protocol.privacy.secure_api import Identity
 from fedjob_protocol.sums import NamedSums
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Question, SiteSummary
@@ -207,6 +208,8 @@ class ClientInfo(Answer):
     """For ``csv``: the columns of its file. Only a client that tells them gets tasks with an order."""
     device_problem: Line | None = Field(default=None, exclude_if=is_absent)
     """The reason why the client trains on the CPU although ``device`` allows a GPU."""
+    identity: Identity | None = Field(default=None, exclude_if=is_absent)
+    """With secure sums: its public key."""
 
 
 class SurveyedClient(Message):

@@ -11,6 +11,7 @@ from pydantic import Field
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.csv_columns import CsvColumns
+from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.wire import (
     Amount,
     ClientIndex,
@@ -31,6 +32,9 @@ CONFIG_VARIABLE = "FEDJOB_CONFIG"
 """Environment variable with the `ClientConfig` as JSON."""
 STOPPED_EXIT_CODE_VARIABLE = "FEDJOB_STOPPED_EXIT_CODE"
 """Environment variable with the exit code of a client that is stopped by a signal; default 0."""
+NEW_LEDGER_VARIABLE: Final = "FEDJOB_NEW_LEDGER"
+"""Environment variable: ``1`` if this client cannot have trained for its job yet, so it may create the job's ledger."""
+
 LOG_FORMAT_VARIABLE = "FEDJOB_LOG_FORMAT"
 """Environment variable: ``text`` or ``json``."""
 LOG_FIELDS_VARIABLE = "FEDJOB_LOG_FIELDS"
@@ -185,6 +189,8 @@ class ClientConfig(Message):
     """For a model server of ``csv``: the columns of the model."""
     hosts: int | None = Field(default=None, ge=1, le=100_000, exclude_if=is_absent)
     """For a host: the number of its clients. The other fields describe the first one."""
+    privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
+    """Secure sums and differential privacy. An older client refuses the field, and so the job."""
 
     def of_client(self, index: int) -> "ClientConfig":
         """Return the configuration that one of a host's clients would have in a process of its own."""

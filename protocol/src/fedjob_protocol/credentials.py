@@ -20,6 +20,9 @@ SHOWN_VARIABLE: Final = "FEDJOB_AGGREGATOR_TOKEN"
 AGGREGATOR_KEY_VARIABLE: Final = "FEDJOB_AGGREGATOR_KEY"
 """Environment variable of aggregators with the key to verify credentials."""
 
+IDENTITY_VARIABLE: Final = "FEDJOB_IDENTITY"
+"""Environment variable of a client's pod with the secret of its identity in secure sums."""
+
 AGGREGATOR: Final = "aggregator"
 """Role of aggregators, and holder of the credential that a standby presents to its leader."""
 READER: Final = "reader"
@@ -43,6 +46,11 @@ def holder_of(key: str, shown: str) -> str | None:
     """Return the holder that a credential names, or ``None`` if it was not made with this key."""
     holder = shown.rpartition(":")[0]
     return holder if hmac.compare_digest(credential(key, holder).encode(), shown.encode()) else None
+
+
+def identity_secret(job_key: str, index: int) -> str:
+    """Return the secret of a pod's identity in secure sums: the same for its replacements, unknown to aggregators."""
+    return _mac(job_key, f"identity/{index}")
 
 
 def pod_holder(role: str, index: int) -> str:

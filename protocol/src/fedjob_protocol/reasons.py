@@ -63,6 +63,7 @@ class Reason(StrEnum):
     TARGET_REACHED = "TargetReached", "The objective reached `stop.target`."
     NO_IMPROVEMENT = "NoImprovement", "The objective did not improve for `stop.patienceRounds` evaluations."
     CONVERGED = "Converged", "The strategy Newton has found the estimates."
+    PRIVACY_BUDGET_SPENT = "PrivacyBudgetSpent", "Another round could exceed the budget of differential privacy."
     CLIENTS_READY = "ClientsReady", "Enough clients are ready."
     AGGREGATOR_READY = "AggregatorReady", "The aggregator is ready."
     GPUS_USED = "GpusUsed", "The pods that requested a GPU compute on it."
@@ -439,6 +440,18 @@ class Reason(StrEnum):
         "Separation",
         "Some columns predict the outcome of some rows perfectly, so Newton's estimates have no limit.",
         "Start a new job with them in `data.parameters.ignore`, or with `strategy.parameters.ridge`.",
+    )
+    PRIVACY_BUDGET_TOO_SMALL = (
+        "PrivacyBudgetTooSmall",
+        "The first round would exceed the budget of differential privacy.",
+        "Raise `noiseMultiplier` or `maxEpsilon`; `fedjob validate` tells the noise that a budget needs.",
+        _PERMANENT,
+    )
+    SEAL_BROKEN = (
+        "SealBroken",
+        "A secure sum may have been read, but cannot be completed with the same inputs. Another would reveal too much.",
+        "Continue from the last model in a new job. Keep the clients' state folders, and make training reproducible.",
+        _PERMANENT,
     )
     NOT_CONVERGED = (
         "NotConverged",

@@ -26,7 +26,7 @@ from pydantic import ValidationError
 
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.build.config import client_config
+from fedjob_operator.build.config import client_config, ledger_variables
 from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin
 from fedjob_operator.core.clients import external_groups, hosted_clients
 from fedjob_operator.core.inventory import leading_index
@@ -328,6 +328,7 @@ class LocalPods:
         extra = {
             CONFIG_VARIABLE: config.model_dump_json(by_alias=True, exclude_none=True),
             "FEDJOB_STATE_DIR": str(settings.folder / "clients"),
+            **ledger_variables(job),
         }
         return "fedjob_client", ["--host", loopback_for(settings.address[0]), "--port", "0"], extra
 

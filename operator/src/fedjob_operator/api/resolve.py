@@ -23,6 +23,7 @@ from fedjob_operator.api.types import ClientPods, EvaluationMode, NumRounds, cou
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import MeanParameters
+from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.tables.summary import TABLE
 from fedjob_protocol.wire import Message, Number
@@ -79,6 +80,16 @@ def min_clients(spec: FederatedJobSpec) -> int:
 def has_on_demand_pods(spec: FederatedJobSpec) -> bool:
     """Return whether clients have pods only while they are selected."""
     return spec.client_pods is ClientPods.PER_ROUND
+
+
+def client_privacy(spec: FederatedJobSpec) -> Privacy | None:
+    """Return the settings of privacy if clients and aggregator need them; TLS alone is not their concern."""
+    return spec.privacy if spec.privacy and spec.privacy.hides_clients else None
+
+
+def is_secure(spec: FederatedJobSpec) -> bool:
+    """Return whether the job has secure sums."""
+    return secure_aggregation(spec.privacy) is not None
 
 
 def is_newton(spec: FederatedJobSpec) -> bool:

@@ -40,6 +40,7 @@ from fedjob_operator.api.types import (
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, Acknowledgement, Weighting
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.config import DataOverride, DataSpec, Device, ModelConfig
+from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.training import TrainingSettings
 from fedjob_protocol.wire import Amount, FreeForm, Identifier, Message, Number, Path, Whole
 
@@ -359,6 +360,8 @@ class FederatedJobSpec(Message):
     """Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images."""
     object_store: ObjectStore | None = None
     """Credentials for object stores. Immutable. Default: those of the pod, such as its workload identity."""
+    privacy: Privacy | None = None
+    """TLS between pods, secure sums and differential privacy. Immutable. Default: none."""
     aggregator: Aggregator = Aggregator()
     """The program that stores the model. Immutable except for its template. Default: one, with 1Gi of storage."""
     evaluation: Evaluation = Evaluation()

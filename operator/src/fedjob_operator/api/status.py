@@ -26,6 +26,7 @@ from fedjob_operator.api.types import (
     Time,
 )
 from fedjob_protocol.csv_columns import CsvColumns
+from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Identifier, Number, Path, Whole
 
 MAX_RECENT_ROUNDS = 10
@@ -334,6 +335,34 @@ class SurveyStatus(Answer):
     """Differences between the sites that may be mistakes."""
 
 
+class SecureSum(Answer):
+    """The current secure sum."""
+
+    purpose: Purpose
+    """Survey, Update or Evaluation."""
+    round: RoundNumber
+    """Number of its round."""
+    attempt: Amount = 1
+    """Of a survey or an evaluation: number of the attempt."""
+    clients: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
+    """Indices of the clients in the roster, ascending. After the seal, they never change."""
+    roster: Digest | None = None
+    """Of a survey or an evaluation: digest of this attempt's roster."""
+    seal: Digest | None = None
+    """Digest of the parties and their inputs, written before any of them is asked to unmask."""
+    sealed_at: Time | None = None
+    """Time of the seal."""
+
+
+class PrivacyStatus(Answer):
+    """The budget of differential privacy."""
+
+    epsilon: Number = Field(default=0.0, ge=0)
+    """The most that any client has spent in the committed rounds."""
+    is_exhausted: Annotated[bool, Field(strict=True)] = False
+    """True if one more round could exceed maxEpsilon."""
+
+
 class ColumnsStatus(Answer):
     """The columns of the data set `csv`, fixed when the job starts."""
 
@@ -465,6 +494,10 @@ class FederatedJobStatus(Answer):
     """The survey of tables; unset for other data."""
     columns: ColumnsStatus | None = None
     """The columns of the data set `csv`; unset for other data."""
+    secure_sum: SecureSum | None = None
+    """The current secure sum; unset without `privacy.secureAggregation`."""
+    privacy: PrivacyStatus | None = None
+    """The budget of differential privacy; unset without it."""
     serving: Serving | None = None
     """The model servers; unset if none were requested."""
     aggregator: AggregatorStatus | None = None

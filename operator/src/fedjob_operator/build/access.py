@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from fedjob_operator.api.resolve import is_secure
 from fedjob_operator.api.settings import NetworkSettings
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.types import Document
@@ -19,11 +20,13 @@ from fedjob_operator.core.clients import client_indices, hosted_clients, pod_ind
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.credentials import (
     AGGREGATOR_KEY_VARIABLE,
+    IDENTITY_VARIABLE,
     READER,
     SHOWN_VARIABLE,
     TOKEN_VARIABLE,
     aggregator_key,
     credential,
+    identity_secret,
     pod_environment,
 )
 from fedjob_protocol.routes import AGGREGATOR_PORT
@@ -49,6 +52,8 @@ def pod_secret(job: FederatedJob, job_key: str, role: str, index: int) -> Docume
         for role, index in pods
         for variable, value in pod_environment(job_key, role, index, _hosted(job, role, index)).items()
     }
+    parties = [index for role, index in pods if role == PodRole.CLIENT] if is_secure(job.spec) else []
+    data |= {_key(IDENTITY_VARIABLE, PodRole.CLIENT, index): identity_secret(job_key, index) for index in parties}
     return _secret(job, pod_secret_name(job, role, index), data)
 
 
@@ -65,7 +70,8 @@ def pod_secret_name(job: FederatedJob, role: str, index: int) -> str:
 def credential_variables(job: FederatedJob, role: str, index: int) -> list[Document]:
     """Return the environment variables with the credentials of a pod."""
     name = pod_secret_name(job, role, index)
-    variables = (TOKEN_VARIABLE, AGGREGATOR_KEY_VARIABLE if role == PodRole.AGGREGATOR else SHOWN_VARIABLE)
+    variables = [TOKEN_VARIABLE, AGGREGATOR_KEY_VARIABLE if role == PodRole.AGGREGATOR else SHOWN_VARIABLE]
+    variables += [IDENTITY_VARIABLE] if role == PodRole.CLIENT and is_secure(job.spec) else []
     return [secret_variable(variable, name, _key(variable, role, index)) for variable in variables]
 
 

@@ -1,5 +1,7 @@
 """The volume claims of a job."""
 
+from typing import Final
+
 from fedjob_operator.api.types import Document, WhenDeleted, as_object
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.merging import merged
@@ -9,6 +11,14 @@ from fedjob_operator.build.names import (
     owned,
 )
 from fedjob_operator.core.clients import client_group
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
+
+STATE_VOLUME: Final = "fedjob-state"
+STATE_CLAIM: Final[Document] = {
+    "metadata": {"name": STATE_VOLUME},
+    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+}
+"""The state folder of a client with differential privacy for records. Its ledger must outlive its pods."""
 
 
 def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = False) -> Document | None:
@@ -32,10 +42,10 @@ def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = Fa
 def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
     """Return the claims of a client, which are deleted with the job, by the name of the volume in pod templates.
 
-    They are defined by the ``volumeClaimTemplates`` of its group.
+    They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for a ledger.
     """
-    claims = {}
-    for position, template in enumerate(client_group(job, index).volume_claim_templates):
+    claims, ledger = {}, [STATE_CLAIM] if differential(job.spec.privacy, PrivacyUnit.RECORD) else []
+    for position, template in enumerate([*ledger, *client_group(job, index).volume_claim_templates], -len(ledger)):
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
         extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}

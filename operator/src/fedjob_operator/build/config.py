@@ -1,12 +1,13 @@
 """The configuration that client programs and the aggregator are started with."""
 
-from fedjob_operator.api.resolve import is_newton, reads_table
+from fedjob_operator.api.resolve import client_privacy, is_newton, reads_table
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
 from fedjob_operator.core.clients import client_group, client_indices, client_name, hosted_clients, needs_evaluator
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.config import (
+    NEW_LEDGER_VARIABLE,
     ClientConfig,
     DataConfig,
     DataOverride,
@@ -17,6 +18,7 @@ from fedjob_protocol.config import (
     Role,
 )
 from fedjob_protocol.group_data import effective_data, united_parameters
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 
 
 def client_config(
@@ -66,6 +68,7 @@ def client_config(
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.epochs if group.external else None,
         newton=is_newton(spec),
+        privacy=None if is_evaluator else client_privacy(spec),
         hosts=len(hosted) if as_host and (hosted := hosted_clients(job, role, index)) else None,
     )
 
@@ -105,3 +108,11 @@ def _partition(job: FederatedJob, partition: Partition, group: ClientGroup, inde
         entry = next(entry for entry in job.status.layout if entry.group == group.name)
         index, count = index - entry.first, entry.count
     return PartitionConfig(**partition.model_dump(exclude_none=True), index=index, count=count, seed=job.spec.seed)
+
+
+def ledger_variables(job: FederatedJob, *, is_first_pod: bool = False) -> dict[str, str]:
+    """Return the permission to create a ledger, for a client that cannot have trained. Others must find theirs."""
+    current = job.status.current_round
+    has_trained = job.status.rounds.committed > 0 or (current is not None and current.number > 0)
+    is_new = differential(job.spec.privacy, PrivacyUnit.RECORD) and (is_first_pod or not has_trained)
+    return {NEW_LEDGER_VARIABLE: "1"} if is_new else {}

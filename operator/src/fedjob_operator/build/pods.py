@@ -11,9 +11,9 @@ from fedjob_operator.api.status import Images, Serving
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, FederatedJob
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
-from fedjob_operator.build.claims import client_claims
+from fedjob_operator.build.claims import STATE_VOLUME, client_claims
 from fedjob_operator.build.code import code_of, code_volumes
-from fedjob_operator.build.config import client_config, server_config
+from fedjob_operator.build.config import client_config, ledger_variables, server_config
 from fedjob_operator.build.merging import merged
 from fedjob_operator.build.names import (
     AGGREGATOR_CONTAINER,
@@ -49,6 +49,7 @@ from fedjob_protocol.config import (
     TERMINATION_LOG_VARIABLE,
     ClientConfig,
 )
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, METRICS_PORT, READY_PATH, model_path
 
@@ -244,6 +245,10 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
         {"name": volume, "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}}
         for volume, claim in claims.items()
     ]
+    if STATE_VOLUME in claims and differential(job.spec.privacy, PrivacyUnit.RECORD):
+        container["volumeMounts"].append({"name": STATE_VOLUME, "mountPath": STATE_FOLDER})
+        variables = ledger_variables(job, is_first_pod=action.ordinal == 0 and job.status.volume is None)
+        container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
     volumes += _initial_model_volumes(job, container) + code_volumes(code_of(job, action.index), container)
     return _pod_spec(container, volumes, settings)
 

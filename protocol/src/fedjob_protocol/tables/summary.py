@@ -9,7 +9,7 @@ from typing import Annotated, Final, TypeAlias
 from pydantic import Field
 
 from fedjob_protocol.sums import Fixed
-from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, ShortText
+from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, ShortText, is_absent
 
 TABLE: Final = "table"
 """Name of the data set."""
@@ -147,6 +147,15 @@ class SurveyedSite(Answer):
     summary: SiteSummary
 
 
+class Basis(StrEnum):
+    """Source of a survey in which no site has told its own figures."""
+
+    TOTALS = "Totals"
+    """A secure sum. The survey has one site, which stands for all."""
+    MANIFEST = "Manifest"
+    """The manifest, with differential privacy. The sites have told only their numbers of rows."""
+
+
 class TableSurvey(Answer):
     """The survey of a job, in the record of round 0."""
 
@@ -156,3 +165,4 @@ class TableSurvey(Answer):
     warnings: tuple[ShortText, ...] = ()
     errors: tuple[ShortText, ...] = ()
     """Mismatches with which the model would be wrong; a job fails with them."""
+    basis: Basis | None = Field(default=None, exclude_if=is_absent)

@@ -12,10 +12,11 @@ from fedjob_client.host.outbox import Outbox
 from fedjob_client.host.turns import Turns
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import TrainingProgress, initial, train, trainer_backend
+from fedjob_client.local.training import TrainingProgress, initial, trainer_backend
 from fedjob_client.tasks.machine import Task, TrainerFailed, check_admission, pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded
+from fedjob_client.tasks.training import train_for
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol.client_api import Destination, InitTask, TaskState, TaskView
 from fedjob_protocol.concurrency import cancel_all, wait_while
@@ -172,7 +173,8 @@ class HostRunner:
             assert isinstance(posted, HostTask)
             assert base is not None
             config = posted.config.model_copy(update={"seed": posted.seeds[client]})
-            update = train(job.trainer, base, task.round, posted.model_copy(update={"config": config}), progress)
+            own = posted.model_copy(update={"config": config})
+            update = train_for(job, job.trainer, base, task.round, own, progress)
             self._recorder.trainings.labels(backend=trainer_backend(job.trainer)).inc()
             self._observe(job)
             return update

@@ -15,6 +15,7 @@ from fedjob_client.local.training import announced_examples
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.settings import Settings
 from fedjob_client.site import AuditLog, Entry, TaskKind, permitted
+from fedjob_client.site.audit import Proof
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.evaluations import Evaluations
 from fedjob_client.tasks.machine import TrainerFailed
@@ -93,7 +94,13 @@ class Service:
         self.evaluations = Evaluations(loaded, self.worker, self.transfer, self.recorder, self.settings.site, note)
 
     def _note(
-        self, job: str, task: TaskKind, round_number: int | None, refused: str | None = None, sent_bytes: int = 0
+        self,
+        job: str,
+        task: TaskKind,
+        round_number: int | None,
+        refused: str | None = None,
+        sent_bytes: int = 0,
+        privacy: Proof | None = None,
     ) -> bool:
         """Write a line about a job or a task to the site's audit log; return whether it is new."""
         if not self.is_outside:
@@ -101,7 +108,16 @@ class Service:
         now = utc_now()
         server = self.transfer.server_url
         return self._audit_log.add(
-            Entry(at=now, server=server, job=job, task=task, round=round_number, refused=refused, sent_bytes=sent_bytes)
+            Entry(
+                at=now,
+                server=server,
+                job=job,
+                task=task,
+                round=round_number,
+                refused=refused,
+                sent_bytes=sent_bytes,
+                privacy=privacy,
+            )
         )
 
     async def take_job(self, config: ClientConfig) -> None:

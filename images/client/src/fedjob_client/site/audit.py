@@ -2,21 +2,28 @@
 
 import json
 import logging
-from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Literal, Protocol, TypeAlias
 
-from pydantic import BaseModel
+from pydantic import BaseModel, JsonValue
 
 from fedjob_protocol.wire import Name
 
 _log = logging.getLogger(__name__)
 
 
-TaskKind: TypeAlias = Literal["join", "survey", "init", "train", "newton", "evaluate"]
-Note: TypeAlias = Callable[[TaskKind, int | None, str | None, int], object]
-"""Records a task: its kind, round, the rule that refused it, and the bytes that were sent."""
+TaskKind: TypeAlias = Literal["join", "survey", "init", "train", "newton", "evaluate", "reveal"]
+Proof: TypeAlias = dict[str, JsonValue]
+
+
+class Note(Protocol):
+    """Records a task: its kind, round, the rule that refused it, the bytes that were sent, and their protection."""
+
+    def __call__(
+        self, task: TaskKind, number: int | None, refused: str | None, sent: int, privacy: Proof | None = None, /
+    ) -> object:
+        """Write a line."""
 
 
 class Entry(BaseModel):
@@ -31,6 +38,8 @@ class Entry(BaseModel):
     """The rule, if the task was not allowed."""
     sent_bytes: int = 0
     """Bytes of the update or of the metrics that the server may have received."""
+    privacy: Proof | None = None
+    """The protection of those bytes: for a secure sum its parties and seal, with noise the epsilon."""
 
 
 class AuditLog:

@@ -13,6 +13,7 @@ from fedjob_client.site.policy import Site
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import ClientConfig, DataConfig, DataOverride, DataSpec, Device, ModelConfig
 from fedjob_protocol.group_data import effective_data, united_parameters
+from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.tables.summary import TABLE
 from fedjob_protocol.wire import Answer, Name
@@ -52,6 +53,7 @@ class _Spec(_Part):
     data: _Data | None = None
     training: dict[str, Any] = Field(default={})
     strategy: dict[str, Any] = Field(default={})
+    privacy: Privacy | None = None
     client_groups: tuple[_Group, ...] = Field(min_length=1, max_length=MAX_GROUPS)
 
 
@@ -98,4 +100,5 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.get("epochs"),
         newton=spec.strategy.get("name") == NEWTON,
+        privacy=spec.privacy if spec.privacy and spec.privacy.hides_clients else None,
     )

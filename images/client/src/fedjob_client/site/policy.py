@@ -2,14 +2,17 @@
 
 import re
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import Annotated, Any, ClassVar, Final, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator
 
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.metric_names import is_loss
-from fedjob_protocol.wire import Message
+from fedjob_protocol.privacy.secure_api import Identity
+from fedjob_protocol.privacy.settings import MAX_PARTIES, MIN_PARTIES
+from fedjob_protocol.wire import Identifier, Message
 
 DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
 BUILT_IN: Final = "builtin:"
@@ -51,6 +54,45 @@ class Reported(Message):
     errors: Literal["type", "message"] = "type"
 
 
+class Allowance(StrEnum):
+    """A leak that a site accepts although it demands privacy; docs/privacy.md explains each."""
+
+    CHANGING_ROSTER = "ChangingRoster"
+    UNEQUAL_WEIGHTS = "UnequalWeights"
+    EXACT_EVALUATION = "ExactEvaluation"
+
+
+class SecureRule(Message):
+    """A site's demand for secure sums. All sites that it lists must have the same."""
+
+    parties: Mapping[Identifier, Identity] = Field(min_length=MIN_PARTIES, max_length=MAX_PARTIES)
+    """Public keys from ``fedjob-client key`` by a name, including this site's."""
+    allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()
+
+    @field_validator("parties")
+    @classmethod
+    def _distinct(cls, parties: Mapping[str, str]) -> Mapping[str, str]:
+        if len(set(parties.values())) < len(parties):
+            raise ValueError("two parties have the same key")
+        return parties
+
+
+class RecordRule(Message):
+    """The budget of one data set, across all jobs and servers."""
+
+    epsilon: Annotated[float, Field(gt=0, le=1e6)]
+    delta: Annotated[float, Field(ge=1e-30, le=0.1)] = 1e-5
+    allow: tuple[Literal[Allowance.EXACT_EVALUATION], ...] = ()
+
+
+class Required(Message):
+    """Privacy without which the site refuses a job."""
+
+    secure_aggregation: SecureRule | None = None
+    record_privacy: Mapping[str, RecordRule] = Field(default={})
+    """By the name of a data set."""
+
+
 class Site(Message):
     """A site's policy, from its file and the client's command line."""
 
@@ -62,6 +104,7 @@ class Site(Message):
     report: Reported = Reported()
     statistics: Disclosure | None = None
     """Limits on the statistics of tables; ``None``: none leave the site."""
+    require: Required = Required()
 
     is_complete: ClassVar[bool] = False
     """True if everything that is not listed is refused, also built-in models and data."""

@@ -9,11 +9,12 @@ from functools import partial
 from fedjob_client.errors import one_line
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import TrainingProgress, initial, train, trainer_backend
+from fedjob_client.local.training import TrainingProgress, initial, trainer_backend
 from fedjob_client.site import Note, Site, TaskKind, check_epochs
 from fedjob_client.tasks import machine as task_machine
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_client.tasks.training import train_for
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol.client_api import InitTask, TaskState, TaskView, TrainTask
@@ -73,7 +74,7 @@ class TaskRunner:
             attempt=task.posted.destination.attempt,
             epoch=self._progress.epoch,
             epochs=task.posted.config.epochs if isinstance(task.posted, TrainTask) else 0,
-            metrics=self._site.shown(final_metrics or self._progress.metrics),
+            metrics={} if self._job.config.privacy else self._site.shown(final_metrics or self._progress.metrics),
             reason=task.reason,
             message=task.message,
             trainings=task.trainings,
@@ -172,7 +173,7 @@ class TaskRunner:
     def _train_once(self, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask) -> EncodedUpdate:
         self._backend = trainer_backend(trainer)
         check_epochs(self._site, task.config.epochs)
-        update = train(trainer, base, round_number, task, self._progress)
+        update = train_for(self._job, trainer, base, round_number, task, self._progress)
         self._backend = trainer_backend(trainer)  # the training may have shown that it uses the CPU
         return update
 

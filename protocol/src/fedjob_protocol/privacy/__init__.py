@@ -1,0 +1,1 @@
+"""TLS, secure sums and differential privacy: the parts that several programs share. See docs/privacy.md."""

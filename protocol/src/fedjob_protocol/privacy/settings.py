@@ -1,0 +1,105 @@
+"""``spec.privacy``, as the manifest has it and as clients and aggregator get it."""
+
+from enum import StrEnum
+from typing import Annotated, Final, TypeAlias
+
+from pydantic import Field, Strict
+
+from fedjob_protocol.wire import Answer, Message, Number, Whole
+
+MIN_PARTIES: Final = 3
+"""With two, each could subtract its own input from the sum."""
+MAX_PARTIES: Final = 100
+"""Each party computes one mask per peer."""
+
+Cell: TypeAlias = Annotated[str, Strict(), Field(min_length=1, max_length=253)]
+
+
+class SecureAggregation(Message):
+    """Secure sums: the aggregator and the operator learn only totals."""
+
+    min_parties: Annotated[int, Whole(MIN_PARTIES, MAX_PARTIES)] = MIN_PARTIES
+    """Fewest parties with examples in a sum. A party is a pod or a member; a host of many clients counts once.
+    Default 3."""
+
+
+class PrivacyUnit(StrEnum):
+    """The contribution that differential privacy hides."""
+
+    RECORD = "Record"
+    CLIENT = "Client"
+
+
+class Differential(Message):
+    """Differential privacy."""
+
+    unit: PrivacyUnit
+    """Record (each training example; its site adds the noise) or Client (each client; the aggregator adds it)."""
+    clip_norm: Annotated[Number, Field(ge=1e-6, le=1e4)] = 1.0
+    """Largest norm of an example's gradient, or of a client's update. Default 1."""
+    noise_multiplier: Annotated[Number, Field(ge=0.1, le=1e3)]
+    """Standard deviation of the noise, as a multiple of clipNorm. `fedjob validate` tells which one a budget needs."""
+    delta: Annotated[Number, Field(ge=1e-30, le=0.1)] = 1e-5
+    """Probability with which epsilon may be exceeded; choose it well below one over the number of units. Default
+    0.00001."""
+    max_epsilon: Annotated[Number, Field(gt=0, le=1e6)]
+    """The budget: the job completes before a round could exceed it."""
+
+
+class DeclaredColumn(Message):
+    """An input column of a table."""
+
+    name: Cell
+    """Name in the files."""
+    categories: tuple[Cell, ...] | None = Field(default=None, min_length=2, max_length=1000)
+    """Its values, as strings. Default: it has numbers."""
+    mean: Number | None = None
+    """With differential privacy: a typical number, from public knowledge. It is subtracted, and fills gaps."""
+    scale: Annotated[Number, Field(gt=0, le=1e15)] | None = None
+    """With differential privacy: a typical deviation from the mean, by which the numbers are divided."""
+
+
+class Privacy(Message):
+    """Protection of the clients' data. Immutable."""
+
+    tls: Annotated[bool, Strict()] | None = None
+    """Encrypt the traffic between pods. Default: true with secureAggregation or differential, otherwise false."""
+    secure_aggregation: SecureAggregation | None = None
+    """Secure sums of updates, metrics and statistics. Default: the aggregator sees each update."""
+    differential: Differential | None = None
+    """Differential privacy. Default: none."""
+    columns: tuple[DeclaredColumn, ...] | None = Field(default=None, min_length=1, max_length=2000)
+    """For the data set `table` with secureAggregation or differential: the model's inputs, since no site tells its
+    columns. Default: none."""
+
+    @property
+    def hides_clients(self) -> bool:
+        """True if the clients have a part in it, and report nothing about their training but the update."""
+        return self.secure_aggregation is not None or self.differential is not None
+
+    @property
+    def has_tls(self) -> bool:
+        """True if pods use TLS."""
+        return bool(self.tls) or self.hides_clients
+
+    def of_unit(self, unit: PrivacyUnit) -> Differential | None:
+        """Return the settings of differential privacy if it has this unit."""
+        return self.differential if self.differential and self.differential.unit is unit else None
+
+
+def secure_aggregation(privacy: Privacy | None) -> SecureAggregation | None:
+    """Return the settings of secure sums, if a job has them."""
+    return privacy.secure_aggregation if privacy else None
+
+
+def differential(privacy: Privacy | None, unit: PrivacyUnit) -> Differential | None:
+    """Return the settings of differential privacy, if a job has it for this unit."""
+    return privacy.of_unit(unit) if privacy else None
+
+
+class Spending(Answer):
+    """The part of a job's budget that is used."""
+
+    epsilon: float = Field(ge=0)
+    is_exhausted: bool = False
+    """True if one more round could exceed the budget."""
