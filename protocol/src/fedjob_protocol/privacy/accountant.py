@@ -1,0 +1,96 @@
+"""The epsilon that Gaussian noise spends, by Rényi differential privacy (RDP) at integer orders.
+
+Neighbouring inputs differ in one unit's contribution being zero. At integer orders, the bounds also hold for the
+discrete Gaussian of `noise` (Canonne, Kamath and Steinke, "The Discrete Gaussian for Differential Privacy", 2020).
+"""
+
+import math
+from bisect import bisect_left
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Final
+
+ORDERS: Final = tuple(range(2, 257))
+_LOG_FACTORIALS: Final = tuple(math.lgamma(number + 1) for number in range(ORDERS[-1] + 1))
+_MULTIPLIERS: Final = (*(digits / scale for scale in (1000, 100, 10, 1) for digits in range(100, 1000)), 1000.0)
+"""The values of ``noiseMultiplier`` with three significant digits."""
+
+
+def record_steps(examples: int, batch_size: int, epochs: int) -> tuple[float, int]:
+    """Return the sampling rate and the number of steps of one training with differential privacy for records."""
+    if examples <= 0:
+        return 0.0, 0
+    return min(batch_size / examples, 1.0), epochs * -(-examples // batch_size)
+
+
+@lru_cache(maxsize=256)
+def rdp(sampling_rate: float, noise_multiplier: float) -> tuple[float, ...]:
+    """Return the RDP of one step at each of `ORDERS`. The RDP of several steps is the sum of theirs.
+
+    Each unit takes part with probability ``sampling_rate``, independently and in secret.
+    """
+    return tuple(_rdp_at(order, sampling_rate, noise_multiplier) for order in ORDERS)
+
+
+def epsilon(rdp_total: Sequence[float], delta: float) -> float:
+    """Return the epsilon of a total RDP at the best of `ORDERS`.
+
+    Only valid if the steps were fixed in advance. Otherwise fix the order in advance, and use `epsilon_at`.
+    """
+    return min(epsilon_at(order, total, delta) for order, total in zip(ORDERS, rdp_total, strict=True))
+
+
+def epsilon_at(order: int, rdp_total_at_order: float, delta: float) -> float:
+    """Return the epsilon of a total RDP at one order: proposition 12 of Canonne et al."""
+    if not rdp_total_at_order >= 0:
+        raise ValueError(f"the total RDP is {rdp_total_at_order}, but must be at least 0")
+    conversion = _conversion(order, delta)
+    return max(rdp_total_at_order + conversion, 0.0) if rdp_total_at_order else 0.0
+
+
+@lru_cache(maxsize=1024)
+def spent(sampling_rate: float, noise_multiplier: float, steps: int, delta: float) -> float:
+    """Return the epsilon of some equal steps; 0 for none."""
+    best, least = math.inf, min(_conversion(order, delta) for order in ORDERS)
+    for order in ORDERS:
+        total = steps * _rdp_at(order, sampling_rate, noise_multiplier)
+        best = min(best, epsilon_at(order, total, delta))
+        # RDP grows with the order, so no higher one is better. Those take most of the time.
+        if best == 0 or total + least >= best:
+            break
+    return best
+
+
+def noise_for(sampling_rate: float, steps: int, delta: float, epsilon: float) -> float:
+    """Return the least noise multiplier with three digits, from 0.1 to 1000, that keeps a budget; else infinity."""
+    at = bisect_left(_MULTIPLIERS, True, key=lambda noise: spent(sampling_rate, noise, steps, delta) <= epsilon)
+    return _MULTIPLIERS[at] if at < len(_MULTIPLIERS) else math.inf
+
+
+def _conversion(order: int, delta: float) -> float:
+    if not 0 < delta < 1:
+        raise ValueError(f"delta is {delta}, but must be between 0 and 1")
+    return math.log1p(-1 / order) - math.log(delta * order) / (order - 1)
+
+
+def _rdp_at(order: int, rate: float, noise: float) -> float:
+    """Return the RDP by section 3.3 of Mironov, Talwar and Zhang, arXiv 1908.10530."""
+    if not 0 <= rate <= 1:
+        raise ValueError(f"the sampling rate is {rate}, but must be from 0 to 1")
+    if not 0 < noise < math.inf:
+        raise ValueError(f"the noise multiplier is {noise}, but must be above 0 and finite")
+    unit = 0.5 / (noise * noise)
+    if rate in {0, 1}:
+        return rate * order * unit
+    # The moment is the binomial mean of exp(k (k - 1) unit). Its excess over 1 is summed, which stays exact when tiny.
+    inside, outside = math.log(rate), math.log1p(-rate)
+    logs = [
+        (_LOG_FACTORIALS[order] - _LOG_FACTORIALS[k] - _LOG_FACTORIALS[order - k])
+        + (k * inside + (order - k) * outside)
+        + (exponent := k * (k - 1) * unit)
+        + math.log(-math.expm1(-exponent))
+        for k in range(2, order + 1)
+    ]
+    largest = max(logs)
+    excess = largest + math.log(math.fsum(math.exp(each - largest) for each in logs))
+    return (max(excess, 0.0) + math.log1p(math.exp(-abs(excess)))) / (order - 1)
