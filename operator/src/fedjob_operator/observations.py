@@ -34,10 +34,11 @@ from fedjob_protocol.aggregator_api import (
 from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, SurveyView, TaskView
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.host_api import Counts, HostEvaluations, Summaries
+from fedjob_protocol.privacy.party_api import PartyView
 
 Item = TypeVar("Item")
 
-_ON_ROUNDS = (actions.OpenRound, actions.WatchRound, actions.ReportFailure, actions.RecordEvaluation)
+_ON_ROUNDS = (actions.OpenRound, actions.WatchRound, actions.ReportFailure, actions.RecordEvaluation, actions.SendSeeds)
 _OUT_OF_DATE = frozenset(
     {
         ErrorCode.NOT_FOUND,
@@ -116,6 +117,8 @@ class Observations:
                 self.update(counts=self._with_clients(self._seen.counts, action.pod, answer.clients))
             case actions.AskSummary(), Summaries():
                 self.update(host_summaries=self._with_clients(self._seen.host_summaries, action.pod, answer.clients))
+            case actions.AskParty(), PartyView():
+                self._learn_party(action.pod.incarnation, answer.model_copy(update={"sum": action.sum}))
             case actions.Dismiss(), ClientInfo():
                 self.update(dismissed=self._seen.dismissed | {action.pod.incarnation})
             case actions.FetchInfo(), ClientInfo() if action.is_recheck:
@@ -137,7 +140,7 @@ class Observations:
             message=message,
             since=before.since if before else now,
             incarnation=action.pod.incarnation if isinstance(action, Call | actions.ReadLog) else None,
-            round=action.round if isinstance(action, (*_ON_ROUNDS, actions.StartTask)) else None,
+            round=_round_of(action),
         )
         self.update(failures={**self._seen.failures, action.key: failure})
         if code == ErrorCode.STALE_TERM and isinstance(action, Call) and action.pod.relay is None:
@@ -166,6 +169,12 @@ class Observations:
         """Return the answers of running hosts, with further ones."""
         running = {key: each for key, each in known.items() if key in self._seen.infos}
         return running | {host.incarnation: {**running.get(host.incarnation, {}), **answers}}
+
+    def _learn_party(self, incarnation: str, view: PartyView) -> None:
+        parties = {key: each for key, each in self._seen.parties.items() if key in self._seen.infos}
+        if (before := parties.get(incarnation)) is not None and before.sum == view.sum:
+            view = before.model_copy(update={name: value for name, value in view if value})
+        self.update(parties=parties | {incarnation: view})
 
     def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
         """Keep the rest of the first answer: weights depend on it."""
@@ -202,6 +211,12 @@ class Observations:
         if is_newer:
             # Calls about earlier rounds are never repeated.
             self._keep_failures(lambda _, failure: failure.round is None or failure.round >= view.round)
+
+
+def _round_of(action: Action) -> int | None:
+    if isinstance(action, actions.AskParty):
+        return action.sum.round
+    return action.round if isinstance(action, (*_ON_ROUNDS, actions.StartTask)) else None
 
 
 def _committed(state: AggregatorState, view: RoundView) -> AggregatorState:

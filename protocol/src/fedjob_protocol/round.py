@@ -1,6 +1,7 @@
 """State machine of a round, as a table that aggregator and operator share.
 
-A round goes open -> committing -> committed -> evaluated. All transitions are in this file; any other is a bug.
+A round goes open -> committing -> committed -> evaluated; a secure sum has masking and unmasking after open. All
+transitions are in this file; any other is a bug.
 """
 
 from enum import StrEnum
@@ -15,6 +16,10 @@ class RoundState(StrEnum):
 
     OPEN = "Open"
     """Updates are received, verified and folded."""
+    MASKING = "Masking"
+    """Secure sums: the roster is fixed, and its parties upload their masked inputs."""
+    UNMASKING = "Unmasking"
+    """Secure sums: all inputs are added; the round waits for the seeds of the self masks."""
     COMMITTING = "Committing"
     """Closed with enough reports; the checkpoint is being written, and retried while storage fails."""
     COMMITTED = "Committed"
@@ -34,6 +39,14 @@ class RoundEvent(StrEnum):
     """Enough reports: at ``clientsPerRound``, when all participants reported or failed, or at the deadline."""
     GIVE_UP = "GiveUp"
     """Below ``minReports`` when all participants reported or failed, or at the deadline."""
+    FIX_ROSTER = "FixRoster"
+    """Secure sums: enough parties are ready, by the rules of Close."""
+    ALL_MASKED = "AllMasked"
+    """Secure sums: the last masked input was added."""
+    UNMASK = "Unmask"
+    """Secure sums: the seeds of all parties have arrived."""
+    DROP_OUT = "DropOut"
+    """Secure sums: a party of the roster failed, or the phase's deadline passed."""
     COMMIT_FAILED = "CommitFailed"
     """Writing the checkpoint failed and is retried."""
     CANNOT_COMMIT = "CannotCommit"
@@ -53,6 +66,13 @@ TRANSITIONS: Final = MappingProxyType(
         (RoundState.OPEN, RoundEvent.GIVE_UP): RoundState.ABANDONED,
         # A higher attempt replaces an open one with the same participants.
         (RoundState.OPEN, RoundEvent.REOPEN): RoundState.OPEN,
+        (RoundState.OPEN, RoundEvent.FIX_ROSTER): RoundState.MASKING,
+        (RoundState.MASKING, RoundEvent.ALL_MASKED): RoundState.UNMASKING,
+        (RoundState.MASKING, RoundEvent.DROP_OUT): RoundState.ABANDONED,
+        (RoundState.MASKING, RoundEvent.REOPEN): RoundState.OPEN,
+        (RoundState.UNMASKING, RoundEvent.UNMASK): RoundState.COMMITTING,
+        (RoundState.UNMASKING, RoundEvent.DROP_OUT): RoundState.ABANDONED,
+        (RoundState.UNMASKING, RoundEvent.REOPEN): RoundState.OPEN,
         (RoundState.COMMITTING, RoundEvent.COMMIT_FAILED): RoundState.COMMITTING,
         (RoundState.COMMITTING, RoundEvent.CANNOT_COMMIT): RoundState.ABANDONED,
         (RoundState.COMMITTING, RoundEvent.COMMITTED): RoundState.COMMITTED,
@@ -62,6 +82,8 @@ TRANSITIONS: Final = MappingProxyType(
         (RoundState.ABANDONED, RoundEvent.REOPEN): RoundState.OPEN,
     }
 )
+
+WITH_ROSTER: Final = frozenset({RoundState.MASKING, RoundState.UNMASKING})
 
 DURABLE: Final = frozenset({RoundState.COMMITTED, RoundState.EVALUATED})
 """States whose model survives any crash."""

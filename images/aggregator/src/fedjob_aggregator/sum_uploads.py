@@ -1,4 +1,4 @@
-"""Verify the partial sum of a host while it arrives; `fedjob_protocol.partial_sums` has the format."""
+"""Verify uploads of integers while they arrive: partial sums (`fedjob_protocol.partial_sums`) and masked inputs."""
 
 import numpy as np
 from pydantic import ValidationError
@@ -59,3 +59,18 @@ class SumVerifier:
             )
             raise Refusal(ErrorCode.VALUE_OUT_OF_RANGE, detail)
         return entries
+
+
+class MaskedVerifier:
+    """Verifies the digest of a masked input, whose values look random."""
+
+    def __init__(self) -> None:
+        self._digest = Digest("xxh3-128")
+
+    def feed(self, block: memoryview) -> None:
+        """Take the next bytes."""
+        self._digest.update(block)
+
+    def finish(self, announced: str) -> None:
+        """Refuse a body that was damaged in transit."""
+        check_digest(self._digest, announced)

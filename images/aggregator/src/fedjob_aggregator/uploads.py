@@ -20,10 +20,10 @@ import numpy.typing as npt
 from pydantic import BaseModel, ConfigDict, Field, Json
 
 from fedjob_aggregator.aggregation.accumulator import KernelChoice
-from fedjob_aggregator.aggregation.elements import VerifiedSum, VerifiedUpload
+from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator.rounds.machine import Attempt, TaskReference, weight
 from fedjob_aggregator.storage.disk import Sink, StagingArea
-from fedjob_aggregator.sum_uploads import SumVerifier, check_digest
+from fedjob_aggregator.sum_uploads import MaskedVerifier, SumVerifier, check_digest
 from fedjob_protocol import sums
 from fedjob_protocol.accumulator import Kernels, largest_value
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
@@ -31,6 +31,8 @@ from fedjob_protocol.description import DESCRIPTION_KEY, description_of
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.fixed_point import LARGEST, MAX_LARGE, fitting
 from fedjob_protocol.partial_sums import MAX_ENTRY_BYTES, SUM_BYTES, SUM_MEDIA_TYPE, SumEntry
+from fedjob_protocol.privacy.masks import WIDE_BYTES
+from fedjob_protocol.privacy.secure_api import MASKED_MEDIA_TYPE
 from fedjob_protocol.routes import EXAMPLES_HEADER, SAFETENSORS_MEDIA_TYPE
 from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.tables.preparation import PREPARATION_KEY, preparation_of
@@ -500,6 +502,24 @@ class UploadReceiver:
         seconds = time.monotonic() - started
         updates = tuple(_contribution(entry, attempt, seconds) for entry in entries)
         return updates, VerifiedSum(entries=entries, staged=staged)
+
+    async def receive_masked(
+        self, party: int, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
+    ) -> MaskedUpload:
+        """Receive the masked input of a party, which was admitted to an attempt.
+
+        Raises:
+            Refusal: A header or the length is wrong, or the upload was interrupted.
+        """
+        assert self._delta is not None
+        wide = self.sums if attempt.spec.strategy.name == NEWTON else None
+        expected = WIDE_BYTES * (wide.elements + 1) if wide else SUM_BYTES * (self._delta.elements + 1)
+        length, _ = _check_headers(headers, expected, MASKED_MEDIA_TYPE)
+        if length != expected:
+            raise Refusal(ErrorCode.WRONG_SHAPE, f"the masked input has {length} bytes, the model needs {expected}")
+        async with self._turn(party, incoming):
+            _, staged = await self._verified(headers.digest, MaskedVerifier(), length, body, incoming)
+        return MaskedUpload(staged=staged)
 
     @asynccontextmanager
     async def _turn(self, sender: int | range, incoming: Incoming) -> AsyncIterator[None]:

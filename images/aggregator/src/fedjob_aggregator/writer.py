@@ -15,17 +15,20 @@ from typing import Final, TypeVar
 import numpy as np
 
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
-from fedjob_aggregator.aggregation.elements import VerifiedSum, VerifiedUpload
+from fedjob_aggregator.aggregation.budget import ClientBudget
+from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator.aggregation.folding import Folding
-from fedjob_aggregator.aggregation.next_model import initial_data
+from fedjob_aggregator.aggregation.next_model import UnusableModelError, initial_data
 from fedjob_aggregator.aggregation.spooling import Spooling
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round
 from fedjob_aggregator.aggregation.summing import Summing
-from fedjob_aggregator.rounds.machine import AddSum, Attempt, Fold
+from fedjob_aggregator.rounds.machine import AddSum, Attempt, Fold, weight
 from fedjob_aggregator.rounds.views import make_record
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
 from fedjob_protocol.description import description_of
+from fedjob_protocol.privacy.masks import MasksError
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.strategies.strategy import RobustStrategy, Strategy
@@ -51,6 +54,9 @@ class Writer:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="writer")
         self._updates: Folding | Spooling | Summing | None = None
         self._initial: VerifiedUpload | None = None
+        self.budget = ClientBudget(store)
+        self._is_final: bool | None = False
+        """Whether the sums are unmasked and have their noise; ``None`` if that has failed halfway."""
         self._num_waiting = 0
         """Steps that the thread has not finished."""
 
@@ -63,7 +69,7 @@ class Writer:
         """
         self._drop_initial()
         strategy = load_for_round(spec)
-        return self._sum(lambda: self._reset(strategy, spec.scale_bits))
+        return self._sum(lambda: self._reset(strategy, spec))
 
     def fold(self, upload: VerifiedUpload, fold: Fold) -> "asyncio.Future[None]":
         """Add an update; in round 0, keep it as the initial model.
@@ -86,6 +92,19 @@ class Writer:
         def add() -> None:
             assert isinstance(self._updates, Folding)
             self._updates.add_sum(upload, weight=command.weight)
+
+        return self._sum(add)
+
+    def add_masked(self, upload: MaskedUpload) -> "asyncio.Future[None]":
+        """Add the masked input of a party.
+
+        Raises:
+            OSError: It cannot be read; the attempt is lost.
+        """
+
+        def add() -> None:
+            assert isinstance(self._updates, Folding | Summing)
+            self._updates.add_masked(upload)
 
         return self._sum(add)
 
@@ -140,7 +159,8 @@ class Writer:
 
     # In the thread, or on the event loop while the thread is idle
 
-    def _reset(self, strategy: Strategy | Newton, scale_bits: int) -> None:
+    def _reset(self, strategy: Strategy | Newton, spec: RoundSpec) -> None:
+        self._is_final = False
         tensors = self._store.tensors
         if tensors is None:
             return
@@ -155,7 +175,7 @@ class Writer:
         if not isinstance(self._updates, Folding) or self._updates.schema != tensors:
             self._drop()
             self._updates = Folding(self._store, tensors, self._kernels)
-        self._updates.start(strategy, scale_bits)
+        self._updates.start(strategy, spec.scale_bits, differential(spec.privacy, PrivacyUnit.CLIENT))
 
     def _add(self, upload: VerifiedUpload, fold: Fold) -> None:
         assert self._updates is not None
@@ -170,6 +190,23 @@ class Writer:
             self._updates.stop()
             self._updates = None
 
+    def _finalise(self, attempt: Attempt) -> None:
+        """Unmask the sums and add the noise. A commit that is tried again must not repeat them."""
+        if self._is_final is None:
+            raise UnusableModelError("the sums were lost while they were unmasked, or got their noise")
+        if self._is_final or not isinstance(self._updates, Folding | Summing):
+            return
+        self._is_final = None
+        if attempt.parties is not None:
+            total = sum(weight(attempt.spec, update.examples) for update in attempt.folded.values())
+            try:
+                self._updates.unmask(attempt.parties.seeds, weight=total)
+            except MasksError as error:
+                raise UnusableModelError(str(error)) from error
+        if isinstance(self._updates, Folding):
+            self._updates.add_noise(attempt.spec.clients_per_round)
+        self._is_final = True
+
     def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
         started = time.monotonic()
 
@@ -183,6 +220,7 @@ class Writer:
                 judgements=[] if self._updates is None or attempt.round == 0 else self._updates.judgements,
                 fit=self._updates.fit if isinstance(self._updates, Summing) else None,
                 description=description_of(self._initial.header.metadata) if self._initial else None,
+                spending=self.budget.spending(attempt.spec, attempt.round, attempt.folded),
             )
 
         tensors, wanted = self._store.tensors, attempt.spec.base
@@ -195,6 +233,7 @@ class Writer:
         assert base is not None
         assert base.digest == wanted.digest
         assert self._updates is not None
+        self._finalise(attempt)
         data, state = self._updates.next_model(attempt.round, base)
         extra = self._updates.metadata if isinstance(self._updates, Summing) else {}
         return self._store.commit(

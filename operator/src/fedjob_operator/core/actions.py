@@ -17,6 +17,8 @@ from fedjob_protocol.client_api import Dismissal, EvaluateTask, InitTask, Survey
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import pod_holder
 from fedjob_protocol.host_api import CountRequest
+from fedjob_protocol.privacy.party_api import RevealTask, RosterTask, SecureEvaluateTask, SecureSurveyTask
+from fedjob_protocol.privacy.secure_api import Seeds, SumName
 from fedjob_protocol.registration import ExternalGroups
 
 
@@ -181,11 +183,13 @@ class OpenRound(Call):
 class WatchRound(Call):
     """Long-poll a round until it closes, or some seconds have passed."""
 
-    KEY = "watch/{0.pod.incarnation}/{0.round}/{0.attempt}"
+    KEY = "watch/{0.pod.incarnation}/{0.round}/{0.attempt}{0.phase}"
     round: int
     attempt: int
     settled: int | None = None
     """Return also when the number of participants that have reported or failed differs from this one."""
+    phase: str = ""
+    """The state of a secure sum that was seen last, in which the call waits as well."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -251,6 +255,24 @@ class RecordEvaluation(Call):
     evaluation: EvaluationReport
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskParty(Call):
+    """Ask a party of a secure sum for its next step."""
+
+    KEY = "party/{0.pod.incarnation}/{0.sum.purpose}/{0.sum.round}/{0.sum.attempt}/{0.task.__class__.__name__}"
+    sum: SumName
+    task: SecureSurveyTask | SecureEvaluateTask | RosterTask | RevealTask
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SendSeeds(Call):
+    """Send the aggregator the seeds of a secure sum, with which it commits."""
+
+    KEY = "seeds/{0.pod.incarnation}/{0.round}/{0.seeds.term}/{0.seeds.attempt}"
+    round: int
+    seeds: Seeds
+
+
 AnyCall = (
     FetchInfo
     | ConfigureClient
@@ -267,6 +289,8 @@ AnyCall = (
     | AskSummary
     | CountExamples
     | RecordEvaluation
+    | AskParty
+    | SendSeeds
 )
 Action = CreatePod | DeletePod | ReadLog | CheckPods | DeleteJob | FindOrigin | ServeModel | AnyCall
 """All actions."""

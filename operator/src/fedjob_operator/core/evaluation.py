@@ -7,20 +7,22 @@ from math import fsum, sqrt
 from statistics import median
 from typing import Final
 
-from fedjob_operator.api.resolve import evaluation_modes, min_reports, takes_mean, weight_limit
+from fedjob_operator.api.resolve import evaluation_modes, is_secure, min_reports, takes_mean, weight_limit
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
     FederatedJobStatus,
 )
 from fedjob_operator.api.types import EvaluationMode, IntentState
-from fedjob_operator.core.actions import Evaluate, RecordEvaluation
+from fedjob_operator.core.actions import Action, Evaluate, RecordEvaluation
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.csv_columns import with_columns
 from fedjob_operator.core.hosts import evaluations
 from fedjob_operator.core.inventory import EVALUATOR
-from fedjob_operator.core.observed import MAX_MESSAGE, Direction, after
+from fedjob_operator.core.observed import MAX_MESSAGE, Direction, PodView, after
+from fedjob_operator.core.secure_sums import FINISH_SECONDS, Refused
+from fedjob_operator.core.secure_totals import described, inputs, total
 from fedjob_operator.core.stopping import improves, usable_metrics
 from fedjob_protocol.aggregator_api import (
     MAX_CLIENT_EVALUATIONS,
@@ -40,6 +42,9 @@ from fedjob_protocol.client_api import (
 )
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.metric_names import foremost
+from fedjob_protocol.privacy.metric_sums import metric_layout, metric_totals
+from fedjob_protocol.privacy.party_api import SecureEvaluateTask
+from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import model_path
 from fedjob_protocol.scores import NAMES, pooled_metrics
@@ -62,7 +67,7 @@ class Result:
     examples: int | None = None
     problem: str | None = None
     """Reason for missing metrics."""
-    actions: tuple[Evaluate, ...] = ()
+    actions: tuple[Action, ...] = ()
     """Calls that are still needed."""
     progress: str = ""
     clients: tuple[ClientEvaluation, ...] = ()
@@ -84,7 +89,13 @@ def evaluate(context: Context, record: RoundRecord) -> Step:
     limit = _time_limit(context, record)
     by_clients = EvaluationMode.CLIENTS in evaluation_modes(context.spec)
     results = [_by_evaluator(context, task, limit)] if needs_evaluator(context.job) or not by_clients else []
-    results += [_by_clients(context, record, task, limit)] if by_clients else []
+    if by_clients and is_secure(context.spec):
+        secure = _by_parties(context, record, task, limit)
+        if isinstance(secure, Step):
+            return secure.acting(*(action for result in results for action in result.actions))
+        results.append(secure)
+    elif by_clients:
+        results.append(_by_clients(context, record, task, limit))
     problem = next((result.problem for result in results if result.metrics is None and result.problem), None)
     is_pending = any(result.metrics is None and result.problem is None for result in results)
     if not is_pending and (problem is None or context.spec.stop is None):
@@ -95,7 +106,8 @@ def evaluate(context: Context, record: RoundRecord) -> Step:
         message = f"round {record.round}: {problem}; `stop` needs its metrics"
         status = progressing(context, context.status, Reason.EVALUATION_FAILED, message, holds=False)
     actions = tuple(action for result in results for action in result.actions)
-    return Step(status=status, actions=actions, wake_at=limit if context.now < limit else None)
+    moments = (limit, after(limit, FINISH_SECONDS)) if is_secure(context.spec) else (limit,)
+    return Step(status=status, actions=actions, wake_at=next((at for at in moments if context.now < at), None))
 
 
 def _directed(context: Context, direction: Direction, record: RoundRecord, task: EvaluateTask) -> Step:
@@ -173,6 +185,32 @@ def _by_clients(context: Context, record: RoundRecord, task: EvaluateTask, limit
     return Result(
         problem=f"no client evaluated it: {result.problem or 'no client has held-out examples'}", actions=actions
     )
+
+
+def _by_parties(context: Context, record: RoundRecord, task: EvaluateTask, limit: datetime) -> Result | Step:
+    """Return the clients' result from a secure sum, or the step that writes its next intent."""
+
+    def asked(pod: PodView, clients: tuple[int, ...], attempt: int) -> SecureEvaluateTask:
+        return with_columns(context, pod, SecureEvaluateTask(**dict(task), clients=clients, attempt=attempt))
+
+    pods = context.pods
+    expected = (pods.ready | {item.client for item in record.contributors}).intersection(pods.wanted) - pods.lost
+    found = inputs(context, Purpose.EVALUATION, record.round, expected, asked)
+    if isinstance(found, Step):
+        return found
+    if found.pending and context.now < limit:
+        return Result(actions=found.calls, progress=f"{len(found.pending)} clients have not evaluated it yet")
+    outcome = total(context, found, metric_layout(found.roster))
+    if isinstance(outcome, Refused):
+        return Result(problem=f"no secure sum of the metrics: {described(context, outcome)}", actions=found.calls)
+    if isinstance(outcome, Step):
+        problem = "the secure sum of the metrics has not ended" if context.now >= after(limit, FINISH_SECONDS) else None
+        return Result(problem=problem, actions=outcome.actions) if outcome.status is context.status else outcome
+    metrics, sums, lost = metric_totals(outcome)
+    problem = NON_FINITE_METRICS + ", ".join(lost) if lost else None
+    problem = problem or shortened([described(context, each) for each in found.refusals], MAX_PROBLEMS, "; ") or None
+    examples = sum(count for ready in found.roster for count in ready.examples.values())
+    return Result(metrics=metrics, examples=examples, problem=problem, sums=sums)
 
 
 def _pooled(spec: FederatedJobSpec, result: Result, views: Sequence[EvaluationView]) -> Result:

@@ -11,9 +11,11 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from fedjob_operator.api.resolve import (
+    client_privacy,
     clients_per_round,
     has_on_demand_pods,
     is_newton,
+    is_secure,
     learning_rate,
     min_clients,
     min_reports,
@@ -24,7 +26,8 @@ from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import OpenRound, ReportFailure, StartTask, WatchRound, task_key
+from fedjob_operator.core import budget
+from fedjob_operator.core.actions import OpenRound, ReportFailure, SendSeeds, StartTask, WatchRound, task_key
 from fedjob_operator.core.adoption import adopted, missing_objective
 from fedjob_operator.core.clients import (
     client_indices,
@@ -47,6 +50,8 @@ from fedjob_operator.core.inventory import UNREACHABLE_AFTER, permanent_reason
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
 from fedjob_operator.core.replacements import with_overdue
+from fedjob_operator.core.secure_sums import Dropped, Refused, Revealed, exchange, sealed_clients
+from fedjob_operator.core.secure_totals import described
 from fedjob_operator.core.selection import draw, init_seed, training_seed
 from fedjob_operator.core.startup import await_model_url, initial_model, model_origin
 from fedjob_operator.core.survey import conduct, intended_survey, pooled
@@ -69,9 +74,19 @@ from fedjob_protocol.client_api import (
 from fedjob_protocol.credentials import range_name
 from fedjob_protocol.errors import ErrorCode, backoff_seconds, shortened
 from fedjob_protocol.host_api import HostTask
+from fedjob_protocol.privacy.party_api import SecureTrainTask
+from fedjob_protocol.privacy.secure_api import Purpose, Seeds, SumName
 from fedjob_protocol.reasons import NAMES_CAUSE, RAISED, Reason
-from fedjob_protocol.round import RoundState
-from fedjob_protocol.routes import FAILURE_PATH, INITIAL, SUM_PATH, UPDATE_PATH, model_path
+from fedjob_protocol.round import WITH_ROSTER, RoundState
+from fedjob_protocol.routes import (
+    FAILURE_PATH,
+    INITIAL,
+    MASKED_PATH,
+    PARTY_READY_PATH,
+    SUM_PATH,
+    UPDATE_PATH,
+    model_path,
+)
 from fedjob_protocol.training import TrainingConfig, TrainingSettings
 
 MAX_NAMED: Final = 3
@@ -120,6 +135,8 @@ def _needed_clients(context: Context, number: int) -> int:
 
 def _needed_reports(context: Context, number: int) -> int:
     direction, current = context.seen.direction, context.status.current_round
+    if sealed := sealed_clients(context.status, Purpose.UPDATE, number):
+        return len(sealed)
     if direction and current:
         return min(direction.min_reports or min_reports(context.spec), len(current.selected))
     return 1 if number == 0 else min_reports(context.spec)
@@ -157,6 +174,8 @@ def _repeat_attempt(
 def _with_attempt(context: Context, status: FederatedJobStatus, current: CurrentRound) -> FederatedJobStatus:
     boot_id = context.state.boot_id if context.state else None
     current = current.model_copy(update={"boot_id": boot_id, "started_at": context.now})
+    if (sealed := sealed_clients(status, Purpose.UPDATE, current.number)) and status.current_round:
+        current = current.model_copy(update={"selected": sealed, "max_weight": status.current_round.max_weight})
     if context.pods.ready.issuperset(current.selected) and not countings(context, current.selected):
         current = _with_open_intent(context, current)
     if status.start_time is None:
@@ -179,7 +198,8 @@ def _started(context: Context, status: FederatedJobStatus) -> FederatedJobStatus
 def _with_open_intent(context: Context, current: CurrentRound) -> CurrentRound:
     """Return the intent with the deadline and the largest weight; repeated attempts keep the latter."""
     deadline = after(context.now, context.spec.round_policy.deadline_seconds)
-    limit = current.max_weight or max_weight(context, current)
+    is_sealed = sealed_clients(context.status, Purpose.UPDATE, current.number) is not None
+    limit = current.max_weight if is_sealed else current.max_weight or max_weight(context, current)
     return current.model_copy(update={"state": IntentState.OPEN, "deadline": deadline, "max_weight": limit})
 
 
@@ -216,7 +236,7 @@ def drive(context: Context, current: CurrentRound, state: AggregatorState) -> St
         if view.state is RoundState.ABANDONED:
             return _abandoned(context, current, view)
         if view.term == status.term:
-            return _collect(context, current, view)
+            return (_unmask if view.state in WITH_ROSTER else _collect)(context, current, view)
     return _open(context, current, view)
 
 
@@ -231,6 +251,9 @@ def _survey(context: Context, current: CurrentRound) -> Step | None:
 
 def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step:
     named = view.failed
+    lost = next((failure for failure in named if failure.reason == Reason.STRATEGY_FAILED), None)
+    if lost and is_secure(context.spec):  # its sum has been read
+        return failed(context, context.status, Reason.SEAL_BROKEN, f"round {current.number}: {lost.message}")
     if has_hosts(context.spec):  # the client that held up a host comes before the many that waited behind it
         times = Counter(failure.message for failure in named)
         firsts = {failure.message: failure for failure in reversed(named)}
@@ -366,6 +389,35 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
     return step.acting(WatchRound(pod=context.leader, round=current.number, attempt=current.attempt, settled=count))
 
 
+def _unmask(context: Context, current: CurrentRound, view: RoundView) -> Step:
+    """Lead the parties of a secure sum to their seeds, and pass those to the aggregator."""
+    status, number = context.status, current.number
+    name = SumName(purpose=Purpose.UPDATE, round=number, attempt=current.attempt)
+    if not view.roster:
+        return failed(context, status, Reason.PROTOCOL_MISMATCH, f"round {number} is {view.state}, but has no roster")
+
+    def destination(party: int) -> Destination:
+        return _destination(context, current, view, MASKED_PATH, party, "")
+
+    is_added = view.state is RoundState.UNMASKING
+    outcome = exchange(context, name, view.roster, destination=destination, is_added=is_added)
+    match outcome:
+        case Dropped():
+            return Step(status=_repeat_attempt(context, status, current))
+        case Refused(reason=Reason.SEAL_BROKEN):
+            return failed(context, status, outcome.reason, f"round {number}: {described(context, outcome)}")
+        case Refused():
+            report = _report(context, current, outcome.clients[0], outcome.reason, outcome.message)
+            step = Step(status=status, actions=(report,))
+        case Revealed():
+            reference = {"term": status.term, "attempt": current.attempt, "boot_id": view.boot_id}
+            seeds = Seeds.model_validate({"job_uid": context.job.training_uid, "seeds": outcome.seeds, **reference})
+            step = Step(status=status, actions=(SendSeeds(pod=context.leader, round=number, seeds=seeds),))
+        case Step():
+            step = outcome
+    return step.acting(WatchRound(pod=context.leader, round=number, attempt=current.attempt, phase=view.state.value))
+
+
 def _listed(job: FederatedJob, pending: Sequence[int], since: datetime | None) -> str:
     """Return the first clients, and the start of the attempt: unlike a duration, it leaves the status unchanged."""
     names = [member_name(job, index) or str(index) for index in sorted(pending)]
@@ -398,7 +450,7 @@ def _assign(context: Context, step: Step, current: CurrentRound, clients: Sequen
     if current.number == 0 and (search := await_model_url(context, current.attempt, step)):
         return search
     task = start_task(context, current, client=pod, view=view)
-    if isinstance(task.task, TrainTask) and is_host(context, pod):
+    if isinstance(task.task, TrainTask) and (is_host(context, pod) or is_secure(context.spec)):
         task = replace(task, task=_host_task(context, task, clients, view))
     failure = context.seen.failures.get(task.key)
     # A member may just have been restarted.
@@ -445,6 +497,8 @@ def _after_failure(context: Context, current: CurrentRound, why: str, *, view: R
     status, policy = context.status, context.spec.round_policy
     count, needed = status.failed_attempts + 1, _needed_reports(context, current.number)
     got, failures = (len(view.reported), view.failed) if view else (0, [])
+    if spent := budget.after_refusal(context, failures):
+        return spent
     message = f"round {current.number}, attempt {current.attempt}: {got} reported, {needed} needed"
     message = f"{message}; {why}" if why else f"{message} at the deadline"
     raised = next((Reason(failure.reason) for failure in failures if failure.reason in RAISED), None)
@@ -553,6 +607,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         max_model_bytes=spec.model.max_bytes,
         survey=pooled(context)[0] if is_init else None,
         has_hosts=has_hosts(spec),
+        privacy=client_privacy(spec),
     )
     return OpenRound(pod=context.leader, round=current.number, spec=body)
 
@@ -612,15 +667,7 @@ def start_task(context: Context, current: CurrentRound, *, client: PodView, view
     """
     job, index, number = context.job, client.index, current.number
     root = context.leader.url or ""
-    remaining = job.spec.round_policy.deadline_seconds if view.seconds_left is None else view.seconds_left
-    destination = Destination(
-        term=job.status.term,
-        attempt=current.attempt,
-        boot_id=view.boot_id,
-        upload_url=root + UPDATE_PATH.format(round_number=number, client=index),
-        failure_url=root + FAILURE_PATH.format(round_number=number, client=index),
-        deadline_seconds=max(remaining, 1.0),
-    )
+    destination = _destination(context, current, view, UPDATE_PATH, index, index)
     base = base_of_round(job, number)
     task: TrainTask | InitTask
     if base is None:
@@ -643,16 +690,37 @@ def start_task(context: Context, current: CurrentRound, *, client: PodView, view
     return StartTask(pod=client, round=number, task=with_columns(context, client, task))
 
 
+def _destination(
+    context: Context, current: CurrentRound, view: RoundView, path: str, sender: int, failing: int | str
+) -> Destination:
+    """Return where a sender uploads and reports failures. With an empty ``failing``, it appends the client."""
+    root, number = context.leader.url or "", current.number
+    remaining = context.spec.round_policy.deadline_seconds if view.seconds_left is None else view.seconds_left
+    return Destination(
+        term=context.status.term,
+        attempt=current.attempt,
+        boot_id=view.boot_id,
+        upload_url=root + path.format(round_number=number, client=sender),
+        failure_url=root + FAILURE_PATH.format(round_number=number, client=failing),
+        deadline_seconds=max(remaining, 1.0),
+    )
+
+
 def _host_task(context: Context, first: StartTask, clients: Sequence[int], view: RoundView) -> HostTask:
-    """Return the task of a host's participants, given the one that its first client would get."""
+    """Return the task of the participants of a host or a party, given the one that its first client would get."""
     job, task, number, root = context.job, first.task, first.round, context.leader.url or ""
     urls = {
         "upload_url": root + UPDATE_PATH.format(round_number=number, client=""),
         "failure_url": root + FAILURE_PATH.format(round_number=number, client=""),
     }
-    return HostTask(
+    own = HostTask(
         **{**dict(task), "destination": task.destination.model_copy(update=urls)},
         seeds={index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
         sum_rule=view.sum_rule,
         sum_url=root + SUM_PATH.format(round_number=number, clients=range_name(pod_clients(job, first.pod.index))),
+    )
+    if not is_secure(context.spec):
+        return own
+    return SecureTrainTask(
+        **dict(own), ready_url=root + PARTY_READY_PATH.format(round_number=number, client=first.pod.index)
     )

@@ -1,4 +1,4 @@
-"""Select the participants of a round, and derive their seeds.
+"""Select the participants of a round.
 
 Given the same available clients, participants and seeds do not depend on the process or the attempt, so the same
 manifest gives the same model whatever crashed.
@@ -11,9 +11,9 @@ from heapq import nsmallest
 
 from fedjob_operator.api.resolve import clients_per_round, over_select
 from fedjob_operator.core.context import Context
+from fedjob_protocol.seeds import SEED_BITS, init_seed, training_seed
 
-SEED_BITS = 63
-"""Seeds fit into a signed 64-bit integer."""
+__all__ = ["SEED_BITS", "draw", "init_seed", "select", "training_seed"]
 
 
 def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[int], count: int) -> tuple[int, ...]:
@@ -58,21 +58,3 @@ def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ..
         return current.selected if current and current.number == round_number else direction.participants
     count = clients_per_round(spec) + over_select(spec)
     return select(seed=spec.seed, round_number=round_number, resample=resample, candidates=candidates, count=count)
-
-
-def training_seed(*, seed: int, round_number: int, index: int) -> int:
-    """Return the seed of a client's training in a round; the same in every attempt."""
-    return _seed("train", seed, round_number, index)
-
-
-def init_seed(*, seed: int) -> int:
-    """Return the seed of the initial model; the same for every client that creates it."""
-    return _seed("init", seed)
-
-
-def _digest(*parts: str | int) -> bytes:
-    return sha256("/".join(str(part) for part in parts).encode()).digest()
-
-
-def _seed(*parts: str | int) -> int:
-    return int.from_bytes(_digest(*parts)[:8], "big") >> (64 - SEED_BITS)

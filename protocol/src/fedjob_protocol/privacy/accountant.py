@@ -11,6 +11,8 @@ from functools import lru_cache
 from typing import Final
 
 ORDERS: Final = tuple(range(2, 257))
+MAX_TRAININGS: Final = 1 << 24
+"""More than a job has rounds."""
 _LOG_FACTORIALS: Final = tuple(math.lgamma(number + 1) for number in range(ORDERS[-1] + 1))
 _MULTIPLIERS: Final = (*(digits / scale for scale in (1000, 100, 10, 1) for digits in range(100, 1000)), 1000.0)
 """The values of ``noiseMultiplier`` with three significant digits."""
@@ -65,6 +67,14 @@ def noise_for(sampling_rate: float, steps: int, delta: float, epsilon: float) ->
     """Return the least noise multiplier with three digits, from 0.1 to 1000, that keeps a budget; else infinity."""
     at = bisect_left(_MULTIPLIERS, True, key=lambda noise: spent(sampling_rate, noise, steps, delta) <= epsilon)
     return _MULTIPLIERS[at] if at < len(_MULTIPLIERS) else math.inf
+
+
+def trainings_within(sampling_rate: float, noise_multiplier: float, steps: int, delta: float, epsilon: float) -> int:
+    """Return how many trainings of ``steps`` steps keep a budget; at most `MAX_TRAININGS`."""
+    counts = range(1, MAX_TRAININGS + 1)
+    return bisect_left(
+        counts, True, key=lambda count: spent(sampling_rate, noise_multiplier, count * steps, delta) > epsilon
+    )
 
 
 def _conversion(order: int, delta: float) -> float:

@@ -6,17 +6,13 @@ from pydantic import Field
 
 from fedjob_protocol.client_api import Destination
 from fedjob_protocol.host_api import HostEvaluateTask, HostSurveyTask, HostTask
-from fedjob_protocol.privacy.secure_api import Bytes32, Identity, Ready, Roster, SumName
-from fedjob_protocol.privacy.settings import MAX_PARTIES
+from fedjob_protocol.privacy.secure_api import Bytes32, Ready, Roster, SumName
 from fedjob_protocol.tables.summary import SiteSummary
-from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, Sha256Digest, ShortText, Url
+from fedjob_protocol.wire import Answer, Line, Message, Name, Sha256Digest, ShortText, Url
 
 
 class SecureTrainTask(HostTask):
-    """Body of ``POST /v1/secure/rounds/{r}/train``: train, and tell the aggregator when the input is ready.
-
-    `sum_url` is the target of the masked input.
-    """
+    """Body of ``POST /v1/secure/rounds/{r}/train``: train, and tell the aggregator when the input is ready."""
 
     ready_url: Url
 
@@ -39,8 +35,6 @@ class RosterTask(Message):
     job_uid: Name
     sum: SumName
     roster: Roster
-    identities: dict[ClientIndex, Identity] = Field(max_length=MAX_PARTIES)
-    """By party, as each has told the operator. So an aggregator cannot add parties of its own."""
     destination: Destination | None = None
     """For an update."""
 

@@ -43,7 +43,7 @@ class Ready(Message):
 
     context: Sha256Digest
     """Digest of everything that the parties must agree on: job, purpose, round, model, settings."""
-    terms: Sha256Digest | None = None
+    terms: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
     """Of a site that demands secure sums: digest of its rule, and of the job's trainer and data."""
     attempt: int = Field(ge=1)
     party: ClientIndex

@@ -1,5 +1,6 @@
 """``spec.privacy``, as the manifest has it and as clients and aggregator get it."""
 
+from collections.abc import Iterable
 from enum import StrEnum
 from typing import Annotated, Final, TypeAlias
 
@@ -103,3 +104,11 @@ class Spending(Answer):
     epsilon: float = Field(ge=0)
     is_exhausted: bool = False
     """True if one more round could exceed the budget."""
+
+
+def most_spent(spendings: Iterable[Spending | None]) -> Spending | None:
+    """Return the spending of several clients: the largest epsilon, exhausted if any is."""
+    known = [each for each in spendings if each is not None]
+    if not known:
+        return None
+    return Spending(epsilon=max(each.epsilon for each in known), is_exhausted=any(each.is_exhausted for each in known))

@@ -46,7 +46,7 @@ class Findings:
 
 def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
     """Compare the summaries; ``model`` is the name of a built-in one."""
-    found = Findings(errors=[*_other_designs(sites)], notes=[*_guesses(sites)])
+    found = Findings(errors=[*other_designs(sites)], notes=[*_guesses(sites)])
     if found.errors:
         return found
     design, labels = sites[0].summary.design, {site.name: site.summary.label for site in sites}
@@ -108,7 +108,8 @@ def _guesses(sites: Sequence[SurveyedSite]) -> Iterator[str]:
                 yield f"{site.name}: {count if count >= least else f'fewer than {least}'} rows {why} are left out"
 
 
-def _other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+def other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    """Yield an error for each setting in which the sites differ."""
     for setting in Design.model_fields:
         groups = _grouped((str(getattr(site.summary.design, setting)), site.name) for site in sites)
         if len(groups) > 1:

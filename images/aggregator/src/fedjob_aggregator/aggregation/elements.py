@@ -39,6 +39,13 @@ class VerifiedSum:
     staged: Sink
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MaskedUpload:
+    """A masked input of the right length. Nothing else can be verified."""
+
+    staged: Sink
+
+
 def flat_begins(schema: TensorSchema) -> dict[str, int]:
     """Return the index of the first element of each tensor."""
     begins, begin = {}, 0

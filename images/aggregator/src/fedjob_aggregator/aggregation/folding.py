@@ -6,7 +6,7 @@ model.
 
 import os
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from functools import partial
@@ -20,17 +20,22 @@ from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.aggregation.elements import (
     BLOCK_ELEMENTS,
     Elements,
+    MaskedUpload,
     VerifiedSum,
     VerifiedUpload,
     flat_begins,
     pieces,
 )
 from fedjob_aggregator.aggregation.next_model import StateFile, UnusableModelError, checked, named, narrowed, next_data
+from fedjob_aggregator.aggregation.noising import add_noise
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, NewState
+from fedjob_aggregator.storage.disk import Sink
 from fedjob_protocol.accumulator import Accumulator, Values
 from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement, Verdict, state_name
 from fedjob_protocol.clipping import clipping, fold_scaled
 from fedjob_protocol.partial_sums import SUM_BYTES, SUM_TYPE
+from fedjob_protocol.privacy.masked_arrays import unmask_array
+from fedjob_protocol.privacy.settings import Differential
 from fedjob_protocol.strategies.strategy import Floats, MeanStrategy
 from fedjob_protocol.tensors import DType, TensorSchema, TensorSpec
 
@@ -56,9 +61,13 @@ class Folding:
         self._strategy: MeanStrategy | None = None
         self._scale_bits = 0
         self._weight = 0
+        self._noise: Differential | None = None
+        self._check = np.zeros(1, dtype=np.int64)
+        """The sum of the masked inputs' last elements."""
 
-    def start(self, strategy: MeanStrategy, scale_bits: int) -> None:
-        """Begin an attempt without updates."""
+    def start(self, strategy: MeanStrategy, scale_bits: int, noise: Differential | None = None) -> None:
+        """Begin an attempt without updates. ``noise`` is differential privacy for clients."""
+        self._noise, self._check = noise, np.zeros(1, dtype=np.int64)
         self._accumulator.reset()  # touches the memory now, while clients train, not when an update is folded
         self._strategy, self._scale_bits, self._weight = strategy, scale_bits, 0
         self.judgements = []
@@ -77,7 +86,8 @@ class Folding:
             limit=upload.limit,
         )
         assert self._strategy is not None
-        factor, norm = clipping((values for _, values in pieces(upload, self._begins)), self._strategy.clip_norm)
+        limit = self._noise.clip_norm if self._noise else self._strategy.clip_norm
+        factor, norm = clipping((values for _, values in pieces(upload, self._begins)), limit)
         self._note_clipped(client, norm)
         for begin, values in pieces(upload, self._begins):
             if factor < 1.0:
@@ -94,14 +104,39 @@ class Folding:
         Raises:
             OSError: It cannot be read again; the attempt is lost.
         """
-        begin = 0
-        for block in upload.staged.blocks(0, SUM_BYTES * self.schema.elements):
-            sums = np.frombuffer(block, dtype=SUM_TYPE)
-            self._accumulator.add(begin, sums)
-            begin += sums.size
+        self._add_integers(upload.staged)
         for entry in upload.entries:
             self._note_clipped(entry.client, entry.clipped_norm)
         self._weight += weight
+
+    def add_masked(self, upload: MaskedUpload) -> None:
+        """Add the masked input of a party.
+
+        Raises:
+            OSError: It cannot be read again; the attempt is lost.
+        """
+        self._add_integers(upload.staged)
+        end = upload.staged.total_bytes
+        for block in upload.staged.blocks(end - SUM_BYTES, end):
+            self._check += np.frombuffer(block, dtype=SUM_TYPE)
+
+    def unmask(self, seeds: Sequence[str], *, weight: int) -> None:
+        """Remove the self masks, once; ``weight`` is that of all updates. Raises `MasksError`."""
+        unmask_array(self._accumulator.sums, self._check, seeds)
+        self._weight = weight
+
+    def add_noise(self, clients: int) -> None:
+        """Add the attempt's noise, if it has any, once. The mean is then that of a fixed number of clients."""
+        if self._noise is not None:
+            add_noise(self._accumulator.sums, self._noise, self._scale_bits)
+            self._weight = clients
+
+    def _add_integers(self, staged: Sink) -> None:
+        begin = 0
+        for block in staged.blocks(0, SUM_BYTES * self.schema.elements):
+            sums = np.frombuffer(block, dtype=SUM_TYPE)
+            self._accumulator.add(begin, sums)
+            begin += sums.size
 
     def _note_clipped(self, client: int, norm: float | None) -> None:
         limit = None if self._strategy is None else self._strategy.clip_norm

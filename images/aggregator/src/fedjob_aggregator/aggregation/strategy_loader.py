@@ -9,11 +9,12 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from fedjob_protocol.aggregator_api import RoundSpec, StrategySettings, SumRule
+from fedjob_protocol.aggregator_api import RoundSpec, StrategySettings, SumRule, Weighting
 from fedjob_protocol.builtin import STRATEGIES, implementation
 from fedjob_protocol.declaration import ENTRY_POINTS, MAX_COMPARED, ComparingParameters
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.http_application import describe
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential, secure_aggregation
 from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy, Strategy
 
@@ -50,6 +51,7 @@ def load_for_round(spec: RoundSpec) -> Strategy | Newton:
         Refusal: ``bad-request``, also if the round could end with fewer updates than the strategy needs.
     """
     strategy, name = load(spec.strategy), spec.strategy.name
+    _check_privacy(spec, strategy)
     if not isinstance(strategy, RobustStrategy) or spec.base is None:
         return strategy
     if spec.min_reports < strategy.least_updates:
@@ -63,6 +65,17 @@ def load_for_round(spec: RoundSpec) -> Strategy | Newton:
             f"strategy {name} compares at most {MAX_COMPARED} updates, clientsPerRound is {spec.clients_per_round}",
         )
     return strategy
+
+
+def _check_privacy(spec: RoundSpec, strategy: Strategy | Newton) -> None:
+    name = spec.strategy.name
+    if secure_aggregation(spec.privacy) and isinstance(strategy, RobustStrategy):
+        found = f"strategy {name} needs each update, which privacy.secureAggregation hides"
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use a strategy that takes a mean")
+    is_plain_mean = isinstance(strategy, MeanStrategy) and spec.weighting is Weighting.UNIFORM
+    if differential(spec.privacy, PrivacyUnit.CLIENT) and not is_plain_mean:
+        found = f"differential privacy for clients needs a mean with equal weights, not {name} with {spec.weighting}"
+        raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use FedAvg with weighting Uniform")
 
 
 def _built_in(settings: StrategySettings) -> Strategy | Newton:
@@ -105,11 +118,13 @@ def _check_kind(strategy: object) -> None:
 
 
 def sum_rule(spec: RoundSpec, strategy: Strategy | Newton) -> SumRule | None:
-    """Return how hosts fold their updates; ``None`` if the round needs each update, or closes before all are there."""
+    """Return how senders fold their updates; ``None`` if the round needs each one, or closes before all are there."""
     count = len(spec.participants)
-    if not (spec.has_hosts and spec.base and isinstance(strategy, MeanStrategy)) or spec.clients_per_round < count:
+    takes_sums = spec.has_hosts and isinstance(strategy, MeanStrategy) and spec.clients_per_round >= count
+    if not (spec.base and (takes_sums or secure_aggregation(spec.privacy))):
         return None
-    limit = strategy.clip_norm
+    noise = differential(spec.privacy, PrivacyUnit.CLIENT)
+    limit = noise.clip_norm if noise else strategy.clip_norm if isinstance(strategy, MeanStrategy) else None
     return SumRule(
         scale_bits=spec.scale_bits,
         weighting=spec.weighting,

@@ -1,15 +1,16 @@
 """Add up the scores and information matrices of a round, and take Newton's step."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 import numpy as np
 
-from fedjob_aggregator.aggregation.elements import VerifiedUpload
+from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedUpload, flat_begins
 from fedjob_aggregator.aggregation.next_model import UnusableModelError, named, narrowed
 from fedjob_aggregator.storage.checkpoints import CheckpointStore
 from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement, checkpoint_name
 from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.privacy.masks import unmasked_wide, wide_sum
 from fedjob_protocol.strategies.newton import Accepted, Newton, as_vector, sums_schema
 from fedjob_protocol.sums import from_fixed, to_fixed
 from fedjob_protocol.tables.fit import MAX_PARAMETERS, Fit
@@ -40,6 +41,7 @@ class Summing:
         self._store = store
         self._strategy = strategy
         self._sums: dict[str, Any] = {}
+        self._masked = b""
         self.judgements: list[Judgement] = []
         self.fit: Fit | None = None
         """Set by `next_model`, like `metadata`."""
@@ -54,6 +56,21 @@ class Summing:
         arrays, _metadata = decode(b"".join(map(bytes, upload.staged.blocks(0, upload.staged.total_bytes))))
         for name, array in arrays.items():
             self._sums[name] = self._sums.get(name, 0) + np.frompyfunc(to_fixed, 1, 1)(array)
+
+    def add_masked(self, upload: MaskedUpload) -> None:
+        """Add the masked sums of a party.
+
+        Raises:
+            OSError: They cannot be read again; the attempt is lost.
+        """
+        data = b"".join(map(bytes, upload.staged.blocks(0, upload.staged.total_bytes)))
+        self._masked = wide_sum(self._masked, data) if self._masked else data
+
+    def unmask(self, seeds: Sequence[str], **_: int) -> None:
+        """Remove the self masks. Raises `MasksError`."""
+        values, schema = np.array(unmasked_wide(self._masked, seeds), dtype=object), expected_sums(self._store)
+        for spec, begin in zip(schema.tensors, flat_begins(schema).values(), strict=True):
+            self._sums[spec.name] = values[begin : begin + spec.elements].reshape(spec.shape)
 
     def next_model(self, _round_number: int, base: CheckpointInfo) -> tuple[Iterator[memoryview], None]:
         """Return the data of the next model.

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from fastapi import APIRouter
 from pydantic import ValidationError
@@ -36,6 +36,7 @@ from fedjob_protocol.http_application import (
     MAX_ROUND,
     ROUND,
     UPLOAD_BODY,
+    Status,
     answer,
     describe,
     described,
@@ -47,6 +48,7 @@ from fedjob_protocol.http_application import (
     whole_number,
 )
 from fedjob_protocol.partial_sums import SUM_MEDIA_TYPE, SumReceipt
+from fedjob_protocol.privacy.secure_api import MASKED_MEDIA_TYPE, ReadyReport, Seeds
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tensors import BLOCK_BYTES, sha256_of
 from fedjob_protocol.wire import Answer
@@ -64,7 +66,10 @@ UPLOAD_HEADERS: Final = [
     if field.description
 ]
 
-SUM_BODY: Final = {"required": True, "content": {SUM_MEDIA_TYPE: {"schema": {"type": "string", "format": "binary"}}}}
+SUM_BODY: Final[Mapping[str, Any]] = {
+    "required": True,
+    "content": {SUM_MEDIA_TYPE: {"schema": {"type": "string", "format": "binary"}}},
+}
 
 
 class Accepted(Answer):
@@ -129,7 +134,13 @@ def _body_of(request: Request) -> RequestBody:
 def v1_routes(service: Service) -> APIRouter:
     """Return the routes of ``/v1``."""
     router = APIRouter(tags=["v1"])
-    for add in (_add_client_routes, _add_reading_routes, _add_operator_routes, _add_replication_routes):
+    for add in (
+        _add_client_routes,
+        _add_secure_routes,
+        _add_reading_routes,
+        _add_operator_routes,
+        _add_replication_routes,
+    ):
         add(router, service)
     return router
 
@@ -185,6 +196,32 @@ def _add_client_routes(router: APIRouter, service: Service) -> None:
         return answer(service.view(round_number))
 
 
+def _add_secure_routes(router: APIRouter, service: Service) -> None:
+    party = parameter("client", "path", "Index of the party: of the client, or of a host's first one.")
+    body = {"required": True, "content": {MASKED_MEDIA_TYPE: SUM_BODY["content"][SUM_MEDIA_TYPE]}}
+
+    @router.put(routes.PARTY_READY_PATH, **described(Status, takes=ReadyReport, parameters=[ROUND, party]))
+    async def report_ready(request: Request) -> Response:
+        """Report that a party has its input for a secure sum. The same request again changes nothing."""
+        report = await read_message(request, ReadyReport)
+        if report.ready.party != client_of(request):
+            raise Refusal(ErrorCode.FORBIDDEN, f"the report is that of party {report.ready.party}")
+        service.report_ready(round_of(request), report)
+        return answer(Status(status="ready"))
+
+    @router.put(routes.MASKED_PATH, **described(Status, body=body, parameters=[ROUND, party, *UPLOAD_HEADERS]))
+    async def upload_masked(request: Request) -> Response:
+        """Upload a party's masked input. The same bytes again change nothing."""
+        headers = parse_headers(request.headers)
+        await service.upload_masked(round_of(request), client_of(request), headers, _body_of(request))
+        return answer(Status(status="added"))
+
+    @router.put(routes.SEEDS_PATH, **described(RoundView, takes=Seeds, parameters=[ROUND]))
+    async def unmask(request: Request) -> Response:
+        """Remove the self masks of a secure sum, and commit it."""
+        return answer(await service.unmask(round_of(request), await read_message(request, Seeds)))
+
+
 def _add_reading_routes(router: APIRouter, service: Service) -> None:
     which = parameter(
         "which",
@@ -214,12 +251,15 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
         "settled", "query", "Wait only while exactly this number of participants has reported or failed."
     )
 
-    @router.get(routes.ROUND_PATH, **described(RoundView, parameters=[ROUND, wait, settled]))
+    phase = parameter("phase", "query", "`Masking` or `Unmasking`: wait in this state, too.", kind="string")
+
+    @router.get(routes.ROUND_PATH, **described(RoundView, parameters=[ROUND, wait, settled, phase]))
     async def read_round(request: Request) -> Response:
         """Return the state of a round."""
         known = request.query_params.get("settled")
         count = None if known is None else whole_number(known, "settled", MAX_CLIENT)
-        return answer(await service.wait(round_of(request), wait_seconds(request), count))
+        seen = request.query_params.get("phase")
+        return answer(await service.wait(round_of(request), wait_seconds(request), count, seen))
 
     since = parameter("since", "query", "First round; default 0.")
     limit = parameter("limit", "query", f"Number of records; default {DEFAULT_PAGE}, at most {LARGEST_PAGE}.")

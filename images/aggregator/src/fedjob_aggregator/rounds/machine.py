@@ -6,6 +6,7 @@ has no clock: ``now`` is monotonic, in seconds, ``at`` is wall-clock time.
 
 Exactly once: a round is opened only on top of the last committed one, an update gets into the sums only through `Offer`
 or `OfferSum` of the open attempt, once per client, and `Committed` advances by one round. Everything else is refused.
+A secure sum takes `OfferMasked` instead, once from each party of its roster, and commits only with all of them.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,6 +15,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Final, TypeAlias, assert_never
 
+from fedjob_aggregator.rounds.parties import Parties, announced
 from fedjob_protocol.aggregator_api import (
     CheckpointInfo,
     Contribution,
@@ -30,8 +32,10 @@ from fedjob_protocol.aggregator_api import (
     update_weight,
 )
 from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode, Refusal, backoff_seconds, quote
+from fedjob_protocol.privacy.secure_api import ReadyReport, Seeds
+from fedjob_protocol.privacy.settings import MAX_PARTIES, secure_aggregation
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.round import RoundEvent, RoundState, advance
+from fedjob_protocol.round import WITH_ROSTER, RoundEvent, RoundState, advance
 from fedjob_protocol.wire import MAX_MESSAGE
 
 KEPT_REFUSALS: Final = 100
@@ -75,7 +79,9 @@ class Attempt:
     """Reason why no more reports are accepted. Folds in progress finish before the round closes."""
     storage: StorageProblem | None = None
     sum_rule: SumRule | None = None
-    """Set if the attempt takes partial sums."""
+    """Set if the attempt takes partial sums, or is a secure sum."""
+    parties: Parties | None = None
+    """Set if it is a secure sum. Then `folded` has the clients that are ready."""
 
     @property
     def deadline(self) -> float:
@@ -185,6 +191,34 @@ class OfferSum:
     updates: tuple[Contribution, ...]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfferReady:
+    """``PUT /v1/rounds/{r}/ready/{party}``, with a valid signature."""
+
+    round: int
+    report: ReadyReport
+    now: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfferMasked:
+    """A party's masked input has arrived whole."""
+
+    round: int
+    attempt: int
+    party: int
+    digest: str
+    bytes: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Unmask:
+    """``PUT /v1/rounds/{r}/seeds``."""
+
+    round: int
+    seeds: Seeds
+
+
 # Facts. They are never refused, and ignored when they no longer matter.
 
 
@@ -206,6 +240,15 @@ class SumAdded:
     attempt: int
     clients: tuple[int, ...]
     now: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MaskedAdded:
+    """The writer added a masked input."""
+
+    round: int
+    attempt: int
+    party: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -258,8 +301,11 @@ class RecordClosed:
     record: RoundRecord
 
 
-Fact: TypeAlias = Folded | SumAdded | SumsLost | UploadRefused | DeadlinePassed | CommitFailed
-Event: TypeAlias = Claim | Open | ReportFailure | Evaluate | Offer | OfferSum | Fact | Committed | RecordClosed
+Fact: TypeAlias = Folded | SumAdded | MaskedAdded | SumsLost | UploadRefused | DeadlinePassed | CommitFailed
+Offered: TypeAlias = Offer | OfferSum | OfferMasked
+Event: TypeAlias = (
+    Claim | Open | ReportFailure | Evaluate | Offered | OfferReady | Unmask | Fact | Committed | RecordClosed
+)
 
 
 # Commands, performed in order.
@@ -294,6 +340,22 @@ class AddSum:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AddMasked:
+    """Add a masked input to the sums, then report `MaskedAdded`."""
+
+    round: int
+    attempt: int
+    party: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StartPhase:
+    """Start the timer of the deadline anew."""
+
+    attempt: Attempt
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StopUploads:
     """Refuse the uploads in progress with this detail."""
 
@@ -316,7 +378,7 @@ class KeepRecord:
     record: RoundRecord
 
 
-Command: TypeAlias = StartAttempt | Fold | AddSum | StopUploads | WriteCheckpoint | KeepRecord
+Command: TypeAlias = StartAttempt | StartPhase | Fold | AddSum | AddMasked | StopUploads | WriteCheckpoint | KeepRecord
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -365,6 +427,7 @@ def admit(
     if round_number <= state.committed:
         return _committed_update(state, round_number, client, digest)
     current = _check_reference(state, round_number, client, reference)
+    _check_plain(current)
     update = _reported(current, client)
     if update is not None:
         if update.digest != digest:
@@ -392,11 +455,45 @@ def admit_sum(state: State, round_number: int, reference: TaskReference) -> Atte
     if round_number <= state.committed:
         raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
     current = _check_reference(state, round_number, None, reference)
+    _check_plain(current)
     if current.sum_rule is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {round_number} takes no partial sums; upload single updates")
     if not current.accepts:
         raise _closed(current)
     return current
+
+
+def admit_masked(state: State, round_number: int, party: int, reference: TaskReference, digest: str) -> Attempt | None:
+    """Return the attempt that a masked input belongs to, if its upload may start; ``None`` if it has arrived before.
+
+    Raises:
+        Refusal: As `admit`.
+    """
+    _check_job(state, reference.job_uid)
+    if round_number <= state.committed:
+        raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
+    current = _check_reference(state, round_number, None, reference)
+    if current.parties is not None and current.parties.offered.get(party) == digest:
+        return None
+    _masking(current, party)
+    return current
+
+
+def _masking(current: Attempt, party: int) -> Parties:
+    """Return the parties if the attempt waits for the masked input of one."""
+    parties = current.parties
+    if parties is None or current.state is not RoundState.MASKING:
+        raise _closed(current)
+    if party not in parties.ready:
+        raise Refusal(ErrorCode.NOT_A_PARTICIPANT, f"party {party} is not in the roster of round {current.round}")
+    if party in parties.offered:
+        raise Refusal(ErrorCode.ALREADY_REPORTED, f"party {party} has sent another input in this attempt")
+    return parties
+
+
+def _check_plain(current: Attempt) -> None:
+    if current.parties is not None:
+        raise Refusal(ErrorCode.FORBIDDEN, f"round {current.round} is a secure sum, and takes masked inputs only")
 
 
 def _check_job(state: State, job_uid: str) -> None:
@@ -468,7 +565,7 @@ def weight(spec: RoundSpec, examples: int) -> int:
 # The machine
 
 
-def step(state: State, event: Event) -> Step:
+def step(state: State, event: Event) -> Step:  # noqa: C901, PLR0912 - one case per event
     """Return the state after an event and the commands that follow.
 
     Raises:
@@ -487,11 +584,17 @@ def step(state: State, event: Event) -> Step:
             return _offer(state, event)
         case OfferSum():
             return _offer_sum(state, event)
+        case OfferReady():
+            return _offer_ready(state, event)
+        case OfferMasked():
+            return _offer_masked(state, event)
+        case Unmask():
+            return _unmask(state, event)
         case Committed():
             return _committed(state, event)
         case RecordClosed():
             return _record_closed(state, event)
-        case Folded() | SumAdded() | SumsLost() | UploadRefused() | DeadlinePassed() | CommitFailed():
+        case Folded() | SumAdded() | MaskedAdded() | SumsLost() | UploadRefused() | DeadlinePassed() | CommitFailed():
             return _fact(state, event)
         case _:
             assert_never(event)
@@ -537,6 +640,7 @@ def _open(state: State, event: Open) -> Step:
     elif state.last is not None and state.last.state is RoundState.COMMITTED:
         # The request is handled again once the record of the last round is closed.
         return Step(state=state, commands=(_give_up_evaluation(state.last),))
+    secure = secure_aggregation(event.spec.privacy) if event.round else None
     attempt = Attempt(
         round=event.round,
         spec=event.spec,
@@ -545,6 +649,7 @@ def _open(state: State, event: Open) -> Step:
         started=event.now,
         started_at=event.at,
         sum_rule=event.sum_rule,
+        parties=Parties(least=secure.min_parties) if secure else None,
     )
     commands = (StopUploads(detail="a new attempt was opened"), StartAttempt(attempt=attempt))
     return Step(state=replace(state, current=attempt), commands=commands)
@@ -614,7 +719,7 @@ def _give_up_evaluation(last: LastRound) -> KeepRecord:
 # Requests of the clients
 
 
-def _offered_to(state: State, event: Offer | OfferSum) -> Attempt:
+def _offered_to(state: State, event: Offered) -> Attempt:
     current = state.current
     if current is None or (current.round, current.spec.attempt) != (event.round, event.attempt):
         raise Refusal(ErrorCode.ROUND_CLOSED, f"attempt {event.attempt} of round {event.round} is over")
@@ -623,6 +728,7 @@ def _offered_to(state: State, event: Offer | OfferSum) -> Attempt:
 
 def _offer(state: State, event: Offer) -> Step:
     current, client = _offered_to(state, event), event.update.client
+    _check_plain(current)
     if not current.accepts or client in current.failed:
         raise _closed(current)
     if _reported(current, client) is not None:
@@ -636,6 +742,7 @@ def _offer(state: State, event: Offer) -> Step:
 def _offer_sum(state: State, event: OfferSum) -> Step:
     """Take all updates of a partial sum; none if one of its clients is settled, since it cannot be taken out."""
     current, updates = _offered_to(state, event), {update.client: update for update in event.updates}
+    _check_plain(current)
     if not current.accepts:
         raise _closed(current)
     if len(updates) < len(event.updates):
@@ -656,9 +763,99 @@ def _report_failure(state: State, event: ReportFailure) -> Step:
     if event.round <= state.committed:
         raise Refusal(ErrorCode.ROUND_CLOSED, f"round {event.round} is committed")
     current = _check_reference(state, event.round, event.client, report)
+    if current.state in WITH_ROSTER and event.client in current.folded:
+        return _drop_out(state, _with_failed(current, [event.client], report.reason, report.message))
     if not current.accepts or _reported(current, event.client) is not None or event.client in current.failed:
         return Step(state=state)
     return _close_if_due(state, _with_failed(current, [event.client], report.reason, report.message))
+
+
+# Secure sums
+
+
+def _offer_ready(state: State, event: OfferReady) -> Step:
+    report, ready = event.report, event.report.ready
+    _check_job(state, report.job_uid)
+    if event.round <= state.committed:
+        raise Refusal(ErrorCode.ROUND_CLOSED, f"round {event.round} is committed")
+    reference = TaskReference(job_uid=report.job_uid, term=report.term, attempt=ready.attempt, boot_id=report.boot_id)
+    current = _check_reference(state, event.round, None, reference)
+    if (parties := current.parties) is None:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"round {event.round} is not a secure sum")
+    if parties.ready.get(ready.party) == ready:
+        return Step(state=state)
+    for client in ready.examples:
+        _check_participant(current, client)
+    if ready.party in parties.ready or not current.settled.isdisjoint(ready.examples):
+        raise Refusal(ErrorCode.ALREADY_REPORTED, f"a client of party {ready.party} has reported or failed already")
+    if not current.accepts or len(parties.ready) >= MAX_PARTIES:
+        raise _closed(current)
+    folded = {**current.folded, **announced(ready, current.participants, event.now - current.started)}
+    parties = replace(parties, ready={**parties.ready, ready.party: ready})
+    return _close_if_due(state, replace(current, folded=folded, parties=parties))
+
+
+def _fix_roster(state: State, current: Attempt, parties: Parties) -> Step:
+    if parties.covering < parties.least:
+        found = f"{parties.covering} parties with examples are ready, but minParties is {parties.least}"
+        message = f"{found}; a host counts once: select more clients, or lower clientsPerPod"
+        return _abandon(state, _with_failed(current, current.folded, Reason.QUORUM_LOST, message))
+    return _next_phase(state, replace(current, state=advance(current.state, RoundEvent.FIX_ROSTER)))
+
+
+def _next_phase(state: State, current: Attempt) -> Step:
+    return Step(state=replace(state, current=current), commands=(StartPhase(attempt=current),))
+
+
+def _offer_masked(state: State, event: OfferMasked) -> Step:
+    current = _offered_to(state, event)
+    parties = _masking(current, event.party)
+    clients = parties.ready[event.party].examples
+    upload = {"digest": event.digest, "bytes": event.bytes // len(clients)}
+    folded = {**current.folded, **{client: current.folded[client].model_copy(update=upload) for client in clients}}
+    parties = replace(parties, offered={**parties.offered, event.party: event.digest})
+    add = AddMasked(round=event.round, attempt=event.attempt, party=event.party)
+    return Step(state=replace(state, current=replace(current, folded=folded, parties=parties)), commands=(add,))
+
+
+def _unmask(state: State, event: Unmask) -> Step:
+    given = event.seeds
+    if event.round <= state.committed:
+        return Step(state=state)
+    reference = TaskReference(job_uid=given.job_uid, term=given.term, attempt=given.attempt, boot_id=given.boot_id)
+    current = _check_reference(state, event.round, None, reference)
+    if (parties := current.parties) is None or current.state in (RoundState.OPEN, RoundState.MASKING):
+        raise Refusal(ErrorCode.ROUND_CONFLICT, f"round {event.round} does not wait for seeds")
+    if current.state is not RoundState.UNMASKING:
+        return Step(state=state)
+    if given.seeds.keys() != parties.ready.keys():
+        raise Refusal(ErrorCode.BAD_REQUEST, "the seeds are not those of the roster's parties")
+    parties = replace(parties, seeds=tuple(given.seeds.values()))
+    current = replace(current, parties=parties, state=advance(current.state, RoundEvent.UNMASK))
+    return Step(state=replace(state, current=current), commands=(WriteCheckpoint(attempt=current),))
+
+
+def _secure_fact(state: State, current: Attempt, event: Fact) -> Step:
+    parties = current.parties
+    assert parties is not None
+    match event:
+        case MaskedAdded() if current.state is RoundState.MASKING and event.party in parties.offered:
+            parties = replace(parties, added=parties.added | {event.party})
+            current = replace(current, parties=parties)
+            if len(parties.added) < len(parties.ready):
+                return Step(state=replace(state, current=current))
+            return _next_phase(state, replace(current, state=advance(current.state, RoundEvent.ALL_MASKED)))
+        case SumsLost():
+            return _drop_out(state, replace(current, storage=StorageProblem(message=event.message, failures=1)))
+        case DeadlinePassed():
+            message = f"no masked input within {current.spec.deadline_seconds:g} s"
+            return _drop_out(state, _with_failed(current, parties.missing_clients, Reason.DEADLINE_EXCEEDED, message))
+        case _:
+            return Step(state=state)
+
+
+def _drop_out(state: State, current: Attempt) -> Step:
+    return _abandon(state, current, RoundEvent.DROP_OUT)
 
 
 # Facts
@@ -671,7 +868,9 @@ def _fact(state: State, event: Fact) -> Step:
         return Step(state=state)
     if isinstance(event, CommitFailed):
         return _commit_failed(state, current, event)
-    if current.state is not RoundState.OPEN:
+    if current.state in WITH_ROSTER:
+        return _secure_fact(state, current, event)
+    if current.state is not RoundState.OPEN or isinstance(event, MaskedAdded):
         return Step(state=state)
     match event:
         case Folded():
@@ -732,13 +931,15 @@ def _close(state: State, current: Attempt) -> Step:
     if current.round > 0 and not any(weight(current.spec, update.examples) for update in current.folded.values()):
         message = f"{ErrorCode.BAD_EXAMPLES}: all updates together have 0 examples, so they have no mean"
         return _abandon(state, _with_failed(current, current.folded, Reason.UPDATE_REFUSED, message))
+    if current.parties is not None:
+        return _fix_roster(state, current, current.parties)
     current = replace(current, state=advance(current.state, RoundEvent.CLOSE))
     commands: tuple[Command, ...] = (StopUploads(detail="the round is closed"), WriteCheckpoint(attempt=current))
     return Step(state=replace(state, current=current), commands=commands)
 
 
-def _abandon(state: State, current: Attempt) -> Step:
-    ended = replace(current, state=advance(current.state, RoundEvent.GIVE_UP))
+def _abandon(state: State, current: Attempt, event: RoundEvent = RoundEvent.GIVE_UP) -> Step:
+    ended = replace(current, state=advance(current.state, event))
     return Step(state=replace(state, current=ended), commands=(StopUploads(detail="the attempt is abandoned"),))
 
 

@@ -6,6 +6,7 @@ from operator import attrgetter
 from typing import Final
 
 from fedjob_aggregator.rounds.machine import Attempt, State
+from fedjob_aggregator.rounds.parties import NO_DIGEST
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     CheckpointInfo,
@@ -18,7 +19,9 @@ from fedjob_protocol.aggregator_api import (
     Weighting,
 )
 from fedjob_protocol.description import ModelDescription
-from fedjob_protocol.round import RoundState
+from fedjob_protocol.privacy.secure_api import seal_of
+from fedjob_protocol.privacy.settings import Spending, most_spent
+from fedjob_protocol.round import WITH_ROSTER, RoundState
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.tables.fit import Fit
 
@@ -41,6 +44,7 @@ def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
         seconds_left=max(0.0, attempt.deadline - now) if is_open else None,
         storage=attempt.storage,
         sum_rule=attempt.sum_rule if is_open else None,
+        roster=attempt.parties.roster if attempt.parties and attempt.state in WITH_ROSTER else None,
     )
 
 
@@ -80,7 +84,7 @@ def overview(
     )
 
 
-def make_record(
+def make_record(  # noqa: PLR0913 - the parts of a record
     attempt: Attempt,
     info: CheckpointInfo,
     *,
@@ -90,11 +94,15 @@ def make_record(
     judgements: Iterable[Judgement] = (),
     fit: Fit | None = None,
     description: ModelDescription | None = None,
+    spending: Spending | None = None,
 ) -> RoundRecord:
-    """Return the record of a committed attempt; ``judgements`` are the strategy's."""
+    """Return the record of a committed attempt; ``judgements`` are the strategy's, ``spending`` that of its noise."""
     spec = attempt.spec
     assert attempt.closing is not None
     contributors = [attempt.folded[client] for client in sorted(attempt.folded)]
+    if spec.privacy is not None and attempt.round:
+        judgements = ()
+        contributors = [item if attempt.parties else _without_details(item) for item in contributors]
     return RoundRecord(
         round=attempt.round,
         attempt=spec.attempt,
@@ -120,7 +128,13 @@ def make_record(
         survey=spec.survey,
         fit=fit,
         description=description,
+        spending=spending or most_spent(item.spending for item in contributors),
+        seal=seal_of(attempt.parties.roster) if attempt.parties else None,
     )
+
+
+def _without_details(item: Contribution) -> Contribution:
+    return item.model_copy(update={"digest": NO_DIGEST, "metrics": {}, "epochs": (), "notices": None, "labels": None})
 
 
 def _limited(contributors: Iterable[Contribution], spec: RoundSpec) -> list[Judgement]:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Final, assert_never
 
-from fedjob_aggregator.aggregation.elements import VerifiedSum, VerifiedUpload
+from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator.aggregation.next_model import UnusableModelError
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round, sum_rule
 from fedjob_aggregator.aggregation.summing import expected_sums
@@ -18,6 +18,7 @@ from fedjob_aggregator.members.registry import Registrations
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.replica import Replica
 from fedjob_aggregator.rounds.machine import (
+    AddMasked,
     AddSum,
     Attempt,
     Claim,
@@ -30,19 +31,26 @@ from fedjob_aggregator.rounds.machine import (
     Fold,
     Folded,
     KeepRecord,
+    MaskedAdded,
     Offer,
+    Offered,
+    OfferMasked,
+    OfferReady,
     OfferSum,
     Open,
     RecordClosed,
     ReportFailure,
     StartAttempt,
+    StartPhase,
     State,
     StopUploads,
     SumAdded,
     SumsLost,
+    Unmask,
     UploadRefused,
     WriteCheckpoint,
     admit,
+    admit_masked,
     admit_sum,
     restored,
     step,
@@ -68,6 +76,8 @@ from fedjob_protocol.aggregator_api import (
 from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.partial_sums import SumReceipt
+from fedjob_protocol.privacy.identities import is_signed
+from fedjob_protocol.privacy.secure_api import ReadyReport, Seeds
 from fedjob_protocol.process import program_fields
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.strategies.newton import Newton
@@ -115,8 +125,8 @@ class RoundService:
         self._stopping = False
         self._operator = asyncio.Lock()
         """Held by one request of the operator at a time."""
-        self._offered: VerifiedUpload | VerifiedSum | None = None
-        """The upload that was offered to the machine last, for its command `Fold` or `AddSum`."""
+        self._offered: VerifiedUpload | VerifiedSum | MaskedUpload | None = None
+        """The upload that was offered to the machine last, for the command that adds it."""
         self._deadline: asyncio.TimerHandle | None = None
         self._commit: asyncio.Task[None] | None = None
         if store.tensors is not None:
@@ -148,18 +158,21 @@ class RoundService:
             raise Refusal(ErrorCode.NOT_FOUND, f"round {round_number} is neither open nor committed")
         return committed_view(state.boot_id, record, RoundState.EVALUATED)
 
-    async def wait(self, round_number: int, wait_seconds: float, settled: int | None = None) -> RoundView:
+    async def wait(
+        self, round_number: int, wait_seconds: float, settled: int | None = None, phase: str | None = None
+    ) -> RoundView:
         """Return the view of a round once it is neither open nor being committed, or when the time is over.
 
         Args:
             round_number: The round.
             wait_seconds: Longest wait.
             settled: Return also as soon as the number of participants that reported or failed changes.
+            phase: A state of a secure sum that the caller has seen, and waits in as well.
 
         Raises:
             Refusal: ``not-found``.
         """
-        await self._wait_while(lambda: self._is_changing(round_number, settled), wait_seconds)
+        await self._wait_while(lambda: self._is_changing(round_number, settled, phase), wait_seconds)
         return self.view(round_number)
 
     def records(self, since: int, limit: int) -> tuple[list[bytes], bool]:
@@ -185,11 +198,11 @@ class RoundService:
         answer = overview(self.state, committed=manifest.committed, best=manifest.best, now=time.monotonic())
         return answer if self._replica is None else self._replica.overview(answer, self.state, self.view)
 
-    def _is_changing(self, round_number: int, settled: int | None) -> bool:
+    def _is_changing(self, round_number: int, settled: int | None, phase: str | None) -> bool:
         if self._is_unacknowledged(round_number):
             return True
         current = self.state.current
-        if current is None or current.round != round_number or current.state not in _CHANGING:
+        if current is None or current.round != round_number or current.state not in {*_CHANGING, phase}:
             return False
         return settled is None or len(current.folded) + len(current.failed) == settled
 
@@ -217,6 +230,7 @@ class RoundService:
             if round_number == self.state.committed + 1:
                 strategy = load_for_round(spec)  # may refuse it
                 rule = sum_rule(spec, strategy)
+                self._writer.budget.check(spec, round_number)
                 if isinstance(strategy, Newton) and round_number > 0:
                     self._receiver.sums = expected_sums(self.store)
             event = Open(round=round_number, spec=spec, now=time.monotonic(), at=self._wall_clock(), sum_rule=rule)
@@ -238,6 +252,17 @@ class RoundService:
             await self._await_steps(self._apply(Evaluate(round=round_number, evaluation=evaluation)))
         self._metrics.model.values = evaluation.metrics
         await self._wait_while(lambda: self._is_unacknowledged(round_number), ACKNOWLEDGE_SECONDS)
+        return self.view(round_number)
+
+    async def unmask(self, round_number: int, seeds: Seeds) -> RoundView:
+        """Commit a secure sum.
+
+        Raises:
+            Refusal: By `machine.step`.
+        """
+        async with self._operator:
+            await self._claim_as_leader(seeds.job_uid, seeds.term)
+            self._apply(Unmask(round=round_number, seeds=seeds))
         return self.view(round_number)
 
     async def replace_client(self, client: int, generation: int) -> ClientReplacements:
@@ -327,7 +352,41 @@ class RoundService:
             self._metrics.received_bytes.inc(incoming.received_bytes)
         return SumReceipt(settled=tuple(sorted(client for client in attempt.settled if client in clients)))
 
-    async def _fold(self, offer: Offer | OfferSum, upload: VerifiedUpload | VerifiedSum) -> Attempt:
+    def report_ready(self, round_number: int, report: ReadyReport) -> None:
+        """Record that a party of a secure sum has its input.
+
+        Raises:
+            Refusal: By `machine.step`; ``bad-request``: the other parties would refuse its signature.
+        """
+        self.check_leads()
+        if not is_signed(report.ready):
+            raise Refusal(ErrorCode.BAD_REQUEST, f"the signature of party {report.ready.party} is not valid")
+        self._apply(OfferReady(round=round_number, report=report, now=time.monotonic()))
+
+    async def upload_masked(self, round_number: int, party: int, headers: UploadHeaders, body: RequestBody) -> None:
+        """Receive and add the masked input of a party.
+
+        Raises:
+            Refusal: By `machine.admit_masked`, `UploadReceiver.receive_masked` or `machine.step`.
+        """
+        self.check_leads()
+        incoming = Incoming()
+        self._metrics.open_uploads.inc()
+        try:
+            if attempt := admit_masked(self.state, round_number, party, headers.reference, headers.digest):
+                upload = await self._receiver.receive_masked(party, headers, attempt, body, incoming)
+                size, number = upload.staged.total_bytes, attempt.spec.attempt
+                offer = OfferMasked(round=round_number, attempt=number, party=party, digest=headers.digest, bytes=size)
+                await self._fold(offer, upload)
+        except Refusal as refusal:
+            self._metrics.refused.labels(refusal.code).inc()
+            _log.info("refused masked input of party %d for round %d: %s", party, round_number, refusal)
+            raise
+        finally:
+            self._metrics.open_uploads.dec()
+            self._metrics.received_bytes.inc(incoming.received_bytes)
+
+    async def _fold(self, offer: Offered, upload: VerifiedUpload | VerifiedSum | MaskedUpload) -> Attempt:
         """Offer an upload and wait until it is in the sums; return the attempt as it was after the offer."""
         self._offered, foldings = upload, []
         try:
@@ -440,6 +499,12 @@ class RoundService:
                 assert isinstance(self._offered, VerifiedSum)
                 folding = self._writer.add_sum(self._offered, command)
                 return asyncio.create_task(self._finish_fold(command, self._offered.staged, folding))
+            case AddMasked():
+                assert isinstance(self._offered, MaskedUpload)
+                folding = self._writer.add_masked(self._offered)
+                return asyncio.create_task(self._finish_fold(command, self._offered.staged, folding))
+            case StartPhase():
+                self._start_timer(command.attempt)
             case WriteCheckpoint():
                 self._commit = asyncio.create_task(self._run_commit(command))
             case KeepRecord():
@@ -450,17 +515,22 @@ class RoundService:
                 assert_never(command)
         return None
 
-    def _start(self, attempt: Attempt) -> "asyncio.Future[None]":
-        key = {"round": attempt.round, "attempt": attempt.spec.attempt}
+    def _start_timer(self, attempt: Attempt) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
-        loop = asyncio.get_running_loop()
-        self._deadline = loop.call_later(attempt.spec.deadline_seconds, self._apply, DeadlinePassed(**key))
+        passed = DeadlinePassed(round=attempt.round, attempt=attempt.spec.attempt)
+        self._deadline = asyncio.get_running_loop().call_later(attempt.spec.deadline_seconds, self._apply, passed)
+
+    def _start(self, attempt: Attempt) -> "asyncio.Future[None]":
+        key = {"round": attempt.round, "attempt": attempt.spec.attempt}
+        self._start_timer(attempt)
         started = self._writer.start_attempt(attempt.spec)
         started.add_done_callback(lambda future: self._lost_if_failed(future, **key))
         return started
 
-    async def _finish_fold(self, command: Fold | AddSum, staged: Sink, folding: "asyncio.Future[None]") -> None:
+    async def _finish_fold(
+        self, command: Fold | AddSum | AddMasked, staged: Sink, folding: "asyncio.Future[None]"
+    ) -> None:
         """Report the end of a fold, even if the client has disconnected."""
         await asyncio.wait([folding])
         if command.round > 0:
@@ -471,6 +541,8 @@ class RoundService:
         now = time.monotonic()
         if isinstance(command, AddSum):
             self._apply(SumAdded(round=command.round, attempt=command.attempt, clients=command.clients, now=now))
+        elif isinstance(command, AddMasked):
+            self._apply(MaskedAdded(round=command.round, attempt=command.attempt, party=command.party))
         else:
             self._apply(Folded(round=command.round, attempt=command.attempt, client=command.client, now=now))
         self._metrics.accepted.inc(len(command.clients) if isinstance(command, AddSum) else 1)

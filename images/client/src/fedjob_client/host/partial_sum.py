@@ -4,14 +4,14 @@ from functools import partial
 
 import numpy as np
 
-from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes
 from fedjob_client.tasks.transfer import training_header
 from fedjob_protocol.accumulator import Accumulator, NumpyKernels, largest_value
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, SumRule, TrainingReport
 from fedjob_protocol.clipping import clipping, fold_scaled
 from fedjob_protocol.fixed_point import LARGEST, fitting
 from fedjob_protocol.partial_sums import SUM_TYPE, SumEntries, SumEntry
-from fedjob_protocol.tensors import BLOCK_BYTES, TensorSchema, xxh3_of
+from fedjob_protocol.tensors import TensorSchema
 
 
 class PartialSum:
@@ -56,6 +56,4 @@ class PartialSum:
         """Return the body of its upload, which refers to the sums."""
         sums = self.accumulator.sums.astype(SUM_TYPE, copy=False).view(np.uint8).data
         tail = SumEntries(entries=tuple(self.entries.values())).model_dump_json(by_alias=True).encode()
-        blocks = (*(sums[at : at + BLOCK_BYTES] for at in range(0, len(sums), BLOCK_BYTES)), memoryview(tail))
-        size = len(sums) + len(tail)
-        return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=0, report=TrainingReport())
+        return encoded_bytes(sums, memoryview(tail))

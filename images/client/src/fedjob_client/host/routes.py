@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedjob_client.host.service import Host
+from fedjob_client.secure.routes import check_init, refuse_plain
 from fedjob_protocol import routes
 from fedjob_protocol.client_api import ClientInfo, Dismissal, InitTask, TaskView
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
@@ -49,6 +50,7 @@ def _host(request: Request) -> Host:
 async def train(request: Request) -> Response:
     """Train some clients and upload their updates. Posting the task again returns its state, or redirects it."""
     host, round_number, task = _host(request), round_of(request), await read_message(request, HostTask)
+    refuse_plain(request)
     host.check(task.job_uid, task.seeds)
     if round_number <= task.base.round:
         detail = f"round {round_number} cannot start from the model of round {task.base.round}"
@@ -60,6 +62,7 @@ async def train(request: Request) -> Response:
 async def init(request: Request) -> Response:
     """Let the first client create the initial model, and upload it as round 0."""
     host, task = _host(request), await read_message(request, InitTask)
+    check_init(request)
     host.check(task.job_uid)
     return answer(host.tasks.post(0, task))
 
@@ -82,6 +85,7 @@ async def count(request: Request) -> Response:
 async def evaluate(request: Request) -> Response:
     """Evaluate a committed model at some clients."""
     host, task = _host(request), await read_message(request, HostEvaluateTask)
+    refuse_plain(request)
     host.check(task.job_uid, task.clients)
     return answer(HostEvaluations(clients=await host.evaluate(task, wait_seconds(request))))
 
@@ -90,6 +94,7 @@ async def evaluate(request: Request) -> Response:
 async def survey(request: Request) -> Response:
     """Summarise the tables of some clients."""
     host, task = _host(request), await read_message(request, HostSurveyTask)
+    refuse_plain(request, is_survey=True)
     host.check(task.job_uid, task.clients)
     return answer(Summaries(clients=await host.survey(task, wait_seconds(request))))
 

@@ -5,7 +5,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from fedjob_client.errors import one_line
 from fedjob_client.host.outbox import Outbox
@@ -17,7 +17,7 @@ from fedjob_client.tasks.machine import Task, TrainerFailed, check_admission, pa
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.training import train_for
-from fedjob_client.tasks.transfer import Transfer, TransferError
+from fedjob_client.tasks.transfer import Transfer, TransferError, until_deadline
 from fedjob_protocol.client_api import Destination, InitTask, TaskState, TaskView
 from fedjob_protocol.concurrency import cancel_all, wait_while
 from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode, Refusal
@@ -34,7 +34,6 @@ UPLOAD_SHARE: Final = 5
 WARNING_SECONDS: Final = 1.0
 """Time before the deadline at which the host names the client that holds it up; at most a tenth of the deadline."""
 
-Result = TypeVar("Result")
 
 _log = logging.getLogger(__name__)
 
@@ -221,7 +220,7 @@ class HostRunner:
             send = partial(self._transfer.upload_sum, task.posted.destination, task.posted.sum_url, sealed.encoded())
             began = _now()
             try:
-                outbox.sum_answered(frozenset((await _with_retries(send, task)).settled))
+                outbox.sum_answered(frozenset((await until_deadline(send, task.deadline)).settled))
                 self._recorder.tasks.labels(outcome=TaskState.REPORTED.value).inc(len(sealed.entries))
             except TransferError as error:
                 if error.code not in INVALID_CONTENT:
@@ -237,10 +236,12 @@ class HostRunner:
             target = target.model_copy(update=urls)
         if isinstance(result, TrainerFailed):
             message, report = result.message[:MAX_MESSAGE], self._transfer.report_failure
-            await _with_retries(partial(report, target, result.reason, message, traceback=result.traceback), task)
+            await until_deadline(
+                partial(report, target, result.reason, message, traceback=result.traceback), task.deadline
+            )
         else:
             try:
-                await _with_retries(partial(self._transfer.upload, target, result), task)
+                await until_deadline(partial(self._transfer.upload, target, result), task.deadline)
                 state = TaskState.REPORTED
             except TransferError as error:
                 if error.code != ErrorCode.ALREADY_REPORTED and error.code not in INVALID_CONTENT:
@@ -261,20 +262,6 @@ class HostRunner:
         failure = TrainerFailed(reason=Reason.DEADLINE_EXCEEDED, message=message, traceback=turn.stack())
         _log.error("round %d: %s. It is here:\n%s", task.round, message, failure.traceback)
         await self._send_single(task, turn.client if turn.client in missing else next(iter(missing)), failure)
-
-
-async def _with_retries(send: Callable[..., Awaitable[Result]], task: Task) -> Result:
-    """Repeat a request that may succeed later, until the deadline of a task."""
-    failures = 0
-    while True:
-        try:
-            return await send(seconds=task.deadline - _now())
-        except TransferError as error:
-            failures += 1
-            pause = pause_seconds(failures, task.posted.destination.upload_url)
-            if not error.retryable or _now() + pause >= task.deadline:
-                raise
-        await asyncio.sleep(pause)
 
 
 def _identity(target: Destination) -> tuple[int, int, str]:

@@ -16,6 +16,8 @@ from fedjob_client.host.turns import Turns
 from fedjob_client.local import training
 from fedjob_client.program.backend import job_placement
 from fedjob_client.program.routes import data_info
+from fedjob_client.secure.job import SecureJob, party_of
+from fedjob_client.secure.service import SecureService
 from fedjob_client.settings import Settings
 from fedjob_client.site import NO_SITE
 from fedjob_client.tables.trainer import TableTrainer
@@ -45,7 +47,9 @@ class LoadedHost:
             logging.getLogger(training.__name__).setLevel(logging.WARNING)
         self.config = config
         self.clients = HostedClients(config, settings)
-        self.info = self.clients.call(config.index, _info)
+        self.party = party_of(config, settings)
+        identity = self.party.identity.public if self.party else None
+        self.info = self.clients.call(config.index, _info).model_copy(update={"identity": identity})
 
     def observe(self, job: Loaded) -> None:
         """Note the device of a client that has trained. With a table, it was only expected before."""
@@ -60,9 +64,16 @@ class Host:
         self.loaded = loaded
         self.boot_id = uuid.uuid4().hex
         self._recorder = recorder
-        self._turns = Turns(loaded.clients, os.environ.get(TERMINATION_LOG_VARIABLE))
+        is_private = loaded.config.privacy is not None
+        self._turns = Turns(loaded.clients, os.environ.get(TERMINATION_LOG_VARIABLE), hides_details=is_private)
         self._transfer = Transfer(session, job_uid=loaded.config.job_uid, recorder=recorder)
         self.tasks = HostRunner(self._turns, self._transfer, recorder, loaded.observe)
+        self.secure: SecureService | None = None
+        if loaded.party is not None:
+            job = SecureJob(
+                config=loaded.config, party=loaded.party, clients=self._turns, site=NO_SITE, note=lambda *_: None
+            )
+            self.secure = SecureService(job, self._transfer, recorder)
         self._counted: dict[int, ClientCount] = {}
         self._counts = Answers[ClientCount]()
         self._evaluations = Answers[EvaluationView]()
@@ -137,6 +148,8 @@ class Host:
     async def close(self) -> None:
         """Stop the task, and refuse all waiting calls. May be called twice."""
         await self.tasks.close()
+        if self.secure is not None:
+            await self.secure.close()
         self._turns.close()
 
 

@@ -40,10 +40,10 @@ class Turn:
 class Turns:
     """Calls the trainers of some clients, one at a time. ``termination_log`` names the client meanwhile."""
 
-    def __init__(self, clients: HostedClients, termination_log: str | None) -> None:
+    def __init__(self, clients: HostedClients, termination_log: str | None, *, hides_details: bool = False) -> None:
         self.clients = clients
         self.current: Turn | None = None
-        self._worker = Worker()
+        self._worker = Worker(hides_details=hides_details)
         self._log: int | None = None
         if termination_log:
             with suppress(OSError):  # then only the client's name is missing from a message

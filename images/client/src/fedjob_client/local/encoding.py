@@ -8,7 +8,7 @@ from fedjob_client.trainer import Params
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tensors import encode_chunks, xxh3_of
+from fedjob_protocol.tensors import BLOCK_BYTES, encode_chunks, xxh3_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,6 +37,13 @@ def encode_update(
     blocks = tuple(encode_chunks(arrays, metadata))
     size = sum(len(block) for block in blocks)
     return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
+
+
+def encoded_bytes(*parts: memoryview) -> EncodedUpdate:
+    """Return the body of an upload that describes itself, such as a partial sum."""
+    blocks = tuple(part[at : at + BLOCK_BYTES] for part in parts for at in range(0, len(part), BLOCK_BYTES))
+    size = sum(map(len, parts))
+    return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=0, report=TrainingReport())
 
 
 Item = TypeVar("Item")

@@ -23,6 +23,7 @@ from fedjob_client.local.training import announced_examples
 from fedjob_client.program.backend import Placement, job_placement, lab_placement
 from fedjob_client.program.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
 from fedjob_client.program.service import Service
+from fedjob_client.secure.routes import check_init, refuse_plain
 from fedjob_client.tables.prediction import predict_held_out, predict_rows, read_rows
 from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.tasks.runner import TaskRunner
@@ -68,6 +69,7 @@ _log = logging.getLogger(__name__)
 async def train(request: Request) -> Response:
     """Train and upload the update. Posting the task again returns its state, or uploads to a new destination."""
     round_number, task = round_of(request), await read_message(request, TrainTask)
+    refuse_plain(request)
     tasks = _tasks(request, task.job_uid)
     if round_number <= task.base.round:
         raise Refusal(
@@ -80,6 +82,7 @@ async def train(request: Request) -> Response:
 async def init(request: Request) -> Response:
     """Create the initial model, or fetch that of another job, and upload it as round 0."""
     task = await read_message(request, InitTask)
+    check_init(request)
     return answer(_tasks(request, task.job_uid).post(0, task))
 
 
@@ -96,6 +99,7 @@ wait = parameter("wait", "query", "Seconds to wait for the result, at most 60.")
 async def evaluate(request: Request) -> Response:
     """Evaluate a committed model. Posting the task again returns the result."""
     service, task = service_of(request), await read_message(request, EvaluateTask)
+    refuse_plain(request)
     _check_job(service, task.job_uid)
     assert service.evaluations is not None
     return answer(await service.evaluations.post(task, wait_seconds=wait_seconds(request)))
@@ -105,6 +109,7 @@ async def evaluate(request: Request) -> Response:
 async def survey(request: Request) -> Response:
     """Summarise the client's table, within the limits of its site."""
     service, task = service_of(request), await read_message(request, SurveyTask)
+    refuse_plain(request, is_survey=True)
     return answer(await service.survey(_check_job(service, task.job_uid), task))
 
 
@@ -123,6 +128,7 @@ async def info(request: Request) -> Response:
         index=config.index if config else index,
         name=config.name if config else f"client-{index}",
         backend=backend,
+        identity=service.secure.job.party.identity.public if service.secure else None,
         # A member keeps it to itself: it describes the site's machine, and may quote an exception.
         device_problem=problem[:MAX_MESSAGE] if problem and not service.is_outside else None,
         **({} if loaded is None else data_info(loaded)),
@@ -180,7 +186,7 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     if config.role is not Role.TRAINER:
         return columns
     found: dict[str, Any] = {"examples": announced_examples(trainer), "has_table": isinstance(trainer, TableTrainer)}
-    if config.data.partition is not None and isinstance(trainer, BuiltinTrainer):
+    if config.data.partition is not None and config.privacy is None and isinstance(trainer, BuiltinTrainer):
         found["labels"] = trainer.label_counts  # never of a client's own data
     return found | columns
 

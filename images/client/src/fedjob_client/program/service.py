@@ -13,6 +13,9 @@ from fedjob_client.errors import ClientError, RefusedError, public_message
 from fedjob_client.local.personal import forget_old_jobs
 from fedjob_client.local.training import announced_examples
 from fedjob_client.program.loading import JobLoader
+from fedjob_client.secure.job import OneClient, SecureJob, party_of
+from fedjob_client.secure.party import Party
+from fedjob_client.secure.service import SecureService
 from fedjob_client.settings import Settings
 from fedjob_client.site import AuditLog, Entry, TaskKind, permitted
 from fedjob_client.site.audit import Proof
@@ -64,7 +67,7 @@ class Service:
         self.boot_id = uuid.uuid4().hex
         self.recorder = recorder
         self._taking = asyncio.Lock()
-        self.worker = Worker(hides_details=self.is_outside and self.settings.site.report.errors == "type")
+        self.worker = Worker(hides_details=self._hides_errors)
         folder = settings.state_dir if self.is_outside else None
         self._audit_log = AuditLog(folder / AUDIT_FILE if folder else None)
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
@@ -76,22 +79,33 @@ class Service:
         """The last answer of ``/v1/info``, which stays valid while a new trainer is created."""
         self.tasks: TaskRunner | None = None
         self.evaluations: Evaluations | None = None
+        self.secure: SecureService | None = None
         if loaded is not None:
-            self._begin(loaded)
+            self._begin(loaded, loaded.config, party_of(loaded.config, settings))
 
     @property
     def is_outside(self) -> bool:
         """True for an external client, whose server another organisation may run."""
         return bool(self.settings.server_urls)
 
-    def _begin(self, loaded: Loaded) -> None:
-        """Start to work for a job."""
+    @property
+    def _hides_errors(self) -> bool:
+        return self.is_outside and self.settings.site.report.errors == "type"
+
+    def _begin(self, loaded: Loaded, asked: ClientConfig, party: Party | None) -> None:
+        """Start to work for a job; ``asked`` is its configuration before the site's policy was applied."""
+        self.worker.hides_details = self._hides_errors or loaded.config.privacy is not None
         self.loaded = loaded
         self.transfer.job_uid = loaded.config.job_uid
         self.transfer.model = loaded.model
         note = partial(self._note, loaded.config.job_name)
         self.tasks = TaskRunner(loaded, self.worker, self.transfer, self.recorder, self.settings.site, note)
         self.evaluations = Evaluations(loaded, self.worker, self.transfer, self.recorder, self.settings.site, note)
+        self.secure = None
+        if party is not None:
+            order, clients = loaded.context.column_order, OneClient(loaded, self.worker)
+            job = SecureJob(config=asked, party=party, clients=clients, site=self.settings.site, note=note, order=order)
+            self.secure = SecureService(job, self.transfer, self.recorder)
 
     def _note(
         self,
@@ -128,8 +142,10 @@ class Service:
         """
         if not self.is_outside:
             raise Refusal(ErrorCode.FORBIDDEN, "this client got its job when it was started")
+        asked = config
         try:
             config = permitted(self.settings.site, config)
+            party = party_of(config, self.settings)
         except ClientError as error:
             why = str(error)[:MAX_REFUSAL]
             if self._note(config.job_name, "join", None, why):  # the operator asks every few seconds
@@ -152,7 +168,7 @@ class Service:
             await self.close()
             if self.settings.state_dir is not None:
                 await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
-            self._begin(loaded)
+            self._begin(loaded, asked, party)
         self._note(config.job_name, "join", None)
         examples = announced_examples(loaded.trainer)
         _log.info(
@@ -198,6 +214,8 @@ class Service:
         """Stop tasks and evaluations, and refuse all waiting calls. May be called twice."""
         if self.tasks is not None:
             await self.tasks.close()
+        if self.secure is not None:
+            await self.secure.close()
         if self.evaluations is not None:
             await self.evaluations.close()
         self.worker.stop_waiting()

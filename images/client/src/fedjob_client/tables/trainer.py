@@ -14,12 +14,20 @@ from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.errors import ArchitectureError, ColumnError, DataError
 from fedjob_client.tables.cells import gaps
+from fedjob_client.tables.declared import (
+    blank_summary,
+    declared_features,
+    declared_kinds,
+    manifest_summary,
+    summary_figures,
+)
 from fedjob_client.tables.derivatives import check_disclosure, derivatives
 from fedjob_client.tables.preprocessing import examples, needed, substitutions, wanted_by
 from fedjob_client.tables.site_table import SiteTable
 from fedjob_client.tables.statistics import check_rows, summarise, usable
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.strategies.newton import as_vector
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import UNUSABLE, Kind, Outcome, Question, SiteSummary
@@ -66,7 +74,17 @@ class TableTrainer:
     @cached_property
     def site(self) -> SiteTable:
         """The client's table; most model servers have none."""
-        return SiteTable(self._config.data, self.model_name, None, self._context.shared_data)
+        config, shared = self._config, self._context.shared_data
+        if config.privacy is None:
+            return SiteTable(config.data, self.model_name, None, shared)
+        site = SiteTable(config.data, self.model_name, declared_kinds(config.privacy.columns), shared)
+        site.features = declared_features(site, self._declared)
+        return site
+
+    @property
+    def _declared(self) -> tuple[DeclaredColumn, ...]:
+        privacy = self._config.privacy
+        return (privacy.columns if privacy else None) or ()
 
     @property
     def backend(self) -> str:
@@ -76,10 +94,19 @@ class TableTrainer:
         return "gpu" if not self.is_newton and self._config.device is not Device.CPU and cuda_available() else "cpu"
 
     def summary(self, question: Question) -> SiteSummary:
-        """Answer the survey."""
+        """Answer the survey; with differential privacy, from the manifest."""
+        if self._config.privacy and self._config.privacy.differential:
+            summary = manifest_summary(self.site, self._declared)
+            check_rows(summary.rows, self.limits)
+            return summary
         if self._answered is None or self._answered[0] != question:
             self._answered = question, summarise(self.site, question, self.limits)
         return self._answered[1]
+
+    def figures(self) -> tuple[SiteSummary, dict[str, int]]:
+        """Return the blank summary, and this site's part in the secure sum that fills it."""
+        blank = blank_summary(self.site, self._declared)
+        return blank, summary_figures(self.site, blank, self.summary(Question()))
 
     def prepare(self, preparation: Preparation) -> None:
         """Create the trainer for a model's preparation, unless it exists.

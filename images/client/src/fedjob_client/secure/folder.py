@@ -1,0 +1,132 @@
+"""What a party must remember across restarts: its secret, the seals that it has revealed under, and its last update."""
+
+import os
+import re
+import secrets
+from collections.abc import Iterable
+from functools import cached_property
+from pathlib import Path
+from typing import Final, Literal
+
+import xxhash
+from pydantic import ValidationError
+
+from fedjob_client.errors import ClientError, SettingsError
+from fedjob_client.secure.inputs import Input
+from fedjob_protocol.privacy.secure_api import Purpose
+from fedjob_protocol.privacy.settings import Spending
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.system import IS_UNIX, retry_while_busy
+from fedjob_protocol.wire import Message
+
+KEY_FILE: Final = "party.key"
+_SEAL: Final = re.compile(r"(\w+ \d+) (sha256:[0-9a-f]{64})")
+
+
+class SealError(ClientError):
+    """A party has revealed for another sum of this round, or cannot tell whether it has."""
+
+    reason = Reason.SEAL_BROKEN
+
+
+class _Stored(Message):
+    context: str
+    examples: dict[int, int]
+    form: Literal["array", "wide", "metrics"]
+    spending: Spending | None
+    checksum: str
+
+
+def kept_secret(folder: Path) -> bytes:
+    """Return the secret of the party with this state folder; create it if there is none.
+
+    Raises:
+        SettingsError: It is damaged, or cannot be written.
+    """
+    file = folder / KEY_FILE
+    try:
+        if not file.exists():
+            _write(file, [secrets.token_hex(32).encode()])
+        text = file.read_bytes().strip()
+    except OSError as error:
+        raise SettingsError(f"{file}: {error.strerror or error}; secure sums need a writable --state-dir") from error
+    if not re.fullmatch(rb"[0-9a-f]{64}", text):
+        raise SettingsError(f"{file} is damaged; restore it, or delete it and give the other sites the new key")
+    return bytes.fromhex(text.decode())
+
+
+class PartyFolder:
+    """The files of one party in one job. Methods raise `OSError`."""
+
+    def __init__(self, path: Path, update_file: Path) -> None:
+        self._seals_file, self._update_file = path / "seals", update_file
+
+    def check_seal(self, purpose: Purpose, number: int, seal: str) -> None:
+        """Raise `SealError` if this party has revealed under another seal."""
+        if self._seals.get(f"{purpose} {number}", seal) != seal:
+            found = f"this party has revealed for round {number} ({purpose}) with other parties or inputs"
+            raise SealError(f"{found}; the difference of two sums would expose one of them")
+
+    def keep_seal(self, purpose: Purpose, number: int, seal: str) -> None:
+        """Make a seal durable; raise `SealError` if there is another."""
+        self.check_seal(purpose, number, seal)
+        name = f"{purpose} {number}"
+        if name in self._seals:
+            return
+        if not self._seals_file.exists():
+            _write(self._seals_file, [])
+        with self._seals_file.open("r+b") as stream:
+            stream.seek(sum(len(f"{key} {value}\n") for key, value in self._seals.items()))  # over a torn line
+            stream.write(f"{name} {seal}\n".encode())
+            stream.truncate()
+            stream.flush()
+            os.fsync(stream.fileno())
+        self._seals[name] = seal
+
+    def keep_update(self, given: Input) -> None:
+        """Make the input of a training durable, since another training might give other bits."""
+        checksum = xxhash.xxh3_128_hexdigest(given.data)
+        head = _Stored(
+            context=given.context, examples=dict(given.examples), form=given.form, spending=given.spending,
+            checksum=checksum,
+        )  # fmt: skip
+        _write(self._update_file, [head.model_dump_json().encode(), b"\n", given.data])
+
+    def update(self, context: str) -> Input | None:
+        """Return the stored input, if it is whole and belongs to a context."""
+        try:
+            with self._update_file.open("rb") as stream:
+                head = _Stored.model_validate_json(stream.readline())
+                data = stream.read() if head.context == context else b""
+        except (OSError, ValidationError):
+            return None
+        if xxhash.xxh3_128_hexdigest(data) != head.checksum:
+            return None
+        return Input(context=context, examples=head.examples, form=head.form, data=data, spending=head.spending)
+
+    @cached_property
+    def _seals(self) -> dict[str, str]:
+        """The seals by purpose and round. Nothing was revealed under a last line that has no end."""
+        text = self._seals_file.read_bytes().decode(errors="replace") if self._seals_file.exists() else ""
+        lines = [_SEAL.fullmatch(line) for line in text.split("\n")[:-1]]
+        if not all(lines):
+            raise SealError("the list of seals in this party's state folder is damaged; restore it, or start a new job")
+        return {line[1]: line[2] for line in lines if line}
+
+
+def _write(file: Path, parts: Iterable[bytes]) -> None:
+    """Replace a file durably, readable by the owner only."""
+    created = [folder for folder in file.parents if not folder.exists()]
+    file.parent.mkdir(parents=True, exist_ok=True)
+    new = file.with_name(f"{file.name}.new")
+    with open(new, "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as stream:
+        stream.writelines(parts)
+        stream.flush()
+        os.fsync(stream.fileno())
+    retry_while_busy(lambda: new.replace(file))
+    for folder in (file.parent, *(each.parent for each in created)) if IS_UNIX else ():
+        descriptor = os.open(folder, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)

@@ -1,0 +1,41 @@
+"""A party's input to one secure sum, and its masking."""
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from fedjob_protocol.aggregator_api import SumRule
+from fedjob_protocol.privacy.masked_arrays import masked_array
+from fedjob_protocol.privacy.masks import Masks, masked_wide, wide_bytes
+from fedjob_protocol.privacy.metric_sums import metric_layout
+from fedjob_protocol.privacy.secure_api import Ready
+from fedjob_protocol.privacy.settings import Spending
+from fedjob_protocol.tables.summary import SiteSummary
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Input:
+    """The sum of a party's clients."""
+
+    context: str
+    examples: Mapping[int, int]
+    """By client."""
+    form: Literal["array", "wide", "metrics"]
+    """Integers of 64 bits; of 256 bits; or JSON with integers by name, whose order follows from the roster."""
+    data: bytes = field(repr=False)
+    names: tuple[str, ...] = ()
+    spending: Spending | None = None
+    weights: SumRule | None = None
+    """Set if the values are multiplied by weights."""
+    blank: SiteSummary | None = None
+
+    def masked(self, masks: Masks, roster: Sequence[Ready]) -> memoryview:
+        """Return the bytes to send."""
+        if self.form == "array":
+            return masked_array(self.data, masks).data.cast("B")
+        data = self.data
+        if self.form == "metrics":
+            figures = json.loads(data)
+            data = wide_bytes(figures.get(name, 0) for name in metric_layout(roster))
+        return memoryview(masked_wide(data, masks))

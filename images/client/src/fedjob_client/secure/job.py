@@ -1,0 +1,125 @@
+"""A party's view of its job: its clients, and the digests by which it shows the others that they have the same."""
+
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol, TypeVar
+
+from fedjob_client.data.csv_order import ColumnOrder
+from fedjob_client.errors import RefusedError
+from fedjob_client.secure.folder import PartyFolder, kept_secret
+from fedjob_client.secure.party import Party
+from fedjob_client.settings import Settings
+from fedjob_client.site import Note, Site
+from fedjob_client.tasks.machine import TrainerFailed
+from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.credentials import IDENTITY_VARIABLE
+from fedjob_protocol.csv_columns import hashed
+from fedjob_protocol.privacy.identities import IdentityKey
+from fedjob_protocol.privacy.secure_api import Purpose, digest_of
+from fedjob_protocol.privacy.settings import secure_aggregation
+from fedjob_protocol.tables.preparation import Preparation
+
+Result = TypeVar("Result")
+
+
+class Clients(Protocol):
+    """The clients of a party. A host's are its `fedjob_client.host.turns.Turns`."""
+
+    async def call(
+        self,
+        client: int,
+        what: str,
+        function: Callable[[Loaded], Result],
+        *,
+        step: tuple[int, int] | None = None,
+        columns: tuple[str, ...] | None = None,
+        preparation: Preparation | None = None,
+    ) -> Result | TrainerFailed:
+        """Call a function with one client's job, in the trainers' thread."""
+
+
+@dataclass(frozen=True, slots=True)
+class OneClient:
+    """`Clients` of a process that has one, and keeps its trainer."""
+
+    job: Loaded
+    worker: Worker
+
+    async def call(
+        self,
+        client: int,  # noqa: ARG002 - there is one
+        what: str,
+        function: Callable[[Loaded], Result],
+        *,
+        columns: tuple[str, ...] | None = None,
+        **_: object,
+    ) -> Result | TrainerFailed:
+        """Call a function with the job."""
+        return await self.worker.call_trainer(lambda: self.job.use_trainer(lambda _: function(self.job), columns), what)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SecureJob:
+    """A job with secure sums."""
+
+    config: ClientConfig
+    """As the operator has sent it, before a site has put in its files."""
+    party: Party
+    clients: Clients
+    site: Site
+    note: Note
+    order: ColumnOrder | None = None
+    """For ``csv``: the order of the features that the last task had."""
+
+    @property
+    def indices(self) -> range:
+        """The party's clients."""
+        return range(self.config.index, self.config.index + (self.config.hosts or 1))
+
+    def context(self, purpose: Purpose, number: int, *task: object) -> str:
+        """Return the digest of all that the parties of a sum must agree on."""
+        config = self.config
+        job = config.job_uid, config.seed, config.model, config.newton, config.privacy
+        return digest_of("context", *job, purpose, number, *task)
+
+    def terms(self) -> str | None:
+        """Return the digest that keeps a server from giving a site's peers known data; ``None`` without a rule."""
+        if (rule := self.site.require.secure_aggregation) is None:
+            return None
+        data = self.config.data
+        part = data.partition and data.partition.model_copy(update={"index": 0})
+        columns = [*map(hashed, self.order.model.names)] if self.order else None
+        asked = self.config.trainer, data.model_copy(update={"partition": part}), columns
+        return digest_of("terms", sorted(rule.parties.values()), sorted(set(rule.allow)), *asked)
+
+
+def site_identity(state_dir: Path) -> IdentityKey:
+    """Return the keys of the member with this state folder. Raises `SettingsError`."""
+    return IdentityKey(kept_secret(state_dir))
+
+
+def party_of(config: ClientConfig, settings: Settings) -> Party | None:
+    """Return this process as a party; ``None`` if the job has no secure sums.
+
+    Raises:
+        ClientError: It has no state folder, or not the key that its site has listed.
+    """
+    if (secure := secure_aggregation(config.privacy)) is None:
+        return None
+    if (root := settings.state_dir) is None:
+        raise RefusedError("secureAggregation: it needs a state folder; start the client with --state-dir")
+    # Not in the client's own folder: a server could get that deleted, by sending further jobs.
+    seals, own = root / "seals" / config.job_uid, root / config.job_uid / f"party-{config.index}"
+    if settings.server_urls:  # one list of seals, whatever index the server gives it
+        identity, folder = site_identity(root), PartyFolder(seals, root / "party.update")
+    else:
+        given = os.environ.get(IDENTITY_VARIABLE)
+        identity, folder = IdentityKey(given.encode() if given else kept_secret(own)), PartyFolder(own, own / "update")
+    rule = settings.site.require.secure_aggregation
+    if rule is not None and identity.public not in rule.parties.values():
+        found = "the site's own key is not among the parties"
+        raise RefusedError(f"require.secureAggregation: {found}; add the output of `fedjob-client key` at every site")
+    return Party(config.index, identity, folder, secure.min_parties, rule)

@@ -1,0 +1,60 @@
+"""Decide whether a party may mask its input for a roster. Pure."""
+
+from collections.abc import Sequence
+from itertools import pairwise
+
+from fedjob_client.errors import RefusedError
+from fedjob_client.site.policy import Allowance, SecureRule
+from fedjob_protocol.aggregator_api import SumRule
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.privacy.identities import is_signed
+from fedjob_protocol.privacy.secure_api import Ready
+from fedjob_protocol.privacy.settings import MIN_PARTIES
+
+MAX_NAMED = 5
+
+
+def check_roster(roster: Sequence[Ready], own: Ready, least: int) -> None:
+    """Raise `RefusedError` unless the roster has this party, and enough others that are ready for the same sum."""
+    if problem := _problem(roster, own, least):
+        raise RefusedError(f"secureAggregation: the roster is refused: {problem}")
+
+
+def _problem(roster: Sequence[Ready], own: Ready, least: int) -> str | None:
+    if own not in roster:
+        return "it lacks the entry that this party has signed"
+    if any(first.party >= second.party for first, second in pairwise(roster)):
+        return "its parties are not in ascending order"
+    if len({each.identity for each in roster}) < len(roster) or len({each.key for each in roster}) < len(roster):
+        return "two parties have the same key; each needs a state folder of its own"
+    for peer in roster:
+        if not is_signed(peer):
+            return f"the signature of party {peer.party} is not valid"
+        if (peer.context, peer.attempt) != (own.context, own.attempt):
+            return f"party {peer.party} has another job, model, attempt or other settings; use the same version"
+    covering = sum(each.has_examples for each in roster)
+    return f"it has {covering} parties with examples, but minParties is {least}" if covering < least else None
+
+
+def check_rule(roster: Sequence[Ready], own: Ready, rule: SecureRule, weights: SumRule | None) -> list[str]:
+    """Return the names of the site's peers that hide its input; raise `RefusedError` if its rule needs more."""
+    by_key = {each.identity: each for each in roster}
+    listed = {name: by_key[key] for name, key in rule.parties.items() if key in by_key}
+    if others := [name for name, each in listed.items() if each.terms != own.terms]:
+        found = f"{shortened(others, MAX_NAMED)} have another rule, trainer, data name or data parameters"
+        raise _refused(f"{found}; all listed sites need the same `require.secureAggregation`, and the same job")
+    present = {name: each for name, each in listed.items() if each.has_examples}
+    absent = [name for name in rule.parties if name not in present]
+    if len(present) < MIN_PARTIES or (absent and Allowance.CHANGING_ROSTER not in rule.allow):
+        remedy = "let every round wait for all listed sites, or allow ChangingRoster, which needs three of them"
+        raise _refused(f"the sum has no examples of {shortened(absent, MAX_NAMED)}; {remedy}")
+    if weights is not None and Allowance.UNEQUAL_WEIGHTS not in rule.allow:
+        # The sum of a peer with weight w is a multiple of w, which the remainder of the total would reveal.
+        found_weights = {weights.weight(count) for each in present.values() for count in each.examples.values()}
+        if len(found_weights) > 1:
+            raise _refused("the sites have different weights; set strategy.weighting: Uniform, or allow UnequalWeights")
+    return sorted(present)
+
+
+def _refused(problem: str) -> RefusedError:
+    return RefusedError(f"require.secureAggregation: {problem}")

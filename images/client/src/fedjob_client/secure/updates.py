@@ -1,0 +1,86 @@
+"""Add the updates of a party's clients to its input, with the aggregator's own arithmetic."""
+
+from functools import partial
+
+import numpy as np
+
+from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.secure.inputs import Input
+from fedjob_protocol.accumulator import Accumulator, NumpyKernels, largest_value
+from fedjob_protocol.aggregator_api import MAX_EXAMPLES, SumRule
+from fedjob_protocol.clipping import clipping, fold_scaled
+from fedjob_protocol.fixed_point import fitting
+from fedjob_protocol.partial_sums import ROUNDING, SUM_TYPE
+from fedjob_protocol.privacy.masks import wide_bytes, wide_sum
+from fedjob_protocol.privacy.settings import most_spent
+from fedjob_protocol.sums import LARGEST, to_fixed
+from fedjob_protocol.tensors import TensorSchema, decode
+
+
+class TooLargeError(Exception):
+    """An update does not fit into the sum. The message tells no value."""
+
+
+class UpdateSum:
+    """The sum of some clients in one round, which continues an earlier input if there is one."""
+
+    def __init__(self, context: str, rule: SumRule, earlier: Input | None, *, is_newton: bool) -> None:
+        self._context, self._rule, self._is_newton = context, rule, is_newton
+        self._examples = dict(earlier.examples) if earlier else {}
+        self._spending = earlier.spending if earlier else None
+        self._data = earlier.data if earlier else b""
+        self._accumulator: Accumulator | None = None
+
+    def add(self, client: int, update: EncodedUpdate) -> None:
+        """Add an update, whole or not at all.
+
+        Raises:
+            TooLargeError: Clamping it would change the model, and sending it alone would expose it.
+        """
+        if update.examples > MAX_EXAMPLES:
+            raise TooLargeError(f"it claims more than {MAX_EXAMPLES} examples")
+        (self._add_newton if self._is_newton else self._add_delta)(update)
+        self._examples[client] = update.examples
+        self._spending = most_spent([self._spending, update.report.spending])
+
+    def input(self) -> Input | None:
+        """Return the sum; ``None`` if it has no client."""
+        if not self._examples:
+            return None
+        data = self._accumulator.sums.astype(SUM_TYPE, copy=False).tobytes() if self._accumulator else self._data
+        return Input(
+            context=self._context,
+            examples=dict(sorted(self._examples.items())),
+            form="wide" if self._is_newton else "array",
+            data=data,
+            spending=self._spending,
+            weights=None if self._is_newton else self._rule,
+        )
+
+    def _add_newton(self, update: EncodedUpdate) -> None:
+        arrays = decode(b"".join(update.blocks))[0]
+        for name, array in arrays.items():
+            if not (np.abs(array) <= LARGEST).all():
+                raise TooLargeError(f"the sum {name!r} is not finite, or above {LARGEST:.4g}; use larger units")
+        data = wide_bytes(to_fixed(value) for array in arrays.values() for value in array.ravel().tolist())
+        self._data = wide_sum(self._data, data) if self._data else data
+
+    def _add_delta(self, update: EncodedUpdate) -> None:
+        rule, kernels, file = self._rule, NumpyKernels(), b"".join(update.blocks)
+        arrays, values = decode(file)[0], np.frombuffer(file, dtype="<f4", offset=len(update.blocks[0]))
+        weight = rule.weight(update.examples)
+        factor, _ = clipping([values], rule.clip_norm)
+        most, growth = fitting(weight, rule.participants, rule.scale_bits), factor * ROUNDING if factor < 1 else 1
+        if largest_value(kernels, values) * growth > most:
+            name = max(arrays, key=lambda name: float(np.abs(arrays[name]).max(initial=0)))
+            found = f"tensor {name!r} changes by more than {most:.4g}, which a secure sum cannot hold"
+            raise TooLargeError(f"{found}; lower the learning rate, scale the features, or use weighting Uniform")
+        if self._accumulator is None:
+            self._accumulator = Accumulator(TensorSchema.of_arrays(arrays))
+            self._accumulator.add(0, np.frombuffer(self._data, dtype=SUM_TYPE))
+            self._data = b""
+        fold = partial(self._accumulator.fold, kernels, scale_bits=rule.scale_bits, weight=weight)
+        if factor < 1.0:
+            fold_scaled(fold, 0, values, factor)
+        else:
+            fold(0, values)

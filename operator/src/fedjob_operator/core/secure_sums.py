@@ -1,0 +1,156 @@
+"""Lead the parties of a secure sum from its roster to their seeds.
+
+The seal is in the status before any party is asked for its seed. From then on the sum may have been read, so every
+further attempt needs the same parties with the same inputs.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from fedjob_operator.api.status import FederatedJobStatus, SecureSum
+from fedjob_operator.core.actions import AskParty
+from fedjob_operator.core.conditions import is_suspended
+from fedjob_operator.core.context import Context, Step
+from fedjob_operator.core.observed import PodView, after
+from fedjob_protocol.client_api import Destination
+from fedjob_protocol.errors import ErrorCode
+from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol.privacy.secure_api import Purpose, Ready, Roster, SumName, seal_of
+from fedjob_protocol.reasons import PERMANENT, RAISED, Reason
+
+FINISH_SECONDS: Final = 60
+"""Time after the seal for which a suspension waits, since new pods might not reproduce the inputs."""
+_RESTARTED: Final = frozenset({ErrorCode.NOT_FOUND, ErrorCode.WRONG_JOB})
+_FINAL: Final = frozenset(code for code in ErrorCode if not code.retryable)
+
+
+@dataclass(frozen=True, slots=True)
+class Dropped:
+    """A party has lost its keys, or cannot be called. The sum needs another attempt."""
+
+
+@dataclass(frozen=True, slots=True)
+class Refused:
+    """A party will not go on in this attempt."""
+
+    clients: tuple[int, ...]
+    reason: Reason
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class Revealed:
+    """All parties have sent their seeds."""
+
+    views: Mapping[int, PartyView]
+    """By party."""
+
+    @property
+    def seeds(self) -> dict[int, str]:
+        """The seeds by party."""
+        return {party: view.seed or "" for party, view in self.views.items()}
+
+
+def sum_of(status: FederatedJobStatus, purpose: Purpose, number: int) -> SecureSum | None:
+    """Return the secure sum in the status, if it is this one."""
+    found = status.secure_sum
+    return found if found and (found.purpose, found.round) == (purpose, number) else None
+
+
+def sealed_clients(status: FederatedJobStatus, purpose: Purpose, number: int) -> tuple[int, ...] | None:
+    """Return the clients that a sum must have; ``None`` if it is not sealed."""
+    found = sum_of(status, purpose, number)
+    return found.clients if found and found.seal else None
+
+
+def finishing_until(context: Context) -> datetime | None:
+    """Return until when a suspension waits for the commit of a sealed round; ``None`` if it does not."""
+    status, current = context.status, context.status.current_round
+    found = sum_of(status, Purpose.UPDATE, current.number) if current else None
+    if found is None or found.sealed_at is None or is_suspended(status):
+        return None
+    until = after(found.sealed_at, FINISH_SECONDS)
+    return until if context.now < until else None
+
+
+def clients_of(roster: Iterable[Ready]) -> tuple[int, ...]:
+    """Return the clients whose data are in a sum."""
+    return tuple(sorted({client for ready in roster for client in ready.examples}))
+
+
+def view_of(context: Context, pod: PodView, name: SumName) -> PartyView:
+    """Return all that a party has answered in an attempt."""
+    view = context.seen.parties.get(pod.incarnation)
+    return view if view and view.sum == name else PartyView(sum=name)
+
+
+def refusal(view: PartyView, clients: Iterable[int]) -> Refused:
+    """Return a party's refusal, with a reason that it may give."""
+    is_known = view.reason in {*PERMANENT, *RAISED, Reason.TRANSFER_FAILED}
+    reason = Reason(view.reason or "") if is_known else Reason.PROTOCOL_MISMATCH
+    return Refused(tuple(clients), reason, view.message or "")
+
+
+def exchange(
+    context: Context,
+    name: SumName,
+    roster: Roster,
+    *,
+    destination: Callable[[int], Destination] | None = None,
+    is_added: bool = True,
+) -> Step | Dropped | Refused | Revealed:
+    """Take the next step: send the roster, write the seal, or ask for the seeds.
+
+    Args:
+        context: The job.
+        name: The attempt.
+        roster: Its parties.
+        destination: For updates: returns where a party uploads.
+        is_added: False while the aggregator waits for masked inputs.
+    """
+    status, uid, seal = context.status, context.job.training_uid, seal_of(roster)
+    known = sum_of(status, name.purpose, name.round) or SecureSum(purpose=name.purpose, round=name.round)
+    if known.seal not in (None, seal):
+        found = "a party has another input or key than when the sum was sealed, so its training is not reproducible"
+        return Refused(known.clients, Reason.SEAL_BROKEN, f"{found}, or it has lost its state folder")
+    calls, views = list[AskParty](), dict[int, PartyView]()
+    for ready in roster:
+        pod = _pod(context, ready)
+        if not isinstance(pod, PodView):
+            return pod
+        view = views[ready.party] = view_of(context, pod, name)
+        if view.reason is not None:
+            return refusal(view, ready.examples)
+        task: RosterTask | RevealTask = RevealTask(job_uid=uid, sum=name, seal=seal)
+        if not view.is_masked:
+            target = destination(ready.party) if destination else None
+            task = RosterTask(job_uid=uid, sum=name, roster=roster, destination=target)
+        call = AskParty(pod=pod, sum=name, task=task)
+        if (failure := context.seen.failures.get(call.key)) and failure.code in _FINAL:
+            is_restarted = failure.code in _RESTARTED
+            return (
+                Dropped() if is_restarted else Refused(tuple(ready.examples), Reason.PROTOCOL_MISMATCH, failure.message)
+            )
+        calls += [call] if view.seed is None else []
+    masking = tuple(call for call in calls if isinstance(call.task, RosterTask))
+    if masking or not is_added:
+        return Step(status=status, actions=masking)
+    if known.seal is None:
+        sealed = known.model_copy(update={"clients": clients_of(roster), "seal": seal, "sealed_at": context.now})
+        return Step(status=status.model_copy(update={"secure_sum": sealed}))
+    return Step(status=status, actions=tuple(calls)) if calls else Revealed(views)
+
+
+def _pod(context: Context, ready: Ready) -> PodView | Dropped | Refused:
+    """Return the pod of a party. Its key must be the one that it has told, so an aggregator cannot add parties."""
+    pods = context.pods
+    if not pods.ready.issuperset(ready.examples):
+        return Dropped()
+    pod = pods.clients[min(ready.examples)]
+    is_own = all(pods.clients[client].index == ready.party for client in ready.examples)
+    if not is_own or context.seen.infos[pod.incarnation].identity != ready.identity:
+        message = f"the roster has party {ready.party} with a key or with clients that are not its own"
+        return Refused(tuple(ready.examples), Reason.CLIENT_LOST, message)
+    return pod

@@ -1,0 +1,124 @@
+"""Secure sums that the operator reads itself: the survey of tables, and evaluations by clients.
+
+The parties' answers are in memory only. After a crash, a new attempt gives the same total under the same seal.
+"""
+
+import base64
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache, reduce
+
+from fedjob_operator.api.status import SecureSum
+from fedjob_operator.core.actions import AskParty
+from fedjob_operator.core.clients import client_title
+from fedjob_operator.core.context import Context, Step
+from fedjob_operator.core.hosts import by_pod
+from fedjob_operator.core.observed import PodView
+from fedjob_operator.core.secure_sums import Dropped, Refused, Revealed, clients_of, exchange, refusal, sum_of, view_of
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.privacy.masks import WIDE_BYTES, MasksError, unmasked_wide, wide_sum
+from fedjob_protocol.privacy.party_api import PartyView, SecureEvaluateTask, SecureSurveyTask
+from fedjob_protocol.privacy.secure_api import Purpose, Roster, SumName, roster_digest
+from fedjob_protocol.privacy.settings import MAX_PARTIES, secure_aggregation
+from fedjob_protocol.reasons import Reason
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Inputs:
+    """The progress of an attempt before its roster."""
+
+    name: SumName
+    views: Sequence[PartyView]
+    """Of the parties that are ready, by index."""
+    refusals: Sequence[Refused]
+    pending: Sequence[int]
+    """Clients whose party has not answered; none once the roster is fixed."""
+    calls: tuple[AskParty, ...]
+
+    @property
+    def roster(self) -> Roster:
+        """The statements of the parties that are ready."""
+        return tuple(view.ready for view in self.views if view.ready)
+
+
+def inputs(
+    context: Context,
+    purpose: Purpose,
+    number: int,
+    clients: Iterable[int],
+    task: Callable[[PodView, tuple[int, ...], int], SecureSurveyTask | SecureEvaluateTask],
+) -> Inputs | Step:
+    """Return what the parties of some clients have answered, or the step that begins the sum.
+
+    ``task`` takes a party's pod, its clients and the attempt.
+    """
+    intent = sum_of(context.status, purpose, number)
+    if intent is None:
+        return _with(context, SecureSum(purpose=purpose, round=number))
+    name = SumName(purpose=purpose, round=number, attempt=intent.attempt)
+    wanted = intent.clients if intent.seal or intent.roster else sorted(clients)
+    views, refusals, calls, answered = [], [], [], set[int]()
+    for pod, share in by_pod(context, wanted):
+        view = view_of(context, pod, name)
+        if view.ready is not None:
+            views.append(view)
+        elif view.reason is not None:
+            refusals.append(refusal(view, share))
+        else:
+            calls.append(AskParty(pod=pod, sum=name, task=task(pod, tuple(share), name.attempt)))
+            continue
+        answered.update(share)
+    pending = [] if intent.roster else [client for client in wanted if client not in answered]
+    return Inputs(
+        name=name, views=views, refusals=refusals, pending=pending, calls=() if intent.roster else tuple(calls)
+    )
+
+
+def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
+    """Take the next step with the parties that are ready; at the end, return the totals by name."""
+    intent, roster = context.status.secure_sum, found.roster
+    assert intent is not None
+    digest = roster_digest(roster)
+    if intent.roster is None:
+        fixed = {"roster": digest, "clients": intent.clients if intent.seal else clients_of(roster)}
+        return _too_few(context, found) or _with(context, intent.model_copy(update=fixed))
+    outcome = exchange(context, found.name, roster) if digest == intent.roster else Dropped()
+    if isinstance(outcome, Dropped):
+        return _with(context, intent.model_copy(update={"attempt": intent.attempt + 1, "roster": None}))
+    if not isinstance(outcome, Revealed):
+        return outcome
+    masked = tuple(view.masked or "" for view in outcome.views.values())
+    values = _unmasked(masked, tuple(outcome.seeds.values()), len(layout))
+    if values is None:
+        return Refused(intent.clients, Reason.SEAL_BROKEN, str(MasksError()))
+    return dict(zip(layout, values, strict=True))
+
+
+def described(context: Context, refused: Refused) -> str:
+    """Return a refusal in a message."""
+    return f"{shortened([client_title(context.job, client) for client in refused.clients], 3)}: {refused.message}"
+
+
+def _too_few(context: Context, found: Inputs) -> Refused | None:
+    settings, count = secure_aggregation(context.spec.privacy), sum(ready.has_examples for ready in found.roster)
+    assert settings is not None
+    if count >= settings.min_parties and len(found.roster) <= MAX_PARTIES:
+        return None
+    message = f"{count} parties have examples for it, but a sum needs {settings.min_parties} to {MAX_PARTIES}"
+    others = (described(context, each) for each in found.refusals[:2])
+    return Refused(clients_of(found.roster), Reason.QUORUM_LOST, "; ".join([message, *others]))
+
+
+def _with(context: Context, intent: SecureSum) -> Step:
+    return Step(status=context.status.model_copy(update={"secure_sum": intent}))
+
+
+@lru_cache(maxsize=4)  # every pass needs the survey until round 0 is committed
+def _unmasked(masked: tuple[str, ...], seeds: tuple[str, ...], length: int) -> list[int] | None:
+    try:
+        vectors = [base64.b64decode(text) for text in masked]
+        if any(len(vector) != WIDE_BYTES * (length + 1) for vector in vectors):
+            return None
+        return unmasked_wide(reduce(wide_sum, vectors), seeds)
+    except (ValueError, MasksError):
+        return None
