@@ -211,7 +211,33 @@ _COMPARES: Final = f"self.strategy.name in {_COMPARING}"
 _TELLS_APART: Final = f"!({_COMPARES}) || !has(self.strategy.parameters.byzantine) || "
 _LEAST: Final = "2 * self.strategy.parameters.byzantine + 3"
 
+_HIDES_CLIENTS: Final = "has(self.secureAggregation) || has(self.differential)"
+_PRIVACY: Final = (
+    Validation(
+        rule=f"!has(self.tls) || self.tls || !({_HIDES_CLIENTS})",
+        message="cannot be false with secureAggregation or differential; remove it",
+        field=".tls",
+    ),
+    Validation(
+        rule=f"!has(self.columns) || {_HIDES_CLIENTS}",
+        message="are only for secureAggregation or differential",
+        field=".columns",
+        reason=FORBIDDEN,
+    ),
+)
+
 _SPEC: Final = (
+    Validation(
+        rule="!has(self.privacy) || !has(self.privacy.secureAggregation) || self.clientPods != 'PerRound'",
+        message="must be PerJob with secure sums",
+        field=".clientPods",
+    ),
+    Validation(
+        rule="!has(self.privacy) || !has(self.privacy.differential) || self.privacy.differential.unit != 'Client' || "
+        "self.strategy.weighting == 'Uniform'",
+        message="must be Uniform with differential privacy for clients",
+        field=".strategy.weighting",
+    ),
     Validation(
         rule=_TELLS_APART + _on_round(f"w >= {_LEAST}"),
         message="is too high: clientsPerRound must be at least 2 * byzantine + 3",
@@ -289,6 +315,7 @@ RULES: Final[Mapping[str, tuple[Validation, ...]]] = MappingProxyType(
         "InitFrom": _INIT_FROM,
         "JobCheckpoint": _JOB_CHECKPOINT,
         "Partition": _PARTITION,
+        "Privacy": _PRIVACY,
         "Storage": _STORAGE,
         "Strategy": _STRATEGY,
     }

@@ -101,6 +101,8 @@ class Structural:
         yield from RULES.get(raw["title"], ())
         if _OPEN in shape:
             return  # compared as a whole, including unknown fields
+        if path.endswith("[0]") and _key_of_item(path) is None:
+            return  # its list is compared as a whole: an item without a key has no old self
         yield from fixed_fields(shape, path, key=_key_of_item(path))
 
     def _plain(self, raw: Schema) -> Schema:

@@ -1179,6 +1179,155 @@ spec:
                       fieldPath: .name
                 required:
                 - secretRef
+              privacy:
+                description: 'TLS between pods, secure sums and differential privacy. Immutable. Default: none.'
+                type: object
+                properties:
+                  tls:
+                    description: 'Encrypt the traffic between pods. Default: true with secureAggregation or differential,
+                      otherwise false.'
+                    type: boolean
+                  secureAggregation:
+                    description: 'Secure sums of updates, metrics and statistics. Default: the aggregator sees each update.'
+                    type: object
+                    properties:
+                      minParties:
+                        description: Fewest parties with examples in a sum. A party is a pod or a member; a host of many clients
+                          counts once. Default 3.
+                        type: integer
+                        minimum: 3
+                        maximum: 100
+                        default: 3
+                    x-kubernetes-validations:
+                    - rule: self.minParties == oldSelf.minParties
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .minParties
+                  differential:
+                    description: 'Differential privacy. Default: none.'
+                    type: object
+                    properties:
+                      unit:
+                        description: Record (each training example; its site adds the noise) or Client (each client; the aggregator
+                          adds it).
+                        type: string
+                        enum:
+                        - Record
+                        - Client
+                      clipNorm:
+                        description: Largest norm of an example's gradient, or of a client's update. Default 1.
+                        type: number
+                        minimum: 1.0e-06
+                        maximum: 10000.0
+                        default: 1.0
+                      noiseMultiplier:
+                        description: Standard deviation of the noise, as a multiple of clipNorm. `fedjob validate` tells which
+                          one a budget needs.
+                        type: number
+                        minimum: 0.1
+                        maximum: 1000.0
+                      delta:
+                        description: Probability with which epsilon may be exceeded; choose it well below one over the number
+                          of units. Default 0.00001.
+                        type: number
+                        minimum: 1.0e-30
+                        maximum: 0.1
+                        default: 1.0e-05
+                      maxEpsilon:
+                        description: 'The budget: the job completes before a round could exceed it.'
+                        type: number
+                        maximum: 1000000.0
+                        minimum: 0
+                        exclusiveMinimum: true
+                    required:
+                    - unit
+                    - noiseMultiplier
+                    - maxEpsilon
+                    x-kubernetes-validations:
+                    - rule: self.unit == oldSelf.unit
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .unit
+                    - rule: self.clipNorm == oldSelf.clipNorm
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .clipNorm
+                    - rule: self.noiseMultiplier == oldSelf.noiseMultiplier
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .noiseMultiplier
+                    - rule: self.delta == oldSelf.delta
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .delta
+                    - rule: self.maxEpsilon == oldSelf.maxEpsilon
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .maxEpsilon
+                  columns:
+                    description: 'For the data set `table` with secureAggregation or differential: the model''s inputs, since
+                      no site tells its columns. Default: none.'
+                    type: array
+                    minItems: 1
+                    maxItems: 2000
+                    items:
+                      description: An input column of a table.
+                      type: object
+                      properties:
+                        name:
+                          description: Name in the files.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                        categories:
+                          description: 'Its values, as strings. Default: it has numbers.'
+                          type: array
+                          minItems: 2
+                          maxItems: 1000
+                          items:
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                          x-kubernetes-list-type: atomic
+                        mean:
+                          description: 'With differential privacy: a typical number, from public knowledge. It is subtracted,
+                            and fills gaps.'
+                          type: number
+                        scale:
+                          description: 'With differential privacy: a typical deviation from the mean, by which the numbers
+                            are divided.'
+                          type: number
+                          maximum: 1000000000000000.0
+                          minimum: 0
+                          exclusiveMinimum: true
+                      required:
+                      - name
+                    x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - rule: '!has(self.tls) || self.tls || !(has(self.secureAggregation) || has(self.differential))'
+                  message: cannot be false with secureAggregation or differential; remove it
+                  reason: FieldValueInvalid
+                  fieldPath: .tls
+                - rule: '!has(self.columns) || has(self.secureAggregation) || has(self.differential)'
+                  message: are only for secureAggregation or differential
+                  reason: FieldValueForbidden
+                  fieldPath: .columns
+                - rule: has(self.tls) == has(oldSelf.tls) && (!has(self.tls) || self.tls == oldSelf.tls)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .tls
+                - rule: has(self.secureAggregation) == has(oldSelf.secureAggregation)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .secureAggregation
+                - rule: has(self.differential) == has(oldSelf.differential)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .differential
+                - rule: has(self.columns) == has(oldSelf.columns) && (!has(self.columns) || self.columns == oldSelf.columns)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .columns
               aggregator:
                 description: 'The program that stores the model. Immutable except for its template. Default: one, with 1Gi
                   of storage.'
@@ -1597,6 +1746,15 @@ spec:
             - model
             - clientGroups
             x-kubernetes-validations:
+            - rule: '!has(self.privacy) || !has(self.privacy.secureAggregation) || self.clientPods != ''PerRound'''
+              message: must be PerJob with secure sums
+              reason: FieldValueInvalid
+              fieldPath: .clientPods
+            - rule: '!has(self.privacy) || !has(self.privacy.differential) || self.privacy.differential.unit != ''Client''
+                || self.strategy.weighting == ''Uniform'''
+              message: must be Uniform with differential privacy for clients
+              reason: FieldValueInvalid
+              fieldPath: .strategy.weighting
             - rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !has(self.strategy.parameters.byzantine) || !(self.clientGroups.all(g,
                 has(g.external) || has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
                 == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
@@ -1725,6 +1883,10 @@ spec:
               message: cannot be changed
               reason: FieldValueForbidden
               fieldPath: .objectStore
+            - rule: has(self.privacy) == has(oldSelf.privacy)
+              message: cannot be changed
+              reason: FieldValueForbidden
+              fieldPath: .privacy
             - rule: has(self.objective) == has(oldSelf.objective)
               message: cannot be changed
               reason: FieldValueForbidden
@@ -2641,6 +2803,65 @@ spec:
                 required:
                 - source
                 - model
+              secureSum:
+                description: The current secure sum; unset without `privacy.secureAggregation`.
+                type: object
+                properties:
+                  purpose:
+                    description: Survey, Update or Evaluation.
+                    type: string
+                    enum:
+                    - Survey
+                    - Update
+                    - Evaluation
+                  round:
+                    description: Number of its round.
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  attempt:
+                    description: 'Of a survey or an evaluation: number of the attempt.'
+                    type: integer
+                    minimum: 1
+                    maximum: 9007199254740991
+                  clients:
+                    description: Indices of the clients in the roster, ascending. After the seal, they never change.
+                    type: array
+                    maxItems: 10000
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    x-kubernetes-list-type: atomic
+                  roster:
+                    description: 'Of a survey or an evaluation: digest of this attempt''s roster.'
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  seal:
+                    description: Digest of the parties and their inputs, written before any of them is asked to unmask.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  sealedAt:
+                    description: Time of the seal.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                required:
+                - purpose
+                - round
+              privacy:
+                description: The budget of differential privacy; unset without it.
+                type: object
+                properties:
+                  epsilon:
+                    description: The most that any client has spent in the committed rounds.
+                    type: number
+                    minimum: 0
+                  isExhausted:
+                    description: True if one more round could exceed maxEpsilon.
+                    type: boolean
               serving:
                 description: The model servers; unset if none were requested.
                 type: object

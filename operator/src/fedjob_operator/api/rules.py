@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 
 from pydantic import BaseModel, ValidationError
 
+from fedjob_operator.api.privacy_rules import privacy_contradictions, privacy_problems
 from fedjob_operator.api.problems import UNKNOWN, Problem, field_names, not_built_in, path_of, problems_of, show
 from fedjob_operator.api.resolve import (
     SCHEDULES,
@@ -115,6 +116,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_strategy(spec),
         *_clients(spec),
         *_groups(spec),
+        *privacy_contradictions(spec),
         *_storage(spec),
         *_evaluation(spec),
     ]
@@ -304,7 +306,7 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
     if not any(group.image for group in spec.client_groups):
         problems += builtin_problems(spec)
     strategies = None if _has_image(spec.aggregator.template, "aggregator") else STRATEGIES.keys()
-    return [*problems, *_unsupported(spec, strategies)]
+    return [*problems, *_unsupported(spec, strategies), *privacy_problems(spec)]
 
 
 _CLIENT_REFERENCE: Final = re.compile(r"(?<!\$)(?:\$\$)*(\$\(FEDJOB_CLIENT_(?:INDEX|NAME)\))")
@@ -337,7 +339,7 @@ def local_problems(job: FederatedJob, strategies: Collection[str] = STRATEGIES.k
         strategies: Names of the strategies that are built in or installed.
     """
     spec, origin = job.spec, job.spec.model.init_from
-    problems = [*builtin_problems(spec), *_unsupported(spec, strategies)]
+    problems = [*builtin_problems(spec), *_unsupported(spec, strategies), *privacy_problems(spec, is_packed_later=True)]
     if origin is not None and origin.claim is not None:
         problems.append(Problem("spec.model.initFrom.claim", "is only for clusters; use file or federatedJob"))
     if spec.aggregator.storage.continue_from:

@@ -4,12 +4,14 @@ import json
 import re
 from typing import Final
 
+from fedjob_operator.api.resolve import client_privacy
 from fedjob_operator.api.rules import immutable_changes
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import ColumnsStatus, KeptVolume, LayoutEntry
 from fedjob_operator.api.types import Document, Index, as_object
 from fedjob_operator.api.v1alpha1 import GROUP, JOB_LABEL, JOB_UID_LABEL, FederatedJob
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.privacy.secure_api import digest_of
 from fedjob_protocol.wire import Answer
 
 CLAIM_ANNOTATION: Final = f"{GROUP}/volume"
@@ -36,12 +38,20 @@ class VolumeRecord(Answer):
     layout: tuple[LayoutEntry, ...] = ()
     columns: ColumnsStatus | None = None
     late_indices: tuple[Index, ...] = ()
+    privacy_digest: str | None = None
+    """Of ``spec.privacy``, if the spec has it and is too large to be recorded."""
 
     def text(self) -> str:
         """Return the annotation; without the spec, if that makes it too large."""
         whole = self.model_dump_json(by_alias=True, exclude_none=True)
-        is_small = len(whole.encode()) <= MAX_RECORD_BYTES
-        return whole if is_small else self.model_dump_json(by_alias=True, exclude_none=True, exclude={"spec"})
+        if len(whole.encode()) <= MAX_RECORD_BYTES or self.spec is None:
+            return whole
+        short = self.model_copy(update={"spec": None, "privacy_digest": _privacy_digest(self.spec)})
+        return short.model_dump_json(by_alias=True, exclude_none=True)
+
+
+def _privacy_digest(spec: FederatedJobSpec) -> str | None:
+    return digest_of("privacy", spec.privacy) if spec.privacy else None
 
 
 def annotation(document: Document, name: str) -> str:
@@ -87,7 +97,12 @@ def mismatch(job: FederatedJob, claim: Document, record: VolumeRecord) -> str | 
     name, spec, old = claim["metadata"]["name"], job.spec, record.spec
     if record.namespace != job.metadata.namespace:
         return f"claim {name} is from namespace {record.namespace}; restore it there"
-    if spec.aggregator.storage.read_only:
+    is_reader, recorded = spec.aggregator.storage.read_only, _privacy_digest(old) if old else record.privacy_digest
+    # No one's word is enough for this. A reader may claim less protection for the models than they had, but no other.
+    if recorded != _privacy_digest(spec) and (client_privacy(spec) if is_reader else old is None):
+        found = "another spec.privacy" if recorded else "no spec.privacy"
+        return f"claim {name} is from a job with {found}; use the same, or start from its model with model.initFrom"
+    if is_reader:
         return None
     if old is None:
         if annotation(claim, VOUCHED_ANNOTATION) == job.metadata.name:

@@ -7,6 +7,7 @@ fixed.
 from dataclasses import replace
 from typing import Final
 
+from fedjob_operator.api.privacy_rules import dropped_privacy, privacy_problems
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import is_newton, layout, num_clients
 from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
@@ -109,7 +110,7 @@ def spec_drift(context: Context) -> str | None:
     """
     job, condition = context.job, context.status.condition(ConditionType.ACCEPTED)
     generation = condition.observed_generation if condition and job.status.holds(ConditionType.ACCEPTED) else None
-    problems = _layout_problems(job)
+    problems = [*_dropped(context), *_layout_problems(job)]  # an annotation changes no generation
     if generation != job.metadata.generation:
         problems = _spec_problems(context) or problems
     return shortened(problems, _MAX_PROBLEMS, "; ") or None
@@ -141,10 +142,16 @@ def status_error(status: FederatedJobStatus) -> str | None:
 
 
 def _spec_problems(context: Context) -> list[Problem]:
-    if problems := spec_problems(context.spec):
+    spec = context.spec
+    if problems := [*_dropped(context), *spec_problems(spec)]:
         return problems
-    find = unsupported_on_cluster if context.platform.has_containers else training_problems
-    return list(find(context.spec))
+    if context.platform.has_containers:
+        return unsupported_on_cluster(spec)
+    return [*training_problems(spec), *privacy_problems(spec)]
+
+
+def _dropped(context: Context) -> list[Problem]:
+    return list(dropped_privacy(context.job)) if context.platform.has_containers else []
 
 
 def _layout_problems(job: FederatedJob) -> list[Problem]:

@@ -1,0 +1,270 @@
+"""Settings that would defeat secure sums or differential privacy, or cannot work with them."""
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from fedjob_operator.api.problems import Problem, show
+from fedjob_operator.api.resolve import (
+    client_privacy,
+    evaluation_modes,
+    group_capacity,
+    group_size,
+    has_on_demand_pods,
+    is_newton,
+    is_secure,
+    min_reports,
+    over_select,
+    reads_table,
+    takes_mean,
+)
+from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator.api.types import EvaluationMode, as_object, count_of
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.aggregator_api import Acknowledgement, Weighting
+from fedjob_protocol.config import DataOverride
+from fedjob_protocol.group_data import effective_data, united_parameters
+from fedjob_protocol.privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit, differential
+from fedjob_protocol.tables.summary import TABLE
+
+LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
+_FLOWER: Final = "fedjob_client.flower:App"
+_COLUMNS: Final = "spec.privacy.columns"
+_EITHER: Final = "secure sums or differential privacy"
+
+
+def privacy_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield the problems that the CRD states in CEL, too."""
+    if (privacy := spec.privacy) is None:
+        return
+    if privacy.tls is False and privacy.hides_clients:
+        yield Problem("spec.privacy.tls", f"false, but a job with {_EITHER} always uses TLS; remove it")
+    if privacy.columns and not privacy.hides_clients:
+        yield Problem(_COLUMNS, "are only for secureAggregation or differential; add one of them, or remove the list")
+    if is_secure(spec) and has_on_demand_pods(spec):
+        yield Problem("spec.clientPods", "PerRound, but parties must stay until their sum is unmasked; use PerJob")
+    if privacy.of_unit(PrivacyUnit.CLIENT) and spec.strategy.weighting is not Weighting.UNIFORM:
+        message = f"{spec.strategy.weighting}, but differential privacy for clients needs equal weights; use Uniform"
+        yield Problem("spec.strategy.weighting", message)
+
+
+def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -> Iterator[Problem]:
+    """Yield the other problems of a spec without `spec_problems`.
+
+    Args:
+        spec: The spec.
+        is_packed_later: `fedjob run` has yet to choose ``clientsPerPod`` for the groups that have none.
+    """
+    if (privacy := client_privacy(spec)) is None:
+        return
+    if privacy.secure_aggregation:
+        yield from _parties(spec, privacy.secure_aggregation.min_parties, is_packed_later=is_packed_later)
+    yield from _strategy(spec, privacy)
+    if privacy.of_unit(PrivacyUnit.RECORD):
+        yield from _for_records(spec)
+    if settings := privacy.of_unit(PrivacyUnit.CLIENT):
+        yield from _for_clients(spec, settings)
+    yield from _columns(privacy)
+    yield from dict.fromkeys(_tables(spec, privacy))
+
+
+def dropped_privacy(job: FederatedJob) -> Iterator[Problem]:
+    """Yield a problem if the applied manifest has ``spec.privacy`` and the job has not: an older CRD prunes it."""
+    text = job.metadata.annotations.get(LAST_APPLIED_ANNOTATION, "")
+    if job.spec.privacy is not None or '"privacy"' not in text:
+        return
+    try:
+        applied = as_object(as_object(json.loads(text)).get("spec")).get("privacy")
+    except (ValueError, RecursionError):
+        return
+    if any(value is not None for value in as_object(applied).values()):
+        message = "is in the applied manifest, but the cluster dropped it, as an older CRD does"
+        yield Problem("spec.privacy", f"{message}; upgrade the chart with its CRD, delete the job, and apply it again")
+
+
+# Parties
+
+
+def party_sizes(spec: FederatedJobSpec, size_of: Callable[[ClientGroup], int] = group_size) -> list[int]:
+    """Return the number of clients in each pod or member."""
+    sizes = []
+    for group in spec.client_groups:
+        size, each = size_of(group), group.clients_per_pod or 1
+        sizes += [min(each, size - first) for first in range(0, size, each)]
+    return sizes
+
+
+def largest_sum(spec: FederatedJobSpec) -> tuple[str, int]:
+    """Return the purpose and the parties of the largest sum that is possible, with all groups at maxReplicas."""
+    sizes = party_sizes(spec, group_capacity)
+    if spec.privacy and spec.privacy.columns:
+        return "the survey of tables", len(sizes)
+    if EvaluationMode.CLIENTS in evaluation_modes(spec):
+        return "an evaluation by clients", len(sizes)
+    policy = spec.round_policy
+    wanted = count_of(policy.clients_per_round or sum(sizes), sum(sizes))
+    return "a round", min(wanted + count_of(policy.over_select, wanted), len(sizes))
+
+
+def _parties(spec: FederatedJobSpec, least: int, *, is_packed_later: bool) -> Iterator[Problem]:
+    hosts = any((group.clients_per_pod or 1) > 1 for group in spec.client_groups)
+    if (parties := len(party_sizes(spec))) < least:
+        remedy = "a host counts once, so lower clientsPerPod" if hosts else "add clients"
+        found = f"have {parties} {'party' if parties == 1 else 'parties'}, but secure sums need {least} (minParties)"
+        yield Problem("spec.clientGroups", f"{found}; {remedy}")
+    elif (reports := min_reports(spec)) < least:
+        field = "minReports" if spec.round_policy.min_reports else "clientsPerRound"
+        yield Problem(f"spec.roundPolicy.{field}", f"{reports}, but secure sums need {least} (minParties); raise it")
+    purpose, most = largest_sum(_most_packed(spec) if is_packed_later and not over_select(spec) else spec)
+    if most > MAX_PARTIES:
+        other = ", or lower roundPolicy.clientsPerRound" if purpose == "a round" else ""
+        found = f"{purpose} could have {most} parties, but a secure sum takes at most {MAX_PARTIES}"
+        yield Problem("spec.clientGroups", f"{found}; let clients share pods with clientsPerPod{other}")
+    if hosts and over_select(spec):
+        message = "is not possible with secure sums and clientsPerPod, as a host's sum cannot be divided; remove one"
+        yield Problem("spec.roundPolicy.overSelect", message)
+
+
+def _most_packed(spec: FederatedJobSpec) -> FederatedJobSpec:
+    groups = tuple(
+        group
+        if group.external or group.clients_per_pod
+        else group.model_copy(update={"clients_per_pod": max(group_capacity(group), 1)})
+        for group in spec.client_groups
+    )
+    return spec.model_copy(update={"client_groups": groups})
+
+
+# Strategies, models and trainers
+
+
+def _strategy(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
+    name, path = spec.strategy.name, "spec.strategy.name"
+    if not takes_mean(spec.strategy) and privacy.secure_aggregation:
+        yield Problem(path, f"{name} compares single updates, which secure sums hide; use a mean, such as FedAvg")
+    elif not takes_mean(spec.strategy) and privacy.of_unit(PrivacyUnit.CLIENT):
+        yield Problem(path, f"{name} takes no mean, to which the noise for clients is added; use one, such as FedAvg")
+    if is_newton(spec) and privacy.differential:
+        yield Problem(path, "Newton needs exact sums, which differential privacy rules out; use FedAvg")
+    is_directed = spec.client_groups[0].trainer == _FLOWER and "stage" in spec.model.parameters
+    if is_directed and not privacy.of_unit(PrivacyUnit.RECORD):
+        message = f"a Flower app's ServerApp reads each reply, so it cannot run with {_EITHER}"
+        yield Problem("spec.privacy", f"{message}; run the app as a manifest, from `fedjob init --flower`")
+
+
+def _for_records(spec: FederatedJobSpec) -> Iterator[Problem]:
+    if spec.model.name in ("cnn", "cox") and any(group.trainer is None for group in spec.client_groups):
+        remedy = "use mlp, or a TorchTrainer" if spec.model.name == "cnn" else "use unit Client, or secure sums alone"
+        message = f"{spec.model.name} has no gradients per example, which differential privacy for records clips"
+        yield Problem("spec.model.name", f"{message}; {remedy}")
+    for index, group in enumerate(spec.client_groups):
+        if group.trainer == _FLOWER:
+            message = "a Flower app has its own training loop, so its examples cannot be clipped"
+            yield Problem(f"spec.clientGroups[{index}].trainer", f"{message}; use unit Client, or a TorchTrainer")
+
+
+def _for_clients(spec: FederatedJobSpec, settings: Differential) -> Iterator[Problem]:
+    if (own := spec.strategy.parameters.get("clipNorm")) is not None and own != settings.clip_norm:
+        message = f"{show(own)}, but privacy.differential clips each update to {settings.clip_norm:g}; remove it"
+        yield Problem("spec.strategy.parameters.clipNorm", message)
+    if spec.aggregator.replicas > 1 and spec.aggregator.replication.ack is not Acknowledgement.MAJORITY:
+        message = "None, so a failover could repeat a round, and spend its budget twice; use Majority"
+        yield Problem("spec.aggregator.replication.ack", message)
+    if EvaluationMode.CLIENTS in evaluation_modes(spec):
+        leak = "their exact metrics would defeat differential privacy for clients"
+        if spec.evaluation.data is None and evaluation_modes(spec) != spec.evaluation.modes:
+            message = f"the clients would evaluate, as only they have tables, but {leak}; set it to []"
+            yield Problem("spec.evaluation.modes", f"{message}, or give the evaluator a file in spec.evaluation.data")
+        else:
+            remedy = "set it to [], or to [Evaluator] with data that need no protection in spec.evaluation.data"
+            yield Problem("spec.evaluation.modes", f"has Clients, but {leak}; {remedy}")
+
+
+# Tables
+
+
+def _columns(privacy: Privacy) -> Iterator[Problem]:
+    columns = privacy.columns or ()
+    if twice := _repeated(column.name for column in columns):
+        yield Problem(_COLUMNS, f"{show(twice)} is listed twice; letter case and blanks make no difference")
+    for index, column in enumerate(columns):
+        path, figures = f"{_COLUMNS}[{index}]", {"mean": column.mean, "scale": column.scale}
+        if column.categories is None:
+            if privacy.differential and (absent := [name for name, value in figures.items() if value is None]):
+                found = f"{show(column.name)} has no {' and '.join(absent)}, and differential privacy computes none"
+                yield Problem(path, f"{found}; state rough values from public knowledge, not from the data")
+            continue
+        if twice := _repeated(column.categories):
+            yield Problem(f"{path}.categories", f"{show(twice)} is listed twice")
+        for name in (name for name, value in figures.items() if value is not None):
+            yield Problem(f"{path}.{name}", f"is only for numbers, but {show(column.name)} has categories; remove it")
+
+
+def _tables(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
+    """Check what the manifest knows: a member's policy may make any data a table, and may fix its parameters."""
+    is_needed = is_newton(spec) or any(reads_table(spec, group) for group in spec.client_groups)
+    if is_needed and not privacy.columns:
+        found = f"missing; with {_EITHER} no site tells its columns"
+        yield Problem(_COLUMNS, f'{found}, so list them: [{{name: age}}, {{name: sex, categories: ["f", "m"]}}]')
+    if privacy.columns and not is_needed and not any(group.trainer or group.external for group in spec.client_groups):
+        yield Problem(_COLUMNS, f"are only for the data set {TABLE}; remove them")
+    for index, group in enumerate(spec.client_groups):
+        if effective_data(spec.data, group.data).name != TABLE or (group.trainer and not privacy.columns):
+            continue
+        override = group.data or DataOverride()
+        given, own = united_parameters(spec.data, override), f"spec.clientGroups[{index}].data.parameters"
+        for name, message in _parameters(spec, privacy, group, given):
+            is_own = spec.data is None or override.name is not None or name in (override.parameters or {})
+            yield Problem(f"{own if is_own else 'spec.data.parameters'}.{name}", message)
+        if privacy.columns and group.trainer is None:
+            yield from _outcomes(spec, privacy, given)
+
+
+def _parameters(
+    spec: FederatedJobSpec, privacy: Privacy, group: ClientGroup, given: Mapping[str, Any]
+) -> Iterator[tuple[str, str]]:
+    for name in ("time", "event") if spec.model.name == "cox" else ("label",):
+        if (value := given.get(name)) is None and group.external is None:
+            yield name, f"missing; with {_EITHER} no site tells its columns, so name this one"
+        elif value is not None and not isinstance(value, str | bool):  # YAML reads the name y as true
+            yield name, f"{show(value)} is a number, but with {_EITHER} the column needs its name, as a string"
+    is_classifier = group.trainer is None and spec.model.name not in ("linear", "cox")
+    if is_classifier and group.external is None and not (given.get("classes") or given.get("positive")):
+        yield "classes", f"missing; with {_EITHER} no site tells its labels, so list them here, or set positive"
+    if privacy.differential and given.get("classWeights") == "Balanced":
+        yield "classWeights", "Balanced needs exact counts, which differential privacy rules out; state the weights"
+    if differential(privacy, PrivacyUnit.RECORD):
+        if given.get("missing") == "Drop":
+            yield "missing", "Drop makes the public number of rows depend on their cells; use Fill"
+        if given.get("heldOut") == 0 and not given.get("testPath") and EvaluationMode.CLIENTS in evaluation_modes(spec):
+            remedy = "hold rows out, or set spec.evaluation.modes to []"
+            yield "heldOut", f"0, so the clients would send exact metrics of their protected rows; {remedy}"
+
+
+def _outcomes(spec: FederatedJobSpec, privacy: Privacy, given: Mapping[str, Any]) -> Iterator[Problem]:
+    listed = {_key(column.name): column for column in privacy.columns or ()}
+    for name in ("label", "time", "event"):
+        if not isinstance(value := given.get(name), str):
+            continue
+        column = listed.get(_key(value))
+        if spec.model.name != "linear":
+            if column:
+                yield Problem(_COLUMNS, f"{show(value)} is the {name}, not an input; remove it from the list")
+        elif column and column.categories:
+            yield Problem(_COLUMNS, f"{show(value)} is the label of a linear model, so it cannot have categories")
+        elif column is None and privacy.differential:
+            found = f"the label {show(value)} is missing, and differential privacy computes no mean and scale for it"
+            yield Problem(_COLUMNS, f"{found}; list it with both")
+
+
+def _key(name: str) -> str:
+    return " ".join(name.casefold().split())
+
+
+def _repeated(names: Iterable[str]) -> str | None:
+    seen = set[str]()
+    for name in names:
+        if _key(name) in seen:
+            return name
+        seen.add(_key(name))
+    return None
