@@ -9,7 +9,7 @@ PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses auto --max
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
-SUITES := test test-slow test-install test-stores test-adapters test-compile test-api test-platforms test-chart e2e test-faults e2e-faults
+SUITES := test test-slow test-install test-stores test-adapters test-compile test-references test-api test-platforms test-chart e2e test-faults e2e-faults
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
@@ -68,7 +68,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-platforms test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-platforms test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -110,6 +110,9 @@ test-simulator: $(VENV)/.dev ## Run the GPU kernel tests in Numba's CUDA simulat
 
 test-compile: $(VENV)/.dev $(COMPILERS:%=%/.installed) ## Compile the GPU kernels with CUDA 12 and 13, without a GPU (needs Linux, cc, Python up to 3.14)
 	FEDJOB_TEST_COMPILERS="$(COMPILERS)" $(BIN)/python -m pytest --numprocesses 2 tests/compile $(ARGS)
+
+test-references: $(VENV)/.dev .cache/references/.installed ## Compare epsilons with dp-accounting, and noise with OpenDP
+	FEDJOB_TEST_REFERENCES=.cache/references $(BIN)/python -m pytest tests/references $(ARGS)
 
 test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or print why they are skipped
 	@if $(BIN)/python -m fedjob_client.cuda.driver; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi

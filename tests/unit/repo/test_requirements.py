@@ -14,8 +14,9 @@ from tests.support.repository import DISTRIBUTIONS, ROOT, files
 
 RUN, DEV, ADAPTERS = "requirements/run.txt", "requirements/dev.txt", "requirements/adapters.txt"
 PLUGIN = "tests/support/device_plugin/requirements.txt"
+REFERENCES = "requirements/references.txt"
 PROJECTS = [".", *DISTRIBUTIONS]
-FILES = [RUN, DEV, ADAPTERS, PLUGIN]
+FILES = [RUN, DEV, ADAPTERS, PLUGIN, REFERENCES]
 PIN = re.compile(r"^([a-z0-9][a-z0-9.-]*)==([^ ;:/\\]+)( ;[^:/\\]+)?( \\)?$")
 HASH = re.compile(r"^    --hash=sha256:[0-9a-f]{64}( \\)?$")
 
@@ -102,6 +103,7 @@ def test_the_root_and_cli_are_the_same_distribution_with_all_programs():
         ("cuda13", {"numba-cuda", "numpy"}),
         ("images", {"pillow"}),
         ("kubernetes", {"kopf"}),
+        ("opacus", {"opacus"}),
         ("plot", {"matplotlib"}),
         ("tensorboard", {"tensorboardx"}),
     ],
@@ -114,6 +116,7 @@ def test_the_developers_packages_are_pinned():
     groups = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["dependency-groups"]
     assert required(groups.pop("adapters")) <= set(pins(ADAPTERS))
     assert required(groups.pop("device-plugin")) <= set(pins(PLUGIN))
+    assert required(groups.pop("references")) <= set(pins(REFERENCES))
     assert required([item for group in groups.values() for item in group]) <= set(pins(DEV))
 
 
