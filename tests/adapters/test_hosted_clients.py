@@ -23,7 +23,7 @@ from fedjob_client.torch import TorchTrainer
 from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
 from fedjob_client.trainer import TrainConfig, Update
 from fedjob_protocol.config import Device
-from tests.support.hosted import a_host_config, alone, assert_same_on_hosts, hosted, state_files, trained
+from tests.support.hosted import a_host_config, alone, assert_same_on_hosts, hosted, initial_model, state_files, trained
 from tests.support.repository import ROOT
 from tests.unit.client.builders import a_context
 
@@ -262,3 +262,42 @@ trainer.train(trainer.init(0), TrainConfig(round=1))
 assert "torch._dynamo" not in sys.modules
 """
     subprocess.run([sys.executable, "-c", program], cwd=ROOT, check=True, timeout=120)
+
+
+class Counted(TorchTrainer):
+    created = 0
+
+    def make_model(self):
+        Counted.created += 1
+        return torch.nn.Sequential(torch.nn.Linear(64, 8), torch.nn.Dropout(self.rate()), torch.nn.Linear(8, 10))
+
+    def rate(self):
+        return 0.2
+
+
+class OwnRate(Counted):
+    def rate(self):
+        return 0.1 * int(os.environ["FEDJOB_CLIENT_INDEX"])
+
+
+class OwnLayer(Counted):
+    def make_model(self):
+        return super().make_model().append(torch.nn.Tanh() if self.context.index else torch.nn.Sigmoid())
+
+
+class OwnHook(Counted):
+    def make_model(self):
+        model, factor = super().make_model(), self.context.index + 1
+        model[0].weight.register_hook(lambda gradient: gradient * factor)
+        return model
+
+
+@pytest.mark.parametrize("trainer", [Counted, OwnRate, OwnLayer, OwnHook])
+def test_clients_share_a_module_only_if_their_own_would_be_the_same(tmp_path, trainer):
+    config = a_host_config(trainer)
+    base, host = initial_model(config), HostedClients(config, Settings(state_dir=tmp_path))
+    expected = alone(config, base)
+    assert hosted(lambda: host, base) == expected
+    before = Counted.created
+    assert hosted(lambda: host, base) == expected
+    assert (Counted.created == before) == (trainer is Counted)

@@ -4,16 +4,19 @@ import logging
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TypeVar
 
 from fedjob_client.data.shared import SharedData
 from fedjob_client.host.generators import States, current_states, set_states
 from fedjob_client.host.keeper import Keeper, Observations
 from fedjob_client.host.pickling import NotStorableError
+from fedjob_client.host.spare import Spare
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.trainer_thread import Loaded
+from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.tables.preparation import Preparation
 
@@ -47,6 +50,7 @@ class HostedClients:
         self.indices = range(config.index, config.index + (config.hosts or 1))
         self._config, self._has_folder = config, settings.state_dir is not None
         self._observations = Observations(secret)
+        self._spare = Spare(self._observations.is_shared)
         self._residents: dict[int, _Resident] = {}
         self._has_warned = False
         set_identity(os.environ, config)
@@ -77,6 +81,7 @@ class HostedClients:
         """
         config = self._config.of_client(index)
         set_identity(os.environ, config)
+        is_training = step is not None and step[0] > 0 and step[1] == 0
         if (resident := self._residents.get(index)) is not None:
             loaded, keeper = resident.loaded, resident.keeper
             keeper.step = step
@@ -84,14 +89,22 @@ class HostedClients:
         else:
             keeper = Keeper(index, self._loader.state_folder(config), self._observations)
             keeper.step = step
-            loaded = self._loader.load(config, columns, keeper.create)
+            loaded = self._loader.load(config, columns, partial(self._create, keeper, is_training=is_training))
         trainer = loaded.working_trainer(columns)
         if preparation is not None and isinstance(trainer, TableTrainer):
             trainer.prepare(preparation)
         result = function(loaded)
         if step is not None and (resident is not None or not self._stored(index, keeper)):
             self._residents[index] = _Resident(loaded=loaded, keeper=keeper)
+        self._spare.release(is_unchanged=is_training and resident is None and keeper.has_no_state)
         return result
+
+    def _create(
+        self, keeper: Keeper, make: Callable[[], Trainer], context: ClientContext, *, is_training: bool
+    ) -> Trainer:
+        if self._observations.unstable:  # such trainers are never the same
+            return keeper.create(make)
+        return keeper.create(partial(self._spare.trainer, make, context, is_training=is_training))
 
     def _stored(self, index: int, keeper: Keeper) -> bool:
         """Store a client's state; return whether its trainer can be dropped."""

@@ -90,6 +90,8 @@ class Keeper:
         self._fresh: Snapshot | None = None
         self._files: StateFiles | None = None
         self._generators: States = {}
+        self.has_no_state = False
+        """True once `store` has found that the call has neither started from a state nor left one."""
 
     def create(self, make: Callable[[], Trainer]) -> Trainer:
         """Create the trainer, and give it the state that the step starts from.
@@ -137,7 +139,9 @@ class Keeper:
             positions = {name: each.shared for name, each in fresh.prints.items()}
             kept = Kept(changed=changed, values=values, shared=positions)
         removed = [name for name in fresh.attributes.values if name not in now.attributes.values]
-        self._files.write(replace(kept, removed=removed, generators=self._changed_generators()))
+        kept = replace(kept, removed=removed, generators=self._changed_generators())
+        self._files.write(kept)
+        self.has_no_state = kept == self._files.kept == NOTHING
 
     def _new(self, make: Callable[[], Trainer]) -> Trainer:
         self._observations.free_memory()

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from operator import call
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -31,7 +30,7 @@ from fedjob_protocol.tables.summary import TABLE
 MODEL_SECONDS: Final = 300.0
 """Time limit for fetching the model to serve. Then the process ends, and is restarted."""
 
-Create: TypeAlias = Callable[[Callable[[], Trainer]], Trainer]
+Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
 """Runs the construction of a trainer; a host restores the client's state there."""
 
 
@@ -51,14 +50,16 @@ class JobLoader:
         if config.model_file is not None:
             self._model = read_model_file(config.model_file, config.model_digest)
         elif config.role is Role.SERVER:
-            self._model = asyncio.run(_model_to_serve(config, settings.aggregator_token))
+            self._model = asyncio.run(_model_to_serve(config, settings))
 
     def state_folder(self, config: ClientConfig) -> Path | None:
         """Return the folder of a client, if this process has a state directory."""
         root = self._settings.state_dir
         return root.joinpath(config.job_uid, f"client-{config.index}") if root else None
 
-    def load(self, config: ClientConfig, columns: tuple[str, ...] | None = None, create: Create = call) -> Loaded:
+    def load(
+        self, config: ClientConfig, columns: tuple[str, ...] | None = None, create: Create = lambda make, _: make()
+    ) -> Loaded:
         """Create a client's trainer, which reads its examples in the order of ``columns``.
 
         Raises:
@@ -94,7 +95,7 @@ class JobLoader:
 
     def _make(self, config: ClientConfig, context: ClientContext, store: Store, create: Create) -> Trainer:
         def make_for(context: ClientContext) -> Trainer:
-            return create(partial(self._make_for, config, store, context))
+            return create(partial(self._make_for, config, store, context), context)
 
         if not _has_table(config, self._model):
             with suppress(NotSurveyedError):  # which shows that a custom trainer means our data set by that name
@@ -133,11 +134,11 @@ def _has_table(config: ClientConfig, model: LoadedModel | None) -> bool:
     return config.role is Role.SERVER and model is not None and model.preparation is not None
 
 
-async def _model_to_serve(config: ClientConfig, token: str | None) -> LoadedModel:
+async def _model_to_serve(config: ClientConfig, settings: Settings) -> LoadedModel:
     if config.model_url is None or config.model_digest is None:
         raise SettingsError("a model server needs modelUrl and modelDigest, or modelFile")
     source = ModelOrigin(model_url=config.model_url, digest=config.model_digest, max_model_bytes=config.max_model_bytes)
-    async with open_session(token) as session:
+    async with open_session(settings.aggregator_token, tls=settings.tls) as session:
         transfer = Transfer(session, job_uid=config.job_uid)
         try:
             return await transfer.load_with_retries(source, seconds=MODEL_SECONDS)

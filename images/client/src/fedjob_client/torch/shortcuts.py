@@ -1,7 +1,7 @@
 """Faster equivalents of PyTorch's usual loader and optimizer. With small batches, these cost more than the module."""
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 import torch
@@ -46,11 +46,7 @@ def in_whole_batches(loader: Iterable[Any]) -> Iterable[Any]:
     is_drawn = type(given.sampler) in (torch.utils.data.RandomSampler, torch.utils.data.SequentialSampler)
     if not (is_usual and is_drawn and all(map(_is_plain, given.dataset.tensors))):
         return loader
-    rows: Any = _Rows(given.dataset.tensors)
-    faster: Iterable[Any] = DataLoader(
-        rows, batch_sampler=given.batch_sampler, generator=given.generator, collate_fn=list
-    )
-    return faster
+    return _Batches(given)
 
 
 def _is_plain(item: Any) -> bool:
@@ -61,10 +57,13 @@ def _is_plain(item: Any) -> bool:
     return bool(item.ndim == 1 or item.stride() == strides)
 
 
-class _Rows:
-    def __init__(self, tensors: Sequence[Any]) -> None:
-        self._tensors = tensors
+class _Batches:
+    def __init__(self, loader: Any) -> None:
+        self._loader = loader
 
-    def __getitems__(self, rows: list[int]) -> list[Any]:
-        index = torch.tensor(rows, device="cpu")
-        return [item.index_select(0, index) for item in self._tensors]
+    def __iter__(self) -> Iterator[list[Any]]:
+        loader = self._loader
+        torch.empty((), dtype=torch.int64).random_(generator=loader.generator)  # as a DataLoader, for its workers
+        for rows in loader.batch_sampler:
+            index = torch.tensor(rows, device="cpu")
+            yield [item.index_select(0, index) for item in loader.dataset.tensors]

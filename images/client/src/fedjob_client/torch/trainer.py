@@ -4,10 +4,10 @@ import logging
 import math
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import contextmanager
 from functools import cached_property
-from typing import Any, ClassVar, Final, Literal
+from typing import Any, ClassVar, Final, Literal, TypeAlias
 
 import torch
 
@@ -26,6 +26,7 @@ from fedjob_protocol.errors import shortened
 
 MODULE_BOOKKEEPING: Final = frozenset(vars(torch.nn.Module()))
 """PyTorch's own attributes of every module."""
+Fit: TypeAlias = Callable[[TrainConfig], tuple[int, Mapping[str, Any]]]
 
 _log = logging.getLogger(__name__)
 
@@ -239,6 +240,10 @@ class TorchTrainer:
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Call `fit` and return the difference that it made, computed in the module's types."""
+        return self.train_with(self.fit, params, config)
+
+    def train_with(self, fit: Fit, params: Params, config: TrainConfig) -> Update:
+        """Do the same as `train` with another loop, such as that of differential privacy."""
         with named("training on the GPU"), reproducible():
             self.load(params)
             tensors = self._tensors()
@@ -248,7 +253,7 @@ class TorchTrainer:
             constants = fates.constants_of(self.model, self._fates)
             watched = WatchedConfig(**dict(config)) if config.proximal_mu else None
             with each_step(config, () if self.adds_proximal_term else self.model.parameters()) as term:
-                count, metrics = self._checked_fit(watched or config)
+                count, metrics = self._checked_fit(fit, watched or config)
             fates.check_kept(self.model, self._fates, constants)
             after = _arrays(self._tensors())
         check_shapes(after, before, "the training resized a tensor; give it its final shape in make_model")
@@ -269,7 +274,7 @@ class TorchTrainer:
             self.load(params)
             self.model.eval()
             for batch in in_whole_batches(self.make_loader("test", config.batch_size, torch.Generator())):
-                outputs, targets = self.forward(_on(self.device, batch))
+                outputs, targets = self.forward(on_device(self.device, batch))
                 sums.add({"loss": self.loss(outputs, targets), **self.metrics(outputs, targets)}, self.count(batch))
             if sums.count == 0:
                 raise DataError("evaluation: there are no held-out examples")
@@ -327,7 +332,7 @@ class TorchTrainer:
         sums = Means()
         for batch in loader:
             optimizer.zero_grad()
-            outputs, targets = self.forward(_on(self.device, batch))
+            outputs, targets = self.forward(on_device(self.device, batch))
             loss = self.loss(outputs, targets)
             loss.backward()
             optimizer.step()
@@ -353,6 +358,10 @@ class TorchTrainer:
         exclude = self.context.model.exclude
         return fates.assign(self.model, shared=self.shared, also_shared=self.also_shared, exclude=exclude)
 
+    def _is_loaded_whole(self) -> bool:
+        """Return whether the job's model replaces every tensor of the module."""
+        return all(entry.fate is fates.Fate.SHARED and entry.is_required for entry in self._fates)
+
     def _tensors(self) -> dict[str, Any]:
         """Return the shared and local tensors, by their names in the job."""
         tensors = tensors_of(self.model)
@@ -365,17 +374,17 @@ class TorchTrainer:
         vars(self).pop("_fates", None)
         return fates.constants_of(self.model, self._fates)
 
-    def _observed_fit(self, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
+    def _observed_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
         """Call `fit`, and note if it leaves the GPU idle."""
         with devices_of_steps(self.model) as devices:
-            answer = self.fit(config)
+            answer = fit(config)
         self._stepped_on_cpu = devices == {"cpu"}
         self.device_problem = "fit moves the module to the CPU: keep it on self.device" if devices == {"cpu"} else None
         return answer
 
-    def _checked_fit(self, config: TrainConfig) -> tuple[int, dict[str, Any]]:
+    def _checked_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, dict[str, Any]]:
         try:
-            answer = self._observed_fit(config) if self.device.type == "cuda" else self.fit(config)
+            answer = self._observed_fit(fit, config) if self.device.type == "cuda" else fit(config)
         except ValueError as error:
             if not str(error).endswith(_NOTHING_TO_SHUFFLE) or self.num_examples:
                 raise
@@ -411,12 +420,12 @@ def _arrays(tensors: Mapping[str, Any]) -> Params:
     return {name: to_array(value) for name, value in tensors.items()}
 
 
-def _on(device: Any, batch: Any) -> Any:
+def on_device(device: Any, batch: Any) -> Any:
     """Move a batch to a device: a tensor, or tensors in a tuple, list or dict."""
     if isinstance(batch, torch.Tensor):
         return batch.to(device)
     if isinstance(batch, Mapping):
-        return {name: _on(device, item) for name, item in batch.items()}
+        return {name: on_device(device, item) for name, item in batch.items()}
     if isinstance(batch, tuple | list):
-        return [_on(device, item) for item in batch]
+        return [on_device(device, item) for item in batch]
     return batch

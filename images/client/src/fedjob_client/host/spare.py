@@ -1,0 +1,80 @@
+"""Let one `TorchTrainer` train all clients whose own would be the same. Creating a module costs a small training."""
+
+import sys
+from collections.abc import Callable
+from dataclasses import fields
+from typing import Any
+
+import xxhash
+
+from fedjob_client.host.attributes import HOOKS, attributes_of
+from fedjob_client.host.fingerprints import Snapshot
+from fedjob_client.trainer import ClientContext, Trainer
+
+_OWN_LOOP = ("train", "train_with", "fit", "load")
+_TENSOR_HOOKS = ("_backward_hooks", "_post_accumulate_grad_hooks")
+
+
+class Spare:
+    """A trainer that has kept nothing of its trainings.
+
+    A client's first trainer is always its own. It gets the spare later only if that one had the same fingerprint.
+
+    Args:
+        is_shared: Tells the objects that belong to the process.
+    """
+
+    def __init__(self, is_shared: Callable[[Any], bool]) -> None:
+        self._is_shared = is_shared
+        self._likeness: dict[int, bytes | None] = {}
+        """By client."""
+        self._trainers: dict[bytes, Any] = {}
+        """At most one."""
+        self._last: tuple[bytes | None, Any] = None, None
+
+    def trainer(self, make: Callable[[], Trainer], context: ClientContext, *, is_training: bool) -> Trainer:
+        """Return the spare for a training if it fits the client, otherwise a new trainer."""
+        self._last, likeness = (None, None), self._likeness.get(context.index)
+        if is_training and likeness in self._trainers:
+            trainer = self._trainers.pop(likeness)
+            for item in fields(context):  # in place, since the module may refer to the context too
+                object.__setattr__(trainer.context, item.name, getattr(context, item.name))
+        else:
+            trainer = make()
+            likeness = self._likeness[context.index] = self._likeness_of(trainer)
+        self._last = (likeness, trainer) if likeness else (None, None)
+        return trainer  # type: ignore[no-any-return]
+
+    def release(self, *, is_unchanged: bool) -> None:
+        """End a call; keep its trainer if it was a training that has neither found nor left any state."""
+        (likeness, trainer), self._last = self._last, (None, None)
+        if likeness is not None and is_unchanged:
+            vars(trainer).pop("data", None)
+            trainer.model.zero_grad()
+            self._trainers = {likeness: trainer}
+
+    def _likeness_of(self, trainer: Any) -> bytes | None:
+        """Return a digest of all that a training depends on besides the context; ``None`` if that is not known."""
+        module = sys.modules.get("fedjob_client.torch.trainer")
+        if module is None or not isinstance(trainer, module.TorchTrainer) or trainer.shared != "all":
+            return None
+        # Own code may have changed the data, which the spare would read anew.
+        inherited = (*_OWN_LOOP, "__init__", "make_loader", "data") if "data" in vars(trainer) else _OWN_LOOP
+        if any(getattr(type(trainer), name) is not getattr(module.TorchTrainer, name) for name in inherited):
+            return None
+        layers, tensors = list(trainer.model.modules()), trainer.model.state_dict(keep_vars=True)
+        has_hooks = any(vars(layer).get(name) for layer in layers for name in HOOKS) or any(
+            getattr(item, name, None) for item in tensors.values() for name in _TENSOR_HOOKS
+        )
+        if has_hooks or not trainer._is_loaded_whole():  # noqa: SLF001 - no part of the interface for subclasses
+            return None
+        attributes = attributes_of(trainer)
+        attributes.values.pop("data", None)
+        snapshot = Snapshot(attributes, lambda _name, _position, item: self._is_shared(item))
+        if any(each.unreadable for each in snapshot.prints.values()):
+            return None
+        first = {id(item): name for name, item in reversed(tensors.items())}
+        shapes = [(name, first[id(item)], item.shape, item.stride(), item.dtype) for name, item in tensors.items()]
+        digests = [(name, snapshot.digest(name)) for name in attributes.values]
+        kinds = [(type(each).__qualname__, id(type(each))) for each in (trainer, *layers)]
+        return xxhash.xxh3_128_digest(repr((attributes.structure, kinds, shapes, digests)).encode())
