@@ -91,14 +91,24 @@ POINTS: Final[Mapping[str, Point]] = {
     "rename": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:Disk.rename"),
     "remove": Point(AGGREGATOR, "fedjob_aggregator.storage.disk:Disk.remove"),
     "log write": Point(AGGREGATOR, "fedjob_aggregator.storage.round_log:write_all"),
+    "ready": Point(AGGREGATOR, "fedjob_aggregator.service:Service.report_ready"),
+    "receive masked": Point(AGGREGATOR, "fedjob_aggregator.service:Service.upload_masked"),
+    "seeds": Point(AGGREGATOR, "fedjob_aggregator.service:Service.unmask"),
+    "unmask": Point(AGGREGATOR, "fedjob_aggregator.writer:Writer._finalise"),
     "answer": Point(AGGREGATOR, "starlette.responses:Response.__call__", flushes=True),
     # A client
     "fetch": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.fetch"),
     "survey": Point(CLIENT, "fedjob_client.program.service:Service.survey"),
-    "train": Point(CLIENT, "fedjob_client.tasks.runner:train"),
+    "train": Point(CLIENT, "fedjob_client.tasks.training:train"),
     "epoch": Point(CLIENT, "fedjob_client.local.training:TrainingProgress.on_epoch"),
     "upload": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.upload", flushes=True),
     "upload body": Point(CLIENT, "fedjob_client.tasks.transfer:UpdatePayload.write", flushes=True),
+    # A party of secure sums
+    "announce": Point(CLIENT, "fedjob_client.secure.party:Party.ready"),
+    "report ready": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.report_ready", flushes=True),
+    "roster": Point(CLIENT, "fedjob_client.secure.party:Party.accept"),
+    "upload masked": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.upload_masked", flushes=True),
+    "reveal": Point(CLIENT, "fedjob_client.secure.party:Party.reveal"),
 }
 """Fault points by name. Every program also has ``start``, before its first line."""
 
@@ -138,6 +148,8 @@ def arm(module: str, environment: Mapping[str, str]) -> None:
     _Calls("start", False, notes, armed).begin()
     if kind == OPERATOR:
         _prepare_operator(notes)
+    if kind == CLIENT:
+        _note_seals(notes)
     for point, where in POINTS.items():
         if where.program == kind:
             _wrap(where.where, _Calls(point, where.flushes, notes, armed))
@@ -178,6 +190,20 @@ def _prepare_operator(notes: Notes) -> None:
     JobFile.create = noted_status
     forkserver.ForkServer.prepare = prepare
     forkserver.Forked.settle = noted_end
+
+
+def _note_seals(notes: Notes) -> None:
+    """Patch a party to log each seal under which it gives its seed away."""
+    from fedjob_client.secure.party import Party  # noqa: PLC0415 - of clients only
+
+    reveal = Party.reveal
+
+    def noted(party: Party, name: Any, seal: str) -> Any:
+        session = reveal(party, name, seal)
+        notes.add(point="seal", sum=f"{name.purpose} {name.round}", seal=seal)
+        return session
+
+    Party.reveal = noted
 
 
 def _fork_server() -> tuple[socket.socket, Any]:
