@@ -20,6 +20,7 @@ __all__ = [
     "Logs",
     "ManifestError",
     "Model",
+    "Privacy",
     "ProgramError",
     "Records",
     "Report",
@@ -63,6 +64,7 @@ if TYPE_CHECKING:
     )
     from fedjob._local.logs import LogLine
     from fedjob._results.description import Description
+    from fedjob._results.privacy import Privacy
     from fedjob._results.verification import Verification
 else:
 

@@ -56,7 +56,7 @@ class Model(Mapping[str, NDArray[Any]]):
 
     @property
     def card(self) -> dict[str, Any]:
-        """Job, seed, metrics, tensors, and the chain of digests that leads to the model."""
+        """Job, seed, metrics, privacy, tensors, and the chain of digests that leads to the model."""
         return self._card(self._arrays)
 
     def state_dict(self) -> dict[str, Any]:

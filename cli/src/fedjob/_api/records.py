@@ -67,6 +67,8 @@ def round_row(record: RoundRecord) -> dict[str, Any]:
         "refused": len(record.refused),
         "failed": len(record.failed),
         "seconds": record.duration_seconds,
+        **({"epsilon": record.spending.epsilon} if record.spending else {}),
+        **({"seal": record.seal} if record.seal else {}),
         "digest": record.digest,
     }
     metrics = sorted((record.metrics or {}).items())

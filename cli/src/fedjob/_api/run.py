@@ -34,6 +34,7 @@ from fedjob._page.serve import PageServer
 from fedjob._results.description import Description, describe_source, read_timeline
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import prediction
+from fedjob._results.privacy import Privacy, privacy_of
 from fedjob._results.report.assembly import read_study, report_of
 from fedjob._results.source import Source, passive, source_of
 from fedjob._results.tracking import trackers_of
@@ -115,6 +116,10 @@ class Run:
     def describe(self) -> Description:
         """Return the state, its cause, the next step and the warnings."""
         return describe_source(self._source, self._source.load())
+
+    def privacy(self) -> Privacy:
+        """Return the job's protection, and the epsilon that it has spent so far."""
+        return privacy_of(self._source.load())
 
     def timeline(self) -> Records[None]:
         """Return the latest events, oldest first."""

@@ -6,6 +6,7 @@ from typing import Final
 from fedjob._cli.output import answer
 from fedjob._cluster.client import Cluster
 from fedjob._results.description import describe_source, facts, read_timeline
+from fedjob._results.privacy import privacy_document
 from fedjob._results.source import source_of
 
 MAX_SHOWN: Final = 30
@@ -18,8 +19,9 @@ def describe(target: str, cluster: Cluster | None) -> None:
     job = source.load()
     found, moments = describe_source(source, job), read_timeline(source, job)
     rows = [{"at": moment.at.isoformat(), "text": moment.text, "warning": moment.is_warning} for moment in moments]
+    privacy = {"privacy": document} if (document := privacy_document(job)) else {}
     answer(
-        {"job": job.metadata.name, **asdict(found), "timeline": rows},
+        {"job": job.metadata.name, **asdict(found), **privacy, "timeline": rows},
         *(f"{name + ':':<10}{value}" for name, value in facts(job, found) if value),
         "\ntimeline (UTC)",
         *(

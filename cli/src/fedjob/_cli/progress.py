@@ -11,6 +11,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from fedjob._cli.output import say
 from fedjob._results.progress import (
     SLOW_SECONDS,
+    budget_parts,
     committed_rows,
     notices,
     round_line,
@@ -72,12 +73,13 @@ class Display:
                     say(round_line(job, row))
             return
         status = job.status
+        metrics = [f"{metric.name} {rounded(metric.value)}" for metric in status.metrics]
         self._bar.update(
             self._task,
             description=str(status.phase) if status.phase is not Phase.RUNNING else "round",
             completed=max(status.rounds.committed, 0),
             total=job.spec.rounds,
-            metrics="  ".join(f"{metric.name} {rounded(metric.value)}" for metric in status.metrics),
+            metrics="  ".join([*metrics, *budget_parts(job)]),
             clients=f"{status.clients.ready}/{status.clients.desired} clients",
             left="" if (left := seconds_left(job)) is None else f"{timedelta(seconds=round(left))} left",
         )

@@ -9,6 +9,7 @@ from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.logs import MAX_WARNINGS, logged_warnings
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.loading import loading_lines
+from fedjob._results.privacy import privacy_line
 from fedjob_operator.adapters.local import leader_folder, trainer_libraries
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -19,6 +20,8 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     """Return the result of a finished job, and the next commands."""
     status, has_failed = job.status, job.status.phase is Phase.FAILED
     lines = [f"{status.phase}: {status.message} ({seconds:.1f} s)"]
+    if privacy := privacy_line(job):
+        lines.append(f"privacy: {privacy}")
     warnings = [] if has_failed else logged_warnings(folder.path)
     lines += [f"warning: {warning}" for warning in warnings[:MAX_WARNINGS]]
     if has_failed or len(warnings) > MAX_WARNINGS:

@@ -14,6 +14,7 @@ from fedjob._cli.output import answer, say
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
+from fedjob._results.privacy import epsilon_text
 from fedjob._results.progress import rounded
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -25,6 +26,7 @@ MAX_NAMED = 10
 """Limit of the clients that a row names for each verdict."""
 MAX_CONTRIBUTORS = 20
 """Limit of the clients that a row lists."""
+_PRIVATE = ("epsilon", "seal")
 
 
 def table_of(columns: Iterable[str], rows: Iterable[Iterable[str]], *, left: Iterable[str]) -> Table:
@@ -89,12 +91,20 @@ def show_rounds(records: list[RoundRecord]) -> None:
     """Print rounds."""
     names = sorted({name for record in records for name in record.metrics or {}})
     judged = ["judged"] if any(record.judgements for record in records) else []
-    columns = ("round", "clients", "examples", *names, "seconds", "refused", "failed", *judged, "digest")
-    rows = [_row(record, names, has_judged=bool(judged)) for record in records]
-    answer(records, table_of(columns, rows, left=("clients", "judged", "digest")))
+    private = [name for name in _PRIVATE if any(_private(record)[name] != "-" for record in records)]
+    columns = ("round", "clients", "examples", *names, "seconds", "refused", "failed", *judged, *private, "digest")
+    rows = [_row(record, names, private, has_judged=bool(judged)) for record in records]
+    answer(records, table_of(columns, rows, left=("clients", "judged", "seal", "digest")))
 
 
-def _row(record: RoundRecord, names: list[str], *, has_judged: bool) -> list[str]:
+def _private(record: RoundRecord) -> dict[str, str]:
+    return {
+        "epsilon": epsilon_text(record.spending.epsilon) if record.spending else "-",
+        "seal": (record.seal or "-").removeprefix("sha256:")[:12],
+    }
+
+
+def _row(record: RoundRecord, names: list[str], private: list[str], *, has_judged: bool) -> list[str]:
     metrics = record.metrics or {}
     return [
         str(record.round) if record.base is None else f"{record.round} (from {record.base.round})",
@@ -105,6 +115,7 @@ def _row(record: RoundRecord, names: list[str], *, has_judged: bool) -> list[str
         str(len(record.refused)),
         str(len(record.failed)),
         *([_judged(record)] if has_judged else []),
+        *(_private(record)[name] for name in private),
         record.digest.removeprefix("sha256:")[:12],
     ]
 

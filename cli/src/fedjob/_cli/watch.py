@@ -6,6 +6,7 @@ from fedjob._cli.output import answer, say
 from fedjob._cli.progress import Display
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_FAILED, JobStoppedError
+from fedjob._results.privacy import privacy_line
 from fedjob._results.source import source_of
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
@@ -31,4 +32,6 @@ def watch(target: str, cluster: Cluster | None) -> int:
             message = f"is not finished, but nothing runs it; see fedjob describe {target}"
             raise JobStoppedError(f"job {job.metadata.name} {message}")
     say(f"{job.status.phase}: {job.status.message}")
+    if privacy := privacy_line(job):
+        say(f"privacy: {privacy}")
     return 0 if job.status.phase is Phase.COMPLETE else EXIT_FAILED

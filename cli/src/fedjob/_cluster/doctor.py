@@ -34,6 +34,7 @@ SMALL_JOB: Final = {
         "model": {"name": "mlp"},
         "data": {"name": "digits"},
         "clientGroups": [{"name": "clients", "replicas": 1}],
+        "privacy": {"tls": True},  # an older CRD does not know it
     },
 }
 IMAGE_REASONS: Final = frozenset({"ErrImagePull", "ErrImageNeverPull", "ImagePullBackOff", "InvalidImageName"})

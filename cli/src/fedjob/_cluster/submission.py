@@ -1,5 +1,6 @@
 """Create jobs on a cluster."""
 
+import math
 import re
 from collections.abc import Collection, Sequence
 from contextlib import nullcontext
@@ -16,8 +17,9 @@ from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator.adapters.kube.documents import JOBS
+from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
 from fedjob_operator.api.rules import unsupported_on_cluster
-from fedjob_operator.api.types import Document, Phase, dump
+from fedjob_operator.api.types import Document, Phase, as_object, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.api.volumes import CLAIM_ANNOTATION, START_ANEW
 from fedjob_operator.core.finished import resume_point
@@ -25,6 +27,9 @@ from fedjob_protocol.group_data import effective_data
 
 MAX_BASE: Final = 35
 """Characters of a failed job's name that the new job's name keeps; a name has at most 40."""
+WITHOUT_PRIVACY: Final = (
+    "this cluster does not keep spec.privacy, so no job was created; upgrade the chart with its CRD"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,19 +64,14 @@ def create_job(
         warn(f"warning: metadata.namespace is ignored: {found}; choose it with {option('--namespace')}")
     if code:
         _warn_of_local_data(job)
-    document = dump(job)
-    document.pop("status", None)
-    document["metadata"] = {name: document["metadata"][name] for name in ("name", "labels", "annotations")}
-    document["metadata"]["annotations"].pop(FILES_ANNOTATION, None)
-    if options.replace:
-        document["metadata"]["annotations"][CLAIM_ANNOTATION] = START_ANEW
-    document["spec"].pop("code", None)
+    document = _new_document(job, options)
     if archive := _archive(cluster, job, code, options):
         archive.name_in(document)
     try:
         if archive:
             check_rights(cluster)
-        exists = bool(archive or options.replace or options.dry_run) and _try_creation(cluster, document, options)
+        is_tried = bool(archive or options.replace or options.dry_run or job.spec.privacy)
+        exists = is_tried and _try_creation(cluster, document, options)
     except ClusterError as error:
         if not (code and archive and archive.fields.get("fallback") and error.message.endswith(WITHOUT_CODE)):
             raise
@@ -85,6 +85,19 @@ def create_job(
             report = warn if kept and not observer().has_terminal else inform
             report(f"deleted the earlier job {job.metadata.name}" + "".join(f"; its models stay in {v}" for v in kept))
         return cluster.create(JOBS, document)
+
+
+def _new_document(job: FederatedJob, options: SubmitOptions) -> Document:
+    """Return a job without the parts that describe an earlier submission."""
+    document = dump(job)
+    document.pop("status", None)
+    document["metadata"] = {name: document["metadata"][name] for name in ("name", "labels", "annotations")}
+    for name in (FILES_ANNOTATION, LAST_APPLIED_ANNOTATION):
+        document["metadata"]["annotations"].pop(name, None)
+    if options.replace:
+        document["metadata"]["annotations"][CLAIM_ANNOTATION] = START_ANEW
+    document["spec"].pop("code", None)
+    return document
 
 
 def _warn_of_local_data(job: FederatedJob) -> None:
@@ -131,17 +144,25 @@ def _archive(cluster: Cluster, job: FederatedJob, code: Code | None, options: Su
 def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) -> bool:
     """Let the API server check a job before anything is changed; return whether it replaces one."""
     try:
-        cluster.create(JOBS, document, dry_run=True)
+        answer = cluster.create(JOBS, document, dry_run=True)
     except ClusterError as error:
         if error.reason == "AlreadyExists" and options.replace:  # the name is checked last
+            if "privacy" in document["spec"]:  # its check needs an answer
+                unnamed = {**document["metadata"], "name": "", "generateName": f"{document['metadata']['name'][:30]}-"}
+                _try_creation(cluster, {**document, "metadata": unnamed}, replace(options, replace=False))
             return True
         if error.reason == "AlreadyExists":
             message = f"{error.message}; to delete it first, use {option('--replace', 'True')}"
         elif 'unknown field "spec.code"' in error.message:
             message = f"this cluster's fedjob cannot take code; upgrade the chart with its CRD, {WITHOUT_CODE}"
+        elif 'unknown field "spec.privacy' in error.message:
+            message = WITHOUT_PRIVACY
         else:
             raise
         raise ClusterError(message, reason=error.reason) from error
+    # A webhook may remove the field, and a proxy the demand for strict validation.
+    if as_object(answer.get("spec")).get("privacy") != document["spec"].get("privacy"):
+        raise ClusterError(WITHOUT_PRIVACY)
     return False
 
 
@@ -157,9 +178,22 @@ def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
         raise ResultError(f"job {name} has no model to continue from; correct its manifest and submit it again")
     checkpoint, number = point
     document = continuation(job, checkpoint, source.cluster.job_names())
+    _carry_budget(job, document)
     created = create_job(source.cluster, check_document(document, overrides))
     inform(f"{created['metadata']['name']} starts from the model of round {number} of {name}")
     return created
+
+
+def _carry_budget(job: FederatedJob, document: Document) -> None:
+    """Leave a continuation only the rest of the budget: it counts from zero, and epsilons add up."""
+    settings, spent = job.spec.privacy and job.spec.privacy.differential, job.status.privacy
+    if not settings or not spent or not spent.epsilon:
+        return
+    if (rest := math.floor((settings.max_epsilon - spent.epsilon) * 1e6) / 1e6) <= 0:
+        raise ResultError(f"job {job.metadata.name} has spent its budget; get its model with `fedjob model pull`")
+    document["spec"]["privacy"]["differential"]["maxEpsilon"] = rest
+    both = "the epsilons and deltas of both jobs add up"
+    warn(f"warning: {job.metadata.name} has spent epsilon {spent.epsilon:.4g}, so {rest:g} are left; {both}")
 
 
 def continuation(job: FederatedJob, checkpoint: str, taken: Collection[str]) -> Document:

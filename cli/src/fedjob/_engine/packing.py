@@ -1,21 +1,26 @@
 """Choose ``clientsPerPod`` for a run on this machine, where a process for each client would not fit."""
 
 import math
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from fedjob._engine.preloading import libraries_of
 from fedjob._local.machine import Machine, this_machine
 from fedjob._observer import inform, observer, warn
+from fedjob_operator.api.privacy_rules import largest_sum, party_sizes
 from fedjob_operator.api.resolve import clients_per_round, group_size, has_on_demand_pods, over_select
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import clients_per_pod
 from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol.privacy.settings import MAX_PARTIES, secure_aggregation
 from fedjob_protocol.system import HAS_FORK_SERVER
 
 MAX_UNPACKED: Final = 32
 """Largest job in which each client with a built-in trainer has a process."""
+NEGLIGIBLE: Final = 1e-6
+"""Chance that the participants of a round are in too few hosts for a secure sum."""
 FORKED_MEGABYTES: Final = {"numpy": 22, "sklearn": 22, "torch": 160}
 """Memory of a forked client without its data, by its largest library."""
 SPAWNED_MEGABYTES: Final = {"numpy": 60, "sklearn": 120, "torch": 280}
@@ -46,10 +51,52 @@ def choose_packing(spec: FederatedJobSpec, machine: Machine, *, own_bytes: int, 
     costs = {group.name: own_bytes if group.trainer else built_in_bytes for group in groups}
     # Hosts get half of the memory; the rest is for their data and the other programs.
     hosts = max(min(machine.cores, machine.memory_bytes // 2 // max(costs.values(), default=1)), 1)
+    if secure_aggregation(spec.privacy):
+        return _for_secure_sums(spec, (built_in, sizes), hosts, partial(_fits, spec, costs, machine))
     chosen = _divided(built_in, hosts) if sum(map(group_size, groups)) > MAX_UNPACKED else {}
-    if _needed_bytes(with_packing(spec, chosen), costs) > machine.memory_bytes:
-        return _divided(sizes, hosts)
-    return chosen
+    return chosen if _fits(spec, costs, machine, chosen) else _divided(sizes, hosts)
+
+
+def _fits(spec: FederatedJobSpec, costs: Mapping[str, int], machine: Machine, chosen: Mapping[str, int]) -> bool:
+    return _needed_bytes(with_packing(spec, chosen), costs) <= machine.memory_bytes
+
+
+def _for_secure_sums(
+    spec: FederatedJobSpec, choices: Sequence[Mapping[str, int]], hosts: int, fits: Callable[[Mapping[str, int]], bool]
+) -> dict[str, int]:
+    """Choose hosts, which count as one party each. A sum needs neither too few nor too many parties.
+
+    Args:
+        spec: A valid spec with secure sums.
+        choices: Sizes of the groups to pack, by name; the preferred selection first.
+        hosts: Number of hosts that suits the machine.
+        fits: Tells whether a packing fits into memory.
+    """
+    if over_select(spec) or (len(party_sizes(spec)) <= MAX_PARTIES and fits({})):
+        return {}
+    counts = (*range(min(hosts, MAX_PARTIES), MAX_PARTIES + 1), *range(min(hosts, MAX_PARTIES) - 1, 0, -1))
+    options = [_divided(sizes, count) for sizes in choices for count in counts]
+    # Unpacked, the job may have any number of processes if few take part in a round.
+    options = [each for each in options if len(party_sizes(with_packing(spec, each))) <= MAX_PARTIES] + [{}]
+    ranked = [
+        (math.isinf(risk), not fits(each), max(risk, NEGLIGIBLE), at)
+        for at, each in enumerate(options)
+        if largest_sum(candidate := with_packing(spec, each))[1] <= MAX_PARTIES
+        for risk in [risk_of_few_parties(candidate)]
+    ]
+    # Memory may run short, but a choice that rules out every sum is of no use.
+    return options[min(ranked)[-1]] if ranked else _divided(max(choices, key=len), 1)
+
+
+def risk_of_few_parties(spec: FederatedJobSpec) -> float:
+    """Bound the chance that a round selects fewer than ``minParties`` parties; infinite if it always does."""
+    if (settings := secure_aggregation(spec.privacy)) is None:
+        return 0.0
+    sizes, few, selected = sorted(party_sizes(spec), reverse=True), settings.min_parties - 1, clients_per_round(spec)
+    if len(sizes) <= few:
+        return math.inf
+    # Each choice of so few parties holds all participants at most as often as the largest ones do.
+    return math.comb(len(sizes), few) * math.comb(sum(sizes[:few]), selected) / math.comb(sum(sizes), selected)
 
 
 def _divided(sizes: Mapping[str, int], hosts: int) -> dict[str, int]:
@@ -85,6 +132,11 @@ def with_packing(spec: FederatedJobSpec, packing: Mapping[str, int | None]) -> F
 def packing_of(spec: FederatedJobSpec) -> dict[str, int | None]:
     """Return ``clientsPerPod`` by the name of the group."""
     return {group.name: group.clients_per_pod for group in spec.client_groups}
+
+
+def is_sealed(job: FederatedJob) -> bool:
+    """Return whether a secure sum has to be completed by the same parties."""
+    return job.status.secure_sum is not None and job.status.secure_sum.seal is not None
 
 
 def packed_like(job: FederatedJob, other: FederatedJob) -> FederatedJob:
@@ -123,6 +175,11 @@ def packed(wanted: FederatedJob, stored: FederatedJob | None, import_path: str) 
     libraries = libraries_of(wanted, import_path)
     machine, is_command = this_machine(), observer().has_terminal
     chosen = choose_packing(spec, machine, own_bytes=process_bytes(libraries), built_in_bytes=process_bytes(()))
+    if stored and is_sealed(stored):
+        chosen = {}
+    if chosen and risk_of_few_parties(with_packing(spec, chosen)) > NEGLIGIBLE:
+        found = "the participants of a round may share too few processes for a secure sum, which costs an attempt"
+        warn(f"warning: {found}; raise roundPolicy.clientsPerRound")
     if chosen:
         note = packing_note(spec, chosen, machine, is_command=is_command)
         may_differ = any(group.trainer for group in spec.client_groups if group.name in chosen)

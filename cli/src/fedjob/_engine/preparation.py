@@ -3,7 +3,7 @@
 from pathlib import Path
 from uuid import uuid4
 
-from fedjob._engine.packing import packed_like, packing_of
+from fedjob._engine.packing import is_sealed, packed_like, packing_of
 from fedjob._errors import ManifestError
 from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
@@ -15,6 +15,7 @@ from fedjob_operator.api.rules import immutable_changes
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.process import utc_now
 
 
@@ -49,6 +50,8 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         FedjobError: If the folder cannot be read.
     """
     job = folder.load()
+    stored = packing_of(job.spec)
+    is_repacked = any(own and own != (stored.get(name) or 1) for name, own in packing_of(wanted.spec).items())
     status, wanted = job.status, packed_like(wanted, job)  # each client's state has its own folder
     problems = immutable_changes(
         job.spec,
@@ -59,6 +62,8 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
     )
     if status.phase is Phase.FAILED and wanted.spec != job.spec:
         problems.append(Problem("spec", "cannot change after the run has failed; start a new run"))
+    if is_repacked and is_sealed(job) and not is_finished(status):
+        problems.append(Problem("spec.clientGroups", "clientsPerPod must stay: a sealed secure sum needs its parties"))
     if wanted.metadata.name != job.metadata.name:
         problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
     if (folder.path / MODULES_FOLDER).exists():  # the names of such modules are digests

@@ -17,8 +17,10 @@ SERVERS_FIELDS: Final = (
     "evaluation.modes",
     "evaluation.periodRounds",
     "clientPods",
+    "privacy.secureAggregation",
+    "privacy.differential",
 )
-"""Fields for what a running `ServerApp` decides."""
+"""Fields for what a running `ServerApp` decides, or that hide the replies from it."""
 
 
 def overridden(overrides: Sequence[str], field: str) -> Any:

@@ -8,6 +8,7 @@ from pydantic import ValidationError
 from fedjob._errors import DataError, UsageError
 from fedjob._local.processes import run_module
 from fedjob._manifest.reading import with_layout
+from fedjob_operator.api.resolve import client_privacy
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.clients import client_indices
@@ -15,6 +16,7 @@ from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.tables.fit import Fit
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import TABLE, TableSurvey
+from fedjob_protocol.tables.totals import without_figures
 from fedjob_protocol.wire import Answer
 
 
@@ -50,6 +52,16 @@ def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path
     if done.returncode != 0:
         raise DataError(done.stderr)
     try:
-        return Rehearsal.model_validate_json(done.stdout)
+        found = Rehearsal.model_validate_json(done.stdout)
     except ValidationError as error:
         raise DataError(f"unexpected output while reading the tables: {done.stdout[:200]!r}") from error
+    return found.model_copy(update={"survey": _as_in_job(job, found.survey)})
+
+
+def _as_in_job(job: FederatedJob, survey: TableSurvey) -> TableSurvey:
+    if (privacy := client_privacy(job.spec)) is None:
+        return survey
+    if privacy.differential:  # the figures are those of the manifest
+        return without_figures(survey)
+    note = "this preview reads the files of all sites; with secure sums, the job learns only their totals"
+    return survey.model_copy(update={"notes": (note, *survey.notes)})

@@ -9,14 +9,20 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._errors import FedjobError, UsageError
+from fedjob._errors import FedjobError, ManifestError, UsageError
 from fedjob._local.locations import Location
 from fedjob._manifest.checks import check_objects
+from fedjob._manifest.declared_columns import declare
+from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.rehearsal import Rehearsal, rehearse
 from fedjob._observer import option
+from fedjob_operator.api.privacy_rules import privacy_problems
+from fedjob_operator.api.resolve import client_privacy
+from fedjob_operator.api.types import as_object
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.tables.columns import level_rows
 from fedjob_protocol.tables.fit import NEWTON, REGRESSIONS, FitState
 from fedjob_protocol.tables.summary import TABLE, SiteSummary
@@ -44,6 +50,7 @@ class Request:
     model: str | None = None
     clients: int | None = None
     """Divide the one table among this many."""
+    privacy: Mapping[str, Any] | None = None
     overrides: Sequence[str] = ()
 
 
@@ -67,7 +74,7 @@ def draft(request: Request) -> Draft:
     check_objects(table for table in request.tables if isinstance(table, str))
     model, reason, found = _chosen(request)
     choices = [f"the model is {model}, as {reason}; {option('--model')} sets another"] if reason else []
-    strategy = _strategy(model)
+    strategy = _strategy(request, model)
     if obstacle := found.fit and _OBSTACLES.get(found.fit.state):
         strategy["parameters"] = {"ridge": 1}
     document = _document(request, model, strategy)
@@ -76,7 +83,12 @@ def draft(request: Request) -> Draft:
             f"ridge: 1 is set, as these columns {obstacle}: {found.fit.message}. The penalty shrinks the estimates; "
             f"for exact ones, leave out such columns with {option('--ignore')}"
         )
-    check_document(document)
+    privacy = client_privacy(check_document(document).spec)
+    if privacy and not found.survey.errors:
+        if not privacy.columns and not privacy.differential:  # figures from the data would escape its accounting
+            choices += declare(document["spec"], found)
+        if problems := list(privacy_problems(check_document(document).spec, is_packed_later=True)):
+            raise ManifestError(problems)
     return Draft(document, found, tuple(choices))
 
 
@@ -111,7 +123,8 @@ def _chosen(request: Request) -> tuple[str, str, Rehearsal]:
     """Return the model, the reason for it, and its rehearsal."""
 
     def tried(model: str) -> Rehearsal:
-        job = check_document(_document(request, model, _strategy(model)))
+        job = check_document(_document(request, model, _strategy(request, model)))
+        job = job.model_copy(update={"spec": job.spec.model_copy(update={"privacy": None})})  # all files are here
         return rehearse(job, request.folder, fits=job.spec.strategy.name == NEWTON)
 
     if request.model:
@@ -144,7 +157,10 @@ def _has_many_labels(site: SiteSummary) -> bool:
     return len(label.levels) + rare > 2
 
 
-def _strategy(model: str) -> dict[str, Any]:
+def _strategy(request: Request, model: str) -> dict[str, Any]:
+    privacy = as_object(_document(request, model, {"name": "FedAvg"})["spec"].get("privacy"))
+    if noise := as_object(privacy.get("differential")):
+        return {"name": "FedAvg"} | ({"weighting": "Uniform"} if noise.get("unit") == "Client" else {})
     return {"name": NEWTON if model in REGRESSIONS else "FedAvg"}
 
 
@@ -165,6 +181,9 @@ def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[st
     if strategy["name"] != NEWTON:
         spec["training"] = {"epochs": 2, "batchSize": 32, "learningRate": 0.01 if model == "linear" else 0.1}
     spec |= {"data": data | {"parameters": dict(request.parameters)}, "clientGroups": groups}
-    spec["evaluation"] = {"modes": ["Clients"]}
+    protects_clients = "weighting" in strategy  # then they must not send metrics
+    spec["evaluation"] = {"modes": [] if protects_clients else ["Clients"]}
+    if request.privacy is not None:
+        spec["privacy"] = merged({}, request.privacy, Privacy)
     document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "study"}, "spec": spec}
     return apply_overrides(document, request.overrides)

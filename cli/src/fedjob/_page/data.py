@@ -11,9 +11,11 @@ from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
 from fedjob._results.description import description, hosts, timeline, with_operator
 from fedjob._results.models import choose_round
+from fedjob._results.privacy import epsilon_text, privacy_line
 from fedjob._results.report.assembly import read_study, report_of
 from fedjob._results.report.webpage import as_html
 from fedjob._results.source import Source
+from fedjob_operator.api.resolve import client_privacy
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import client_indices, client_name
@@ -88,6 +90,8 @@ class JobPage:
                 "clients": clients,
                 "population": population(job, self._rounds.clients),
                 "hosts": hosts(job),
+                "privacy": privacy_line(job),
+                "hides_clients": client_privacy(job.spec) is not None,
                 "more": problem is None and status.rounds.committed >= len(self._rounds.rows),
                 "problem": problem,
                 "failures": [failure.model_dump(mode="json") for failure in failures[-MAX_FAILURES:]],
@@ -208,6 +212,7 @@ def _row(record: RoundRecord) -> Row:
         "metrics": record.metrics or {},
         "range": _ranges(record),
         "best": record.best,
+        "epsilon": epsilon_text(record.spending.epsilon) if record.spending else None,
     }
 
 

@@ -130,8 +130,10 @@ function show() {
   charts();
   clients(data);
   failures(data.failures);
-  table($("rounds"), ["round", "time", "seconds", "updates", "examples", "bytes", "metrics", "notes"], rounds.slice(-SHOWN_ROUNDS).reverse().map((row) => [
+  const hasBudget = rounds.some((row) => row.epsilon);
+  table($("rounds"), ["round", "time", "seconds", "updates", "examples", "bytes", ...(hasBudget ? ["epsilon"] : []), "metrics", "notes"], rounds.slice(-SHOWN_ROUNDS).reverse().map((row) => [
     `${row.round}${row.best ? " ★" : ""}`, clock(row.at), number(row.seconds), `${row.updates}/${row.participants}`, row.examples, size(row.bytes),
+    ...(hasBudget ? [row.epsilon ?? "–"] : []),
     Object.entries(row.metrics).map(([name, value]) => `${name} ${number(value)}`).join(", "),
     element("td", [row.missing.length ? `no update from ${row.missing.join(", ")}` : "", row.refused ? `${row.refused} refused` : "", ...row.judged].filter(Boolean).join("; "), { class: "text" }),
   ]));
@@ -144,7 +146,7 @@ function show() {
 }
 
 function facts(data) {
-  const found = { clients: data.summary.clients, hosts: data.hosts, GPUs: data.summary.gpus, metric: data.summary.metric };
+  const found = { clients: data.summary.clients, hosts: data.hosts, GPUs: data.summary.gpus, metric: data.summary.metric, privacy: data.privacy };
   if (data.seconds_left !== null) found["time left"] = `about ${span(data.seconds_left)}`;
   const listed = Object.entries(found).filter(([, value]) => value).map(([name, value]) => {
     const pair = element("div");
@@ -175,7 +177,7 @@ function clients(data) {
     element("td", lost.has(client.client) ? "lost" : client.problem ?? "", { class: "text bad" }),
     client.at ? `round ${client.round}, ${clock(client.at)}` : "none",
     client.seconds ? span(client.seconds) : "–", client.reports, size(client.bytes), client.examples ?? "–",
-    Object.entries(client.metrics ?? {}).map(([name, value]) => `${name} ${number(value)}`).join(", "),
+    data.hides_clients ? "private" : Object.entries(client.metrics ?? {}).map(([name, value]) => `${name} ${number(value)}`).join(", "),
   ]));
 }
 

@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fedjob._cluster.kept import UNKNOWN
+from fedjob._results.privacy import privacy_document
+from fedjob._results.report.study import named_survey
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
@@ -41,9 +43,22 @@ def model_card(
         "isBest": status.best is not None and status.best.round == round_number,
         "metrics": dict(record.metrics or {}) if record else {},
         "examples": record.examples if record else None,
+        **_privacy(job, record, records),
         "tensors": {name: {"dtype": str(array.dtype), "shape": list(array.shape)} for name, array in arrays.items()},
         "chain": chain,
     } | dict.fromkeys(unknown)
+
+
+def _privacy(job: FederatedJob, record: RoundRecord | None, records: Sequence[RoundRecord]) -> dict[str, Any]:
+    """State the epsilon of the whole job: later rounds had a part in choosing this model."""
+    found = privacy_document(job) or {}
+    if spent := [item.spending.epsilon for item in records if item.spending]:
+        found["epsilon"] = max(found.get("epsilon") or 0.0, *spent)
+    if record and record.spending:
+        found["epsilonAtRound"] = record.spending.epsilon
+    if record and record.seal:
+        found["seal"] = record.seal
+    return {"privacy": found} if found else {}
 
 
 def card_inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord]) -> dict[str, Any]:
@@ -52,7 +67,7 @@ def card_inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord
     if preparation is None:
         columns = job.status.columns.model.names if job.status.columns else ()
         return {"columns": list(columns)} if any(hashed(name) != name for name in columns) else {}
-    survey = records[0].survey if records else None
+    survey = named_survey(job, records[0].survey) if records and records[0].survey else None
     names = {column.key: column.name for column in survey.sites[0].summary.columns} if survey else {}
     return {
         "columns": [names.get(feature.key, feature.key) for feature in preparation.features],

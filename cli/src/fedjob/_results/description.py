@@ -12,6 +12,7 @@ from fedjob._cluster.unreported import Unreported, program_title, read_unreporte
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
+from fedjob._results.privacy import privacy_line
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
@@ -280,6 +281,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("strategy", "" if job.spec.strategy.name == "FedAvg" else job.spec.strategy.name),
         ("rounds", f"{summary.rounds or f'0/{job.spec.rounds}'}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
+        ("privacy", privacy_line(job)),
         ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),
         ("hosts", hosts(job)),
         ("GPUs", summary.gpus),

@@ -6,6 +6,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Final
 
+from fedjob._results.privacy import epsilon_text
 from fedjob_operator.api.status import FederatedJobStatus, RecentRound
 from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -31,12 +32,20 @@ def round_line(job: FederatedJob, row: RecentRound) -> str:
     total = job.spec.rounds
     parts = [f"round {row.number:>{len(str(total))}}/{total}"]
     parts += [f"{metric.name} {rounded(metric.value)}" for metric in row.metrics]
+    if row.number == job.status.rounds.committed:  # the status knows only the newest figure
+        parts += budget_parts(job)
     parts.append(f"{row.reported} updates")
     if row.refused or row.failed:
         parts.append(f"{row.refused} refused, {row.failed} failed")
     if row.duration_seconds is not None:
         parts.append(f"{row.duration_seconds:.2f} s")
     return "  ".join(parts)
+
+
+def budget_parts(job: FederatedJob) -> list[str]:
+    """Return the spent epsilon with its budget, or nothing without differential privacy."""
+    settings, spent = job.spec.privacy and job.spec.privacy.differential, job.status.privacy
+    return [f"epsilon {epsilon_text(spent.epsilon)}/{settings.max_epsilon:g}"] if settings and spent else []
 
 
 def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:

@@ -1,22 +1,28 @@
 """Describe a survey of tables."""
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 from fedjob._results.report.characteristics import has_levels, name_of, spelling
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
-from fedjob_protocol.tables.summary import TableSurvey
+from fedjob_protocol.tables.summary import Basis, TableSurvey
+
+_WITHOUT_FIGURES: Final = "with differential privacy, the sites tell only their numbers of rows"
 
 
 def findings(survey: TableSurvey) -> list[str]:
     """Return the notes, warnings and errors."""
-    kinds = {"note": survey.notes, "warning": survey.warnings, "error": survey.errors}
+    notes = (*[_WITHOUT_FIGURES] * (survey.basis is Basis.MANIFEST), *survey.notes)
+    kinds = {"note": notes, "warning": survey.warnings, "error": survey.errors}
     return [f"{kind}: {line}" for kind, lines in kinds.items() for line in lines]
 
 
 def contents(survey: TableSurvey) -> Iterator[str]:
     """Yield a line for each site and column."""
+    if survey.basis is Basis.MANIFEST:
+        yield from (f"site {site.name}: {site.summary.rows} training rows" for site in survey.sites)
+        return
     for site in survey.sites:
         yield f"site {site.name}: {site.summary.rows} training rows, {site.summary.held_out} held out"
     yield f"label {_column({site.name: site.summary.label for site in survey.sites})}"
@@ -29,6 +35,8 @@ def survey_rows(survey: TableSurvey) -> list[dict[str, Any]]:
     for title, field in (("training rows", "rows"), ("held out", "held_out")):
         counts = {site.name: getattr(site.summary, field) for site in survey.sites}
         rows.append({"column name": f"({title})", **counts, "all sites": sum(counts.values())})
+        if survey.basis is Basis.MANIFEST:
+            return rows
     for column in ({site.name: site.summary.label for site in survey.sites}, *by_column(survey.sites).values()):
         if not is_left_out(column):
             cells = {site: _content({site: part}) for site, part in column.items()}

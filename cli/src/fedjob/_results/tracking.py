@@ -310,6 +310,8 @@ def scalars(record: RoundRecord) -> Iterator[tuple[str, float]]:
     yield "round/updates", float(len(record.contributors))
     yield "round/refused", float(len(record.refused))
     yield "round/failed", float(len(record.failed))
+    if record.spending:
+        yield "privacy/epsilon", record.spending.epsilon
     for item in sorted(
         (item for item in record.contributors if item.client < MAX_CLIENTS), key=lambda item: item.client
     ):

@@ -97,7 +97,7 @@ def party_sizes(spec: FederatedJobSpec, size_of: Callable[[ClientGroup], int] = 
 def largest_sum(spec: FederatedJobSpec) -> tuple[str, int]:
     """Return the purpose and the parties of the largest sum that is possible, with all groups at maxReplicas."""
     sizes = party_sizes(spec, group_capacity)
-    if spec.privacy and spec.privacy.columns:
+    if spec.privacy and spec.privacy.columns and not spec.privacy.differential:
         return "the survey of tables", len(sizes)
     if EvaluationMode.CLIENTS in evaluation_modes(spec):
         return "an evaluation by clients", len(sizes)

@@ -6,13 +6,15 @@ import pytest
 
 from fedjob import FedjobWarning, ManifestError
 from fedjob._engine import packing
-from fedjob._engine.packing import choose_packing, packed, process_bytes
+from fedjob._engine.packing import choose_packing, packed, process_bytes, with_packing
 from fedjob._engine.preparation import check_resumed, resumed
 from fedjob._local.folder import RunFolder
 from fedjob._local.machine import Machine, this_machine
 from fedjob_operator.adapters.local import JobFile
+from fedjob_operator.api.privacy_rules import privacy_problems
 from fedjob_operator.api.status import Clients
 from fedjob_operator.api.types import Phase
+from fedjob_operator.core.selection import select
 from tests.support.builders import a_job
 
 GB = 10**9
@@ -129,3 +131,38 @@ def test_the_limits_of_cgroups_and_their_parents_count(tmp_path, files):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     assert this_machine(tmp_path) == Machine(cores=1, memory_bytes=5_000_000)
+
+
+SECURE = {"privacy": {"secureAggregation": {}}}
+
+
+def test_a_secure_job_keeps_up_to_100_processes_that_fit():
+    assert chosen({"replicas": 100}, **SECURE) == {}
+    assert chosen({"replicas": 101}, **SECURE) == {"a": 26}
+    assert chosen({"replicas": 51, **OWN}, **SECURE) == {"a": 13}
+    assert chosen({"replicas": 500}, roundPolicy={"clientsPerRound": 10, "overSelect": 1}, **SECURE) == {}
+
+
+def test_a_secure_job_gets_hosts_enough_for_every_selection():
+    policy = {"roundPolicy": {"clientsPerRound": 10}}
+    size = chosen({"replicas": 1000}, **policy, **SECURE)["a"]
+    draws = (select(seed=1, round_number=at, resample=0, candidates=range(1000), count=10) for at in range(200))
+    assert min(len({index // size for index in drawn}) for drawn in draws) >= 3
+    assert 10 < size < chosen({"replicas": 1000}, **policy)["a"]
+
+
+@pytest.mark.parametrize("cores", [1, 2, 128])
+@pytest.mark.parametrize("least", [3, 40])
+def test_packing_leaves_a_secure_job_valid(cores, least):
+    privacy = {"secureAggregation": {"minParties": least}}
+    for sizes in ([101], [10_000], [150, 1, 49]):
+        groups = [{"name": name, "replicas": size} for name, size in zip("abc", sizes, strict=False)]
+        spec = a_job().having(clientGroups=groups, privacy=privacy).build().spec
+        found = choose_packing(spec, Machine(cores=cores, memory_bytes=8 * GB), own_bytes=GB, built_in_bytes=10**7)
+        assert list(privacy_problems(with_packing(spec, found))) == [], sizes
+
+
+def test_a_selection_that_may_have_too_few_parties_is_a_warning(tmp_path):
+    job = a_job().clients(1000).policy(clientsPerRound=3).having(**SECURE).build()
+    with pytest.warns(FedjobWarning, match="too few processes"):
+        assert packed(job, None, str(tmp_path)).spec.client_groups[0].clients_per_pod == 10

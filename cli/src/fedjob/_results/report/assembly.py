@@ -5,11 +5,13 @@ from typing import Final
 
 from fedjob._errors import ResultError
 from fedjob._results.models import read_model
-from fedjob._results.report.characteristics import min_cell, row_counts, table_one
+from fedjob._results.privacy import privacy_document
+from fedjob._results.report.characteristics import min_cell, only_totals, row_counts, table_one
 from fedjob._results.report.coefficients import coefficients
-from fedjob._results.report.document import Coefficient, Metrics, Report
+from fedjob._results.report.document import Coefficient, Metrics, Report, Row, Variable
 from fedjob._results.report.methods import caveats, methods, title
 from fedjob._results.report.performance import curves, overall_metrics, site_metrics
+from fedjob._results.report.protection import omissions
 from fedjob._results.report.study import Study
 from fedjob._results.source import Source
 from fedjob_operator.api.types import Phase
@@ -18,6 +20,7 @@ from fedjob_operator.core.conditions import TERMINAL
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.preparation import preparation_of
+from fedjob_protocol.tables.summary import Basis
 from fedjob_protocol.tensors import decode
 
 _RATIOS: Final = {"logistic": "odds ratio", "cox": "hazard ratio"}
@@ -49,12 +52,13 @@ def report_of(study: Study) -> Report:
     final, sites, sums = study.final, study.survey.sites, study.final.sums or {}
     least, files = min_cell(sites), study.job.status.columns or study.survey
     overall = overall_metrics(final.metrics or {}, final.evaluation_examples, sums, least)
-    evaluations = {_name(study, item.client): item for item in final.client_evaluations}
+    evaluations = {_name(study, item.client): item for item in final.client_evaluations if not study.is_private}
     by_site = site_metrics(evaluations, sites, is_binary=study.is_binary)
     roc, calibration = curves(sums, least)
     estimates: tuple[Coefficient, ...] = ()
     if study.regression and study.preparation:
         estimates = coefficients(sites, study.preparation, final.fit, study.tensors)
+    rows, table1 = _description(study)
     return Report(
         job=study.job.metadata.name,
         title=title(study),
@@ -62,8 +66,8 @@ def report_of(study: Study) -> Report:
         round=final.round,
         digest=final.digest,
         min_cell=least,
-        rows=row_counts(sites),
-        table1=table_one(sites, is_evaluated=study.is_apparent),
+        rows=rows,
+        table1=table1,
         ratio=_RATIOS.get(study.regression or ""),
         coefficients=estimates,
         caveats=tuple(caveats(study)),
@@ -73,7 +77,19 @@ def report_of(study: Study) -> Report:
         warnings=(*_warnings(study), *files.warnings),
         notes=files.notes,
         methods=methods(study, overall),
+        site_count=study.site_count,
+        privacy=privacy_document(study.job),
+        omissions=tuple(omissions(study)) or None,
     )
+
+
+def _description(study: Study) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
+    """Return the counts of rows and Table 1, as far as the sites have told them."""
+    sites, basis = study.survey.sites, study.survey.basis
+    if basis is Basis.MANIFEST:
+        return (), ()
+    rows, table1 = row_counts(sites), table_one(sites, is_evaluated=study.is_apparent)
+    return (rows, table1) if basis is None else only_totals(rows, table1, sites[0].summary)
 
 
 def _name(study: Study, client: int) -> str:
@@ -88,6 +104,9 @@ def _warnings(study: Study) -> Iterator[str]:
         yield f"this report describes the model of round {final.round}; the objective was best in round {best.round}"
     if final.evaluation_problem:
         yield f"the evaluation is incomplete: {final.evaluation_problem}"
+    if study.survey.basis is not None:
+        yield from _private_warnings(study)
+        return
     surveyed = {site.client for site in study.survey.sites}
     trained = {item.client for record in study.records[1:] for item in record.contributors}
     evaluated = {item.client for item in final.client_evaluations if item.metrics}
@@ -98,3 +117,11 @@ def _warnings(study: Study) -> Iterator[str]:
     ):
         if clients:
             yield f"{shortened([_name(study, client) for client in sorted(clients)], 10)}: {text}"
+
+
+def _private_warnings(study: Study) -> Iterator[str]:
+    """Compare the rows in the totals with those that were trained on: the survey does not name its sites."""
+    trained = {item.client: item.examples for record in study.records[1:] for item in record.contributors}
+    total, used = sum(site.summary.rows for site in study.survey.sites), sum(trained.values())
+    if study.survey.basis is Basis.TOTALS and total != used:
+        yield f"Table 1 describes {total} rows, but the sites that trained have {used}"

@@ -8,7 +8,7 @@ from fedjob._results.report.document import Cell, Row, Variable
 from fedjob._results.report.suppression import suppressed, with_cover
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol.tables.preparation import OTHER
-from fedjob_protocol.tables.summary import MIN_CELL, NO, YES, ColumnSummary, Kind, SurveyedSite
+from fedjob_protocol.tables.summary import MIN_CELL, NO, YES, ColumnSummary, Kind, SiteSummary, SurveyedSite
 
 _ANSWERS: Final = {NO: "0 (no)", YES: "1 (yes)"}
 """A summary does not say which of the two spellings a column of numbers had."""
@@ -76,6 +76,28 @@ def table_one(sites: Sequence[SurveyedSite], *, is_evaluated: bool = False) -> t
     # Rows without an outcome are left out, so its count of gaps is no secret.
     changes = {"missing": _counted("missing", dict.fromkeys(sizes, 0), {})}
     return (*(_variable(column, sizes, least, hidden) for column in used), outcome.model_copy(update=changes))
+
+
+def only_totals(
+    rows: Sequence[Row], table1: Sequence[Variable], totals: SiteSummary
+) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
+    """Drop the one site of a secure survey, and mark the totals to which some site has not added its few rows."""
+
+    def total(row: Row, *, is_partial: bool = False) -> Row:
+        is_shown = row.overall.count is not None or row.overall.mean is not None
+        overall = row.overall.model_copy(update={"is_partial": is_partial and is_shown})
+        return row.model_copy(update={"sites": {}, "overall": overall})
+
+    parts = {part.name: part for part in (*totals.columns, totals.time, totals.outcome) if part}
+    variables = []
+    for each in table1:
+        part = parts[each.name]
+        told = sum(level.rows for level in part.levels) if each.levels else part.counted
+        is_partial = told + part.missing < totals.rows
+        numbers = total(each.numbers, is_partial=is_partial) if each.numbers else None
+        levels = tuple(total(row, is_partial=is_partial) for row in each.levels)
+        variables.append(Variable(name=each.name, numbers=numbers, levels=levels, missing=total(each.missing)))
+    return tuple(map(total, rows)), tuple(variables)
 
 
 def rare_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:

@@ -1,10 +1,11 @@
 """The content of a report. Small cells are already hidden in it, so no format can show them."""
 
 from datetime import datetime
+from typing import Any
 
 from pydantic import Field
 
-from fedjob_protocol.wire import Answer
+from fedjob_protocol.wire import Answer, is_absent
 
 
 class Cell(Answer):
@@ -96,3 +97,7 @@ class Report(Answer):
     warnings: tuple[str, ...]
     notes: tuple[str, ...]
     methods: str
+    site_count: int = Field(default=0, exclude=True)
+    privacy: dict[str, Any] | None = Field(default=None, exclude_if=is_absent)
+    omissions: tuple[str, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The parts that privacy rules out."""

@@ -4,11 +4,12 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from fedjob._results.report.characteristics import name_of, spelling
+from fedjob._results.report.protection import protection
 from fedjob._results.report.study import Study
 from fedjob_protocol.tables.columns import by_column
 from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.preparation import OTHER, Preparation
-from fedjob_protocol.tables.summary import Outcome
+from fedjob_protocol.tables.summary import Basis, Outcome
 
 _MODELS: Final = {
     "linear": "Linear regression",
@@ -26,7 +27,7 @@ def title(study: Study) -> str:
 def methods(study: Study, metrics: Mapping[str, float]) -> str:
     """Return the methods paragraph; ``metrics`` are those that the report shows."""
     data = [*_data(study), *_columns(study, study.preparation)] if study.preparation else []
-    return " ".join([*data, *_training(study), *caveats(study), *_evaluation(study, metrics)])
+    return " ".join([*data, *_training(study), *protection(study), *caveats(study), *_evaluation(study, metrics)])
 
 
 def caveats(study: Study) -> Iterator[str]:
@@ -34,7 +35,9 @@ def caveats(study: Study) -> Iterator[str]:
     fit, preparation = study.final.fit, study.preparation
     if not study.regression or preparation is None:
         return
-    if fit is None:
+    if study.job.spec.privacy and study.job.spec.privacy.differential:
+        yield "Clipping biases the estimates, and they include random noise. They have no intervals or p values."
+    elif fit is None:
         yield (
             "The estimates are those of the last round and may not have converged. They have no intervals or p values, "
             "which need the strategy Newton."
@@ -82,9 +85,9 @@ def _outcome(study: Study) -> str:
 def _data(study: Study) -> Iterator[str]:
     sites, outcome = study.survey.sites, _outcome(study)
     if all(site.summary.is_partition for site in sites):
-        yield f"The rows were divided among {_several(len(sites), 'simulated site')} and analysed with fedjob."
+        yield f"The rows were divided among {_several(study.site_count, 'simulated site')} and analysed with fedjob."
     else:
-        yield f"Data of {_several(len(sites), 'site')} were analysed with fedjob, without pooling their rows."
+        yield f"Data of {_several(study.site_count, 'site')} were analysed with fedjob, without pooling their rows."
     time = sites[0].summary.time
     yield f"The outcome was the time ({time.name}) until {outcome}." if time else f"The outcome was {outcome}."
     if any(site.summary.without_label for site in sites):
@@ -94,8 +97,15 @@ def _data(study: Study) -> Iterator[str]:
 def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
     is_inherited = study.job.spec.model.init_from is not None
     origin = "as stored with the model" if is_inherited else "over the training rows of all sites"
+    is_declared = study.survey.basis is Basis.MANIFEST
+    if is_declared and not is_inherited:
+        origin = "as stated in the manifest"
+    if study.survey.basis is not None:
+        yield "Columns and categories were declared in the manifest."
     if preparation.design.drops_missing:
         yield "Only rows without missing values were used."
+    elif is_declared:
+        yield f"Any missing numbers were filled with the mean {origin}."
     elif _is_filled(study, preparation):
         yield f"Missing values were filled once, with the mean or the most frequent category {origin}."
     if any(term.level is None for term in preparation.terms):
@@ -106,7 +116,8 @@ def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
     columns = by_column(study.survey.sites)
     rare = [term.feature.key for term in preparation.terms if term.level == OTHER and term.feature.key in columns]
     if rare:
-        yield f"Values of {', '.join(name_of(columns[key]) for key in rare)} that are rare at every site form {OTHER}."
+        which = "rare at every site" if study.survey.basis is None else "not listed in the manifest"
+        yield f"Values of {', '.join(name_of(columns[key]) for key in rare)} that are {which} form {OTHER}."
     if preparation.class_weights and study.is_built_in:
         # Balanced weights would tell the size of each class.
         pairs = zip(preparation.classes, preparation.class_weights, strict=True)
@@ -135,7 +146,7 @@ def _training(study: Study) -> Iterator[str]:
         yield "Training started from an earlier model."
     if study.regression == "cox":
         yield "It was stratified by site, with Efron's method for ties; proportional hazards were assumed, not tested."
-    elif study.regression and len(study.survey.sites) > 1:
+    elif study.regression and study.site_count > 1:
         yield "All sites share one intercept, and rows were taken as independent."
     if fit and fit.estimates:
         law = "the normal distribution" if fit.degrees_of_freedom is None else "Student's t"

@@ -35,6 +35,9 @@ def _figures(report: Report) -> Iterator[Line]:
         yield from _cells("missing", variable.name, "", variable.missing)
     for row in report.rows:
         yield from _cells("rows", row.name, "", row)
+    for name, value in (report.privacy or {}).items():
+        if value is not None:
+            yield "privacy", report.job, "", "", name, value
     for section, points in (("roc", report.roc), ("calibration", report.calibration)):
         for number, point in enumerate(points, 1):
             yield from ((section, str(number), "", "", *figure) for figure in point.model_dump().items())
@@ -48,4 +51,5 @@ def _cells(section: str, name: str, level: str, row: Row) -> Iterator[Line]:
 
 def _words(report: Report) -> Iterator[Line]:
     texts = {"warnings": report.warnings, "notes": report.notes, "methods": [report.methods], "digest": [report.digest]}
+    texts["notes"] = (*(report.omissions or ()), *report.notes)
     return ((section, report.job, "", "", "text", line) for section, lines in texts.items() for line in lines)

@@ -4,12 +4,36 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from fedjob_operator.api.resolve import client_privacy, evaluation_modes
+from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.tables.fit import REGRESSIONS
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import TableSurvey
+from fedjob_protocol.tables.summary import Basis, ColumnSummary, Kind, Level, TableSurvey
+
+
+def named_survey(job: FederatedJob, survey: TableSurvey) -> TableSurvey:
+    """Return a survey with the names of its columns. With differential privacy, only the manifest has them."""
+    declared = job.spec.privacy.columns if job.spec.privacy else None
+    if survey.basis is not Basis.MANIFEST or not declared or survey.sites[0].summary.columns:
+        return survey
+    first, *others = survey.sites
+    summary = first.summary.model_copy(update={"columns": tuple(map(_blank, declared))})
+    return survey.model_copy(update={"sites": (first.model_copy(update={"summary": summary}), *others)})
+
+
+def _blank(column: DeclaredColumn) -> ColumnSummary:
+    """Guess the keys of a column; where a guess is wrong, the key is shown in place of the name."""
+    (key, name), *values = (
+        (" ".join(text.lower().split()), " ".join(text.split())) for text in (column.name, *(column.categories or ()))
+    )
+    levels = tuple(Level.model_construct(key=value, name=spelt, rows=0) for value, spelt in values)
+    return ColumnSummary.model_construct(
+        key=key, name=name, kind=Kind.CATEGORY if levels else Kind.NUMBER, levels=levels
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,7 +55,19 @@ class Study:
     @property
     def survey(self) -> TableSurvey:
         """The survey; empty without tables."""
-        return self.records[0].survey or TableSurvey(sites=())
+        return named_survey(self.job, self.records[0].survey or TableSurvey(sites=()))
+
+    @property
+    def is_private(self) -> bool:
+        """True if the sites have told nothing about themselves but their numbers of rows."""
+        return client_privacy(self.job.spec) is not None or self.survey.basis is not None
+
+    @property
+    def site_count(self) -> int:
+        """The number of sites. A survey of totals has one entry for all of them."""
+        if self.survey.basis is not Basis.TOTALS:
+            return len(self.survey.sites)
+        return len({item.client for record in self.records[1:] for item in record.contributors})
 
     @property
     def is_built_in(self) -> bool:
@@ -58,7 +94,7 @@ class Study:
     @property
     def is_combined(self) -> bool:
         """True if the overall metrics come from several clients, not from an evaluator."""
-        return len(self.final.client_evaluations) > 1 and not needs_evaluator(self.job)
+        return (self.is_private or len(self.final.client_evaluations) > 1) and not needs_evaluator(self.job)
 
     @property
     def measured_on(self) -> str:
@@ -70,10 +106,14 @@ class Study:
             rows = "held-out and training rows" if any(self._held_out) else "training rows"
         if self.job.spec.evaluation.data is None or not needs_evaluator(self.job):
             return rows
-        return f"evaluator's data (overall) and the sites' {rows}" if self._held_out else "evaluator's data"
+        has_sites = self._held_out and not self.is_private
+        return f"evaluator's data (overall) and the sites' {rows}" if has_sites else "evaluator's data"
 
     @property
     def _held_out(self) -> list[int]:
         """The held-out rows of each site that sent metrics. Sums are absent with a robust strategy."""
+        if self.survey.basis is not None:
+            is_told = self.survey.basis is Basis.TOTALS and EvaluationMode.CLIENTS in evaluation_modes(self.job.spec)
+            return [site.summary.held_out for site in self.survey.sites if is_told]
         clients = {item.client for item in self.final.client_evaluations if item.metrics}
         return [site.summary.held_out for site in self.survey.sites if site.client in clients]

@@ -5,6 +5,7 @@ from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
+from fedjob._results.privacy import epsilon_text
 from fedjob._results.report.document import Coefficient, Report
 from fedjob._results.report.forest import WIDTH, axis_for
 
@@ -33,7 +34,7 @@ def as_html(report: Report) -> str:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    templates.filters |= {"effect": _effect, "number": _number}
+    templates.filters |= {"effect": _effect, "epsilon": epsilon_text, "number": _number}
     shown = {name for metrics in (report.metrics.overall, *report.metrics.sites.values()) for name in metrics}
     return templates.get_template("report.html").render(
         report=report,

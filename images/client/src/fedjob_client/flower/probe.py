@@ -25,7 +25,9 @@ MAX_NAMES: Final = 16
 """Metrics that are found one by one, by a `KeyError`."""
 KINDS: Final[tuple[Kind, ...]] = ("numbers", "flags", "texts", "lists")
 
-FOR_NOISE: Final = "add the noise in the clients, with LocalDpMod or Opacus"
+FOR_NOISE: Final = (
+    "use a plain strategy with spec.privacy.differential, or add the noise in the clients, with LocalDpMod or Opacus"
+)
 FOR_OUTLIERS: Final = "use FedMedian, FedTrimmedAvg, Krum or MultiKrum, or clipNorm in a manifest"
 FOR_METRICS: Final = "let each client report its weight as its number of examples, and 0 to be left out"
 FOR_RULES: Final = "use one of Flower's means, optimizers or robust strategies, or write a strategy for fedjob"

@@ -143,8 +143,8 @@ def _refuse_workflow(workflow: Any, *_arguments: Any, **_named: Any) -> NoReturn
     training = getattr(workflow, "fit_workflow", workflow)
     if isinstance(training, SecAggPlusWorkflow):
         raise Refused(
-            f"the ServerApp uses secure aggregation ({type(training).__name__}), which fedjob does not have: its "
-            "aggregator sees each update; run this app with flwr run"
+            f"the ServerApp uses secure aggregation ({type(training).__name__}), whose messages fedjob does not "
+            "carry; start a plain strategy without the mod, and set spec.privacy.secureAggregation, or use flwr run"
         )
     raise Refused(
         f"the ServerApp sends its own messages in a workflow ({type(workflow).__name__}); return its strategy from a "

@@ -1,0 +1,88 @@
+"""`spec.privacy` on a real API server: its rules, and a CRD that does not know it."""
+
+import itertools
+import json
+from contextlib import closing
+
+import pytest
+import yaml
+
+import fedjob
+from fedjob._cluster import client
+from tests.api.test_crd_every_field import SCHEMA, disagreements, field_paths, full, with_another, without
+from tests.api.test_crd_install import JOBS, definition, schema_of, without_rules
+from tests.api.test_crd_rules import contradicting_fields, refused_fields
+from tests.support.cluster.apiserver import ApiServer, find_assets
+from tests.support.cluster.cluster import Cluster
+from tests.support.cluster.operators import Operators
+from tests.support.repository import ROOT
+from tests.unit.controller.api_samples import document
+
+SUMS = {"secureAggregation": {}}
+
+
+def test_both_reject_the_same_fields(api_server):
+    noise = [{"differential": {"unit": unit, "noiseMultiplier": 1, "maxEpsilon": 8}} for unit in ("Record", "Client")]
+    for kind, other, rest in itertools.product(
+        [{}, SUMS, *noise],
+        [{}, {"tls": False}, {"tls": True, "columns": [{"name": "age"}]}],
+        [{}, {"clientPods": "PerRound", "strategy": {"weighting": "Uniform"}}],
+    ):
+        spec = {"privacy": kind | other, **rest}
+        assert refused_fields(api_server, spec) == contradicting_fields(spec), spec
+
+
+def test_no_part_of_it_can_be_changed_removed_or_added(api_server):
+    whole = full(yaml.safe_load((ROOT / "tests/data/manifests/valid/privacy.yaml").read_text(encoding="utf-8"))["spec"])
+    whole["suspend"] = True
+    fields = [(path, field) for path, field in field_paths(SCHEMA, whole) if path[0] == "privacy"]
+    changes = [(path, with_another(whole, path, field)) for path, field in fields if "properties" not in field]
+    changes += [(path, without(whole, path)) for path, _ in fields]
+    assert len(changes) > 25
+    assert list(disagreements(api_server, whole, [*changes, ("rounds", {**whole, "rounds": 9})])) == []
+    assert list(disagreements(api_server, without(whole, ("privacy",)), [("privacy", whole)])) == []
+
+
+def test_a_private_job_is_submitted_and_replaced(api_server, namespace, tmp_path):
+    job = fedjob.Job.from_dict(document(privacy=SUMS, managedBy="example.com/nobody"))
+    where = {"kubeconfig": api_server.kubeconfig(tmp_path / "config", namespace=namespace)}
+    job.submit(**where)
+    assert job.submit(replace=True, **where).privacy() == fedjob.Privacy(tls=True, min_parties=3)
+
+
+@pytest.fixture(scope="module")
+def old_server(tmp_path_factory):
+    """A server of its own, with a CRD that lacks the field."""
+    folder = tmp_path_factory.mktemp("old-crd")
+    crd = json.loads(json.dumps(definition()), object_hook=without_rules)
+    del schema_of(crd)["properties"]["spec"]["properties"]["privacy"]
+    (folder / "old.yaml").write_text(yaml.safe_dump(crd), encoding="utf-8")
+    with ApiServer.start(tmp_path_factory.mktemp("old-server"), find_assets()) as server:
+        server.apply(folder)
+        yield server
+
+
+@pytest.mark.parametrize("validation", ["Strict", "Ignore"])
+def test_submit_creates_no_job_under_an_older_crd(old_server, tmp_path, monkeypatch, validation):
+    # The second case is a proxy that does not pass the parameter on.
+    request = client.Cluster.request
+    monkeypatch.setattr(
+        "fedjob._cluster.client.Cluster.request",
+        lambda *arguments, **query: request(*arguments, **{**query, "fieldValidation": validation}),
+    )
+    with pytest.raises(fedjob.ClusterError, match=r"does not keep spec\.privacy"):
+        fedjob.Job.from_dict(document(privacy=SUMS)).submit(kubeconfig=old_server.kubeconfig(tmp_path / "config"))
+    assert old_server.request("GET", JOBS).ok()["items"] == []
+
+
+def test_the_operator_starts_no_pod_for_a_job_that_lost_it(old_server, tmp_path):
+    old_server.create_namespace("lost")
+    (file := tmp_path / "job.json").write_text(json.dumps(document(privacy=SUMS)), encoding="utf-8")
+    assert 'unknown field "spec.privacy"' in old_server.kubectl("apply", "-n", "lost", "-f", file).stderr
+    assert old_server.kubectl("apply", "-n", "lost", "--validate=false", "-f", file).returncode == 0
+    with closing(Cluster(old_server, tmp_path)) as cluster, closing(Operators(cluster, tmp_path)) as operators:
+        assert "privacy" not in cluster.job("lost", "job")["spec"]
+        operators.start("lost")
+        cluster.until_reason("lost", "job", "InvalidSpec")
+        assert "the cluster dropped it" in cluster.status("lost", "job")["message"]
+        assert cluster.pods("lost", "job") == []
