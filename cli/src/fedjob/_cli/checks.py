@@ -26,8 +26,9 @@ def validate(file: Path, overrides: tuple[str, ...]) -> None:
     except ManifestError as error:
         answer({"problems": error.problems})
         raise
+    budget = job.budget() if wants_json() else None
     answer(
-        {"job": job.name, "problems": [], "notes": notes},
+        {"job": job.name, "problems": [], "notes": notes} | ({"budget": budget} if budget else {}),
         f"{file}: {job.name} is valid",
         *(f"note: cannot be used with `fedjob run`: {note}" for note in notes),
     )

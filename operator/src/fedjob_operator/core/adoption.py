@@ -15,6 +15,7 @@ from fedjob_operator.api.status import (
     Metric,
     RecentRound,
 )
+from fedjob_operator.core.budget import spent_after, with_restart_warning
 from fedjob_operator.core.caveats import non_finite_loss, with_warnings
 from fedjob_operator.core.clients import is_due
 from fedjob_operator.core.context import Context
@@ -48,7 +49,8 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
         "recent_rounds": (*status.recent_rounds, row)[-MAX_RECENT_ROUNDS:],
         "current_round": None,
         "failed_attempts": 0,
-        "warnings": with_warnings(context.job, status.warnings or (), record) or None,
+        "warnings": with_warnings(context.job, with_restart_warning(spec, status.warnings or ()), record) or None,
+        "privacy": spent_after(spec, status.privacy, record),
     }
     if is_due(spec, record.round):
         update["divergence"] = watched(spec, status.divergence, metrics, record.evaluation_problem)

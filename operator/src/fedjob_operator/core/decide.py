@@ -23,6 +23,7 @@ from fedjob_operator.core.acceptance import (
     status_error,
 )
 from fedjob_operator.core.actions import Call
+from fedjob_operator.core.budget import too_small, with_committed_epsilon
 from fedjob_operator.core.clients import client_group, has_external
 from fedjob_operator.core.conditions import (
     describe,
@@ -46,6 +47,7 @@ from fedjob_operator.core.pods import listening, plan_pods, release_pods, replac
 from fedjob_operator.core.readiness import observe
 from fedjob_operator.core.replacements import with_replacements
 from fedjob_operator.core.rounds import drive, intend, recover
+from fedjob_operator.core.secure_sums import finishing_until
 from fedjob_operator.core.startup import (
     await_origin,
     resume,
@@ -123,7 +125,8 @@ def _unfinished(context: Context) -> Step:
         return failed(context, status, Reason.INVALID_SPEC, problem)
     if not status.layout:
         return accept(context)
-    if job.spec.suspend:
+    finishing = finishing_until(context) if job.spec.suspend else None
+    if job.spec.suspend and finishing is None:
         return suspend(context)
     if problem := spec_drift(context):
         return Step(status=judged(context, Reason.INVALID_SPEC, problem))
@@ -136,7 +139,7 @@ def _unfinished(context: Context) -> Step:
             return wait_to_retry(context, status.startup)
         if waiting := await_origin(context):
             return waiting
-    return _train(context)
+    return _train(context).waking(finishing)
 
 
 def _train(context: Context) -> Step:
@@ -150,7 +153,7 @@ def _train(context: Context) -> Step:
     step = compare_columns(context) or _advance(context)
     if step.status.start_time is None and not is_finished(step.status):
         step = watch_startup(context, step)
-    status = observe(context, step.status)
+    status = observe(context, with_committed_epsilon(context, step.status))
     if is_finished(status):
         return Step(status=status)
     if status.startup and status.startup.retry_at:
@@ -268,6 +271,8 @@ def _unrecoverable(context: Context) -> tuple[Reason, str] | None:
     pods, until = context.pods, _active_until(context, context.status)
     if context.seen.is_stopped:
         return Reason.STOPPED, "stopped by a request"
+    if problem := too_small(context.spec):
+        return Reason.PRIVACY_BUDGET_TOO_SMALL, problem
     if until is not None and context.now >= until:
         return Reason.ACTIVE_DEADLINE_EXCEEDED, f"the job ran longer than {_active_limit(context)} s"
     for pod in pods.aggregators.values():

@@ -9,6 +9,7 @@ from fedjob_operator.api.status import (
     FederatedJobStatus,
 )
 from fedjob_operator.api.types import ObjectiveMode
+from fedjob_operator.core.budget import exhaustion
 from fedjob_operator.core.observed import Direction
 from fedjob_protocol.metric_names import foremost
 from fedjob_protocol.reasons import Reason
@@ -46,7 +47,7 @@ def completion(
         return Reason.ROUNDS_COMPLETED, f"all {spec.rounds} rounds are committed"
     if direction and direction.has_ended:
         return Reason.ROUNDS_COMPLETED, f"the strategy ended after {status.rounds.committed} of {spec.rounds} rounds"
-    return None
+    return exhaustion(spec, status)
 
 
 def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reason, str] | None:
