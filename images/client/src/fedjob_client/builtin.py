@@ -167,6 +167,16 @@ class BuiltinTrainer:
                 trained, metrics = descend(self._model, gradient, descent, len(self._train), config, validate)
         return Update(params=trained, num_examples=len(self._train), metrics=metrics)
 
+    def problem(self, params: Params) -> tuple[Model, Split, tuple[float, ...] | None]:
+        """Return model, examples and class weights for another loop; raise `TrainerError` if ``params`` do not fit."""
+        self._check_shapes(params)
+        return self._model, self._train, self._preparation.class_weights if self._preparation else None
+
+    def stay_on_cpu(self, reason: str) -> None:
+        """Give up the GPU, if it was chosen."""
+        if self._gpu is not None:
+            self._choice = None, reason
+
     def _validate(self, params: Params) -> Metrics:
         return {f"validation_{name}": value for name, value in self.evaluate(params, EvalConfig(round=0)).items()}
 
@@ -329,7 +339,7 @@ class BuiltinTrainer:
 
 def _warn_of_scales(split: Split) -> None:
     """Warn if features have large values: the usual learning rates are too high then, and the training may diverge."""
-    if split.image is not None or split.x.ndim != 2:
+    if split.image is not None or split.x.ndim != 2 or len(split) == 0:
         return
     deviations = split.x[:EVALUATION_ROWS].std(axis=0, dtype=np.float64)
     varying = np.flatnonzero(deviations)

@@ -1,33 +1,87 @@
 """Load a job as a member would, and describe what would leave the site: `fedjob-client check`."""
 
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final
 
 from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.checks.spending import read_plan, spending
+from fedjob_client.differential.evaluation import check_evaluation
+from fedjob_client.errors import RefusedError
+from fedjob_client.local.training import announced_examples
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site import Site
+from fedjob_client.site.records import record_demand
 from fedjob_client.tables.rehearsal import rehearse
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.tasks.training import check_support
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol.routes import SERVER_URL
 from fedjob_protocol.sums import centred
 from fedjob_protocol.tables.summary import UNUSABLE, ColumnSummary, Leak, SiteSummary
 
+CSV_COLUMNS: Final = "sent before round 1: the numbers of columns and classes, and the columns' names or their hashes"
 
-def disclosures(site: Site, config: ClientConfig) -> list[str]:
+
+def disclosures(
+    site: Site, config: ClientConfig, manifest: Path | None = None, state: Callable[[], Path] = Path
+) -> list[str]:
     """Return the lines that describe what a permitted job would learn.
+
+    With its manifest and a function that finds the state directory, they also tell what it would spend.
 
     Raises:
         ClientError: The job would fail at this site.
     """
     as_member = Settings(site=site, server_urls=(SERVER_URL,))  # no connection is opened
-    trainer = load_job(config, as_member).trainer
+    job = load_job(config, as_member)
+    trainer = job.trainer
+    if config.privacy is not None:
+        noise = check_support(job)
+        lines = list(_private(site, config, config.privacy, has_table=isinstance(trainer, TableTrainer)))
+        if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
+            demand, examples = record_demand(config), announced_examples(trainer) or 0
+            lines += spending(read_plan(manifest), noise, examples, (demand, state()) if demand else None)
+        return lines
     if isinstance(trainer, BuiltinTrainer) and len(trainer.dataset.test):
         trainer.evaluate(trainer.init(config.seed), EvalConfig(round=0))
     summary = rehearse(trainer)
-    columns = ["sent before round 1: the numbers of columns and classes, and the columns' names or their hashes"]
-    return [*(_survey(summary) if summary else columns if config.data.name == "csv" else ()), *_rounds(site, config)]
+    return [
+        *(_survey(summary) if summary else [CSV_COLUMNS] if config.data.name == "csv" else ()),
+        *_rounds(site, config),
+    ]
+
+
+def _private(site: Site, config: ClientConfig, privacy: Privacy, *, has_table: bool) -> Iterator[str]:
+    noise, secure = privacy.differential, privacy.secure_aggregation
+    if has_table:
+        sums = "; masked counts and sums of the columns in privacy.columns" if noise is None else ""
+        yield f"sent before round 1: the number of rows{sums}"
+    elif config.data.name == "csv":
+        yield CSV_COLUMNS
+    yield "sent in each round:"
+    yield "  the number of examples, and the time of the training; no training metrics"
+    what = "Newton's sums" if config.newton else "an update of the model"
+    if noise is not None and noise.unit is PrivacyUnit.RECORD:
+        what += ", with noise that this site adds"
+    elif noise is not None:
+        what += f", clipped to {noise.clip_norm:g}, without noise: the site has to trust the server to add it"
+    yield f"  {what}"
+    if secure is not None:
+        yield f"  only masked: the server reads the sum over at least {secure.min_parties} parties"
+    try:
+        check_evaluation(config)
+    except RefusedError as error:
+        yield f"an evaluation would be refused: {error}"
+    else:
+        allowed = site.report.metrics
+        names = "all" if allowed is None else ", ".join(allowed) or "none"
+        form = "as masked sums" if secure is not None else "exact"
+        yield f"sent in an evaluation: the number of held-out examples, and their metrics ({names}), {form}"
 
 
 def _survey(summary: SiteSummary) -> Iterator[str]:

@@ -18,11 +18,13 @@ from fedjob_client.checks.orders import Orders, UnfinishedError
 from fedjob_client.errors import ArchitectureError, DataError, SettingsError, TrainerError, explained
 from fedjob_client.settings import Settings, prepare_environment, read_config
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.process import log_to_stderr
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.trial import LeakCheck, TrialOptions
 
 if TYPE_CHECKING:
+    from fedjob_client.tasks.trainer_thread import Loaded
     from fedjob_client.trainer import Params
     from fedjob_protocol.tables.preparation import Preparation
 
@@ -126,6 +128,7 @@ def _call(
     import numpy as np  # noqa: PLC0415
 
     from fedjob_client.data.partition import FewHeldOutError  # noqa: PLC0415
+    from fedjob_client.differential.support import check_settings  # noqa: PLC0415
     from fedjob_client.local.training import (  # noqa: PLC0415
         checked_params,
         delta_of,
@@ -140,6 +143,8 @@ def _call(
     from fedjob_client.tables.trainer import TableTrainer  # noqa: PLC0415
     from fedjob_client.trainer import EvalConfig, TrainConfig  # noqa: PLC0415
 
+    if noise := config.privacy.differential if config.privacy else None:
+        check_settings(config, noise.unit)
     job = load_job(config.model_copy(update={"newton": False}), Settings())
     trainer, preparation = job.trainer, None
     if isinstance(trainer, TableTrainer):
@@ -157,9 +162,9 @@ def _call(
     fates: dict[str, str] = getattr(trainer, "tensor_fates", dict)()
     for line in _fate_lines(fates):
         print(line)
-    began = time.perf_counter()
+    noisy, began = _with_noise(job), time.perf_counter()
     update = trained(
-        trainer, {name: array.copy() for name, array in base.items()}, TrainConfig(**dict(training), round=1)
+        noisy or trainer, {name: array.copy() for name, array in base.items()}, TrainConfig(**dict(training), round=1)
     )
     seconds = time.perf_counter() - began
     delta = delta_of(update, base)
@@ -182,6 +187,19 @@ def _call(
             examples = "examples" if count is None else f"{count} held-out examples"
             print(f"evaluate, on this client's own {examples}: {metrics_text(found['evaluation'])}")
     return found, base, preparation
+
+
+def _with_noise(job: "Loaded") -> Any:
+    """Return the stand-in that trains with differential privacy for records; ``None`` if the job has none."""
+    from fedjob_client.differential.records import NoisyTrainer  # noqa: PLC0415 - imports NumPy
+    from fedjob_client.differential.support import loop_for  # noqa: PLC0415
+
+    settings = differential(job.config.privacy, PrivacyUnit.RECORD)
+    if settings is None:
+        return None
+    loop = loop_for(job.config, job.context, job.trainer)
+    print("privacy: training with clipped gradients and noise; no ledger is charged, since nothing is sent")
+    return NoisyTrainer(loop, settings, charge=lambda _: None)
 
 
 def _fate_lines(fates: Mapping[str, str]) -> Iterator[str]:

@@ -72,7 +72,7 @@ class Mlp(Network):
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
-        activations, scores = self._forward(params, x)
+        activations, scores = self.forward(params, x)
         delta, sums = softmax_delta(scores, y)
         for layer in range(len(activations), 0, -1):
             inputs = activations[layer - 1]
@@ -85,10 +85,10 @@ class Mlp(Network):
 
     @override
     def scores(self, params: Params, x: Array) -> Array:
-        return self._forward(params, x)[1]
+        return self.forward(params, x)[1]
 
     @staticmethod
-    def _forward(params: Params, x: Array) -> tuple[list[Array], Array]:
+    def forward(params: Params, x: Array) -> tuple[list[Array], Array]:
         """Return the inputs of every layer, and the scores."""
         activations = [x]
         layers = len(params) // 2

@@ -4,13 +4,22 @@ import logging
 import os
 import sys
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, NoReturn
 
-from cyclopts import Parameter
-from cyclopts.types import ExistingFile
+from cyclopts import App, Parameter
+from cyclopts.types import Directory, ExistingFile
 
-from fedjob_client.errors import ClientError, SettingsError, explained, raised_by_user
+from fedjob_client.errors import (
+    ClientError,
+    DataError,
+    SettingsError,
+    TrainerError,
+    explained,
+    public_message,
+    raised_by_user,
+)
 from fedjob_client.program.code import with_code, with_dockerfile
 from fedjob_client.settings import (
     Settings,
@@ -20,13 +29,16 @@ from fedjob_client.settings import (
     state_folder,
 )
 from fedjob_client.site import NO_SITE, Site, SiteData, decisions, read_site
+from fedjob_client.site.policy_file import check_record_rules
 from fedjob_client.site.proxies import proxies_for
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.config import NEW_LEDGER_VARIABLE, ClientConfig
 from fedjob_protocol.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_server import open_ports
 from fedjob_protocol.object_urls import is_object_url, url_problem
-from fedjob_protocol.options import Port, program
+from fedjob_protocol.options import Port, between, program
+from fedjob_protocol.privacy.accountant import ORDERS
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
 from fedjob_protocol.registration import REGISTRATION_TOKEN_VARIABLE
 from fedjob_protocol.routes import CLIENT_PORT, MEMBER_PORT, SERVER_URL
@@ -38,6 +50,9 @@ EPILOGUE = """Without a job (environment variable FEDJOB_CONFIG) the client serv
 synthetic data; GET /docs shows the API. FEDJOB_TOKEN is the token that callers of /v1 have to send,
 FEDJOB_AGGREGATOR_TOKEN the one that is sent to the job's aggregator, FEDJOB_REGISTRATION_TOKEN the one that is sent to
 register. HTTPS_PROXY and NO_PROXY apply to --server-url."""
+
+LOGGERS_OF_STATISTICS = ("fedjob_client.builtin", "fedjob_client.tables.trainer")
+"""They tell scales, gaps and rare values. The job's owner reads the log of a pod, but not that of a member."""
 
 main = program("fedjob-client", epilogue=EPILOGUE)
 
@@ -60,7 +75,27 @@ class SiteOptions:
         named = {name: SiteData(path=path) for name, path in map(_named_path, self.data)}
         for name in named.keys() & site.data.keys():
             _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
-        return site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
+        site = site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
+        check_record_rules(site)
+        return site
+
+
+@Parameter(name="*")
+@dataclass(frozen=True)
+class LedgerOptions:
+    """Options that find the ledgers of a member."""
+
+    state_dir: Directory | None = None
+    """The member's state directory, which has its ledgers. [default: that of a member with this --port]"""
+    port: Port = MEMBER_PORT
+    """The member's port."""
+
+    def folder(self) -> Path:
+        """Return the state directory."""
+        folder = self.state_dir or state_folder(os.environ, self.port)
+        if folder is None:
+            raise SettingsError("there is no default state directory here; name one with --state-dir")
+        return folder
 
 
 @main.default
@@ -97,7 +132,9 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
 
 
 @main.command(help_epilogue="")
-def check(manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions()) -> int:
+def check(
+    manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions(), ledgers: LedgerOptions = LedgerOptions()
+) -> int:
     """Check whether this site would accept the job in a manifest, and show what it would send.
 
     Exit code 1 means that it would not, or that a file is invalid. To find misspelt fields, use fedjob validate.
@@ -113,7 +150,8 @@ def check(manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions()) -> 
             problem = decision if isinstance(decision, ClientError) else None
             if isinstance(decision, ClientConfig):
                 try:
-                    print(f"{group}: accepted", *disclosures(site, decision), sep="\n  ")
+                    lines = disclosures(site, decision, manifest, ledgers.folder)
+                    print(f"{group}: accepted", *lines, sep="\n  ")
                 except ClientError as error:
                     problem = error
             if problem is not None:
@@ -122,6 +160,71 @@ def check(manifest: ExistingFile, /, *, policy: SiteOptions = SiteOptions()) -> 
     except ClientError as error:
         sys.exit(f"fedjob-client: {error}")
     return int(has_problem)
+
+
+ledger = App(name="ledger", help="Keep the budgets of require.recordPrivacy.", help_epilogue="")
+main.command(ledger)
+
+
+@ledger.command(name="create")
+def create_ledger(
+    name: str,
+    /,
+    *,
+    order: Annotated[int | None, between(ORDERS[0], ORDERS[-1])] = None,
+    policy: SiteOptions = SiteOptions(),
+    ledgers: LedgerOptions = LedgerOptions(),
+) -> None:
+    """Create the empty ledger of a data set. Do it once: a new ledger forgets what earlier jobs have spent.
+
+    Args:
+        name: The data set, as in require.recordPrivacy.
+        order: Order of Rényi differential privacy; it cannot be changed later. [default: the best for the budget]
+        policy: The policy of the site.
+        ledgers: The place of the ledger.
+    """
+    from fedjob_client.checks.ledgers import created  # noqa: PLC0415 - not needed to start
+
+    escape_unencodable_output()
+    try:
+        print(created(policy.read(), name, ledgers.folder(), order))
+    except ClientError as error:
+        sys.exit(f"fedjob-client: {error}")
+
+
+@ledger.command(name="show")
+def show_ledgers(*, policy: SiteOptions = SiteOptions(), ledgers: LedgerOptions = LedgerOptions()) -> None:
+    """Show what each data set has spent, and on which jobs. Exit code 1 means that a ledger cannot be used."""
+    from fedjob_client.checks.ledgers import shown  # noqa: PLC0415 - not needed to start
+
+    escape_unencodable_output()
+    try:
+        for line in shown(policy.read(), ledgers.folder()):
+            print(line)
+    except ClientError as error:
+        sys.exit(f"fedjob-client: {error}")
+
+
+@main.command(help_epilogue="")
+def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None:
+    """Print this site's public key for secure sums; create it if there is none.
+
+    Give it to the other sites by a way that does not pass the server.
+
+    Args:
+        state_dir: The client's state directory, which keeps the private key. [default: one per user and port]
+        port: The client's port, which selects the default directory.
+    """
+    prepare_environment(os.environ)
+    from fedjob_client.secure.job import site_identity  # noqa: PLC0415 - imports NumPy
+
+    folder = state_dir or state_folder(os.environ, port)
+    try:
+        if folder is None:
+            raise SettingsError("there is no default state directory; name one with --state-dir")
+        print(site_identity(folder).public)
+    except ClientError as error:
+        sys.exit(f"fedjob-client: {error}")
 
 
 def _named_path(text: str) -> tuple[str, str]:
@@ -149,6 +252,7 @@ def _run(settings: Settings) -> NoReturn:
     from fedjob_client.cuda.choice import simple_backend  # noqa: PLC0415
     from fedjob_client.host.service import LoadedHost  # noqa: PLC0415
     from fedjob_client.program.service import load_job  # noqa: PLC0415
+    from fedjob_client.tasks.training import admit  # noqa: PLC0415
 
     try:
         loaded = None
@@ -157,17 +261,36 @@ def _run(settings: Settings) -> NoReturn:
         else:
             set_identity(os.environ, settings.config)
             config = with_code(settings.config, os.environ)
+            if differential(config.privacy, PrivacyUnit.RECORD):
+                for name in LOGGERS_OF_STATISTICS:
+                    logging.getLogger(name).setLevel(logging.ERROR)
             loaded = LoadedHost(config, settings) if config.hosts else load_job(config, settings)
+            check_privacy = partial(admit, may_create_ledger=os.environ.get(NEW_LEDGER_VARIABLE) == "1")
+            if not isinstance(loaded, LoadedHost):
+                check_privacy(loaded)
+            elif config.privacy and config.privacy.differential:
+                loaded.clients.call(config.index, check_privacy)
     except ClientError as error:
         if raised := raised_by_user(error):
             _log.info("traceback of the error:", exc_info=raised)
-        _die(with_dockerfile(error, settings.config), EXIT_FATAL)
+        _die(_told(with_dockerfile(error, settings.config), settings.config), EXIT_FATAL)
     has_served = False
     try:
         has_served = serve(settings, loaded, listening, recorder)
     except Exception:  # noqa: BLE001 - logged
         _log.exception("the server failed")
     exit_now(settings.stopped_exit_code if has_served else EXIT_FATAL)  # without waiting for a running training
+
+
+def _told(error: ClientError, config: ClientConfig | None) -> ClientError:
+    """Return an error for the job's status. That of a private job must not quote the data."""
+    raised = raised_by_user(error)
+    may_quote = isinstance(error, DataError) or (raised is not None and not isinstance(raised, ImportError))
+    if config is None or config.privacy is None or not may_quote:
+        return error
+    _log.error("%s", explained(error))
+    message = public_message(error) or "the client cannot start; in a private job, only its log has the details"
+    return DataError(message) if isinstance(error, DataError) else TrainerError(message)
 
 
 def _die(error: ClientError, code: int) -> NoReturn:

@@ -6,8 +6,10 @@ from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.site.offers import CSV, check_csv_parameters, format_for, merged_parameters, table_parameters
 from fedjob_client.site.policy import BUILT_IN, Site
+from fedjob_client.site.records import with_record_demand
 from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig, Role
+from fedjob_protocol.privacy.settings import secure_aggregation
 from fedjob_protocol.tables.summary import TABLE
 
 MAX_MADE_BYTES: Final = 128 << 20
@@ -24,6 +26,9 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     """
     if wanted.role is not Role.TRAINER or wanted.trainer_path is not None or wanted.model_file is not None:
         raise RefusedError("trainers: a member only trains, and accepts neither trainerPath nor modelFile")
+    if site.require.secure_aggregation and not secure_aggregation(wanted.privacy):
+        hint = "add spec.privacy.secureAggregation; if the manifest has it, the cluster's CRD or operator is too old"
+        raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
     trainer = wanted.trainer or f"{BUILT_IN}{wanted.model.name}"
     if trainer not in site.trainers and (wanted.trainer is not None or site.is_complete):
         hint = "list it in the site's policy" if site.is_complete else "start the client with --trainer"
@@ -33,7 +38,8 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     if wanted.epochs is not None:
         check_epochs(site, wanted.epochs)
     limit = min(wanted.max_model_bytes, MAX_MADE_BYTES, site.limits.max_model_bytes)
-    return wanted.model_copy(update={"data": _data(site, wanted), "max_model_bytes": limit})
+    allowed = wanted.model_copy(update={"data": _data(site, wanted), "max_model_bytes": limit})
+    return with_record_demand(site, wanted, allowed)
 
 
 def check_epochs(site: Site, epochs: int) -> None:

@@ -1,6 +1,7 @@
 """Read the file with a site's policy."""
 
 import logging
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -58,6 +59,29 @@ def read_site(file: Path) -> Site:
     if unknown:
         raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(MODELS)}")
     return site.model_copy(update={"data": {name: _resolved(site, name, file) for name in site.data}})
+
+
+def check_record_rules(site: Site) -> None:
+    """Raise `SettingsError` if ``require.recordPrivacy`` misses its data, or a job could reach them by another name."""
+    for name in site.require.record_privacy:
+        if name not in site.data:
+            known = ", ".join(site.data) or "none"
+            raise SettingsError(f"require.recordPrivacy: {name!r} is not a data set of this site; it has: {known}")
+        for other, entry in site.data.items():
+            if other != name and any(_overlap(*pair) for pair in product(_files(entry), _files(site.data[name]))):
+                raise SettingsError(
+                    f"require.recordPrivacy: {other} has a file of {name}, whose budget would not count its jobs; "
+                    "offer the file under one name"
+                )
+
+
+def _files(entry: SiteData) -> list[Path]:
+    given = (entry.path, *map((entry.model_extra or {}).get, TEST_PATHS))
+    return [Path(path).resolve() for path in given if isinstance(path, str)]
+
+
+def _overlap(first: Path, second: Path) -> bool:
+    return first.is_relative_to(second) or second.is_relative_to(first)
 
 
 def _resolved(site: Site, name: str, file: Path) -> SiteData:

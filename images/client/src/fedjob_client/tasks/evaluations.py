@@ -6,6 +6,8 @@ import time
 from functools import partial
 from typing import Final
 
+from fedjob_client.differential.evaluation import check_evaluation
+from fedjob_client.differential.tables import check_preparation
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import evaluate
 from fedjob_client.site import Note, Site
@@ -68,7 +70,8 @@ class Evaluations:
 
     async def _evaluate(self, task: EvaluateTask) -> None:
         self._view = view = await self._result(task)
-        self._note("evaluate", task.base.round, None, len(view.model_dump_json()))
+        refused = view.message if view.reason == Reason.REFUSED_BY_SITE else None
+        self._note("evaluate", task.base.round, refused, len(view.model_dump_json()))
         self._recorder.evaluations.labels(outcome=view.state.value).inc()
         if view.seconds is not None:
             self._recorder.evaluation_seconds.observe(view.seconds)
@@ -86,8 +89,11 @@ class Evaluations:
 
 def evaluation_of(job: Loaded, *, site: Site, model: LoadedModel, task: EvaluateTask) -> EvaluationView:
     """Evaluate a model with a client's trainer, in the worker's thread."""
+    check_evaluation(job.config)
     began = time.perf_counter()
-    metrics, left_out = evaluate(job.working_trainer(task.columns), model, task)
+    trainer = job.working_trainer(task.columns)
+    check_preparation(job.config, trainer, model.preparation)
+    metrics, left_out = evaluate(trainer, model, task)
     count = getattr(job.current_trainer, "num_test_examples", None)
     return EvaluationView(
         base=task.base,

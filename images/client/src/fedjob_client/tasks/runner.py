@@ -6,15 +6,16 @@ import time
 from dataclasses import replace
 from functools import partial
 
+from fedjob_client.differential.records import proof_of
 from fedjob_client.errors import one_line
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import TrainingProgress, initial, trainer_backend
+from fedjob_client.local.training import TrainingProgress, trainer_backend
 from fedjob_client.site import Note, Site, TaskKind, check_epochs
 from fedjob_client.tasks import machine as task_machine
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded, Worker
-from fedjob_client.tasks.training import train_for
+from fedjob_client.tasks.training import initial_for, train_for
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol.client_api import InitTask, TaskState, TaskView, TrainTask
@@ -129,11 +130,12 @@ class TaskRunner:
                     self._base = await self._transfer.load(task.posted.origin, seconds=seconds)
                 case TaskState.UPLOADING:
                     assert self._update is not None  # trained
-                    self._note(kind, task.round, None, self._update.size)  # first: a server may keep what it refuses
+                    # First, since a server may keep what it refuses.
+                    self._note(kind, task.round, None, self._update.size, proof_of(self._update))
                     await self._transfer.upload(target, self._update, seconds=seconds)
                 case _:
                     assert task.reason is not None  # failed
-                    is_refused = task.reason is Reason.REFUSED_BY_SITE
+                    is_refused = task.reason in {Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT}
                     self._note(kind, task.round, task.message if is_refused else None, 0)
                     await self._transfer.report_failure(
                         target, task.reason, task.message or "", traceback=task.traceback, seconds=seconds
@@ -157,7 +159,7 @@ class TaskRunner:
             work = partial(self._train_once, base=self._base, round_number=round_number, task=task)
         else:
             given = self._base if task.origin is not None else self._job.model
-            work = partial(initial, given=given, task=task)
+            work = partial(initial_for, self._job, given=given, task=task)
         began = time.perf_counter()
         result = await self._worker.call_trainer(
             partial(self._job.use_trainer, work, task.columns), f"round {round_number}: training"

@@ -1,22 +1,133 @@
 """Train once for a job, with the privacy that it has."""
 
+import logging
+import time
 from dataclasses import replace
+from typing import cast
 
+from fedjob_client.differential.budget import Budget, Receipt
+from fedjob_client.differential.clients import clipped, zero_update
+from fedjob_client.differential.records import NoisyTrainer, NoisyUpdate
+from fedjob_client.differential.support import check_settings, loop_for
+from fedjob_client.differential.tables import check_preparation
+from fedjob_client.errors import NonFiniteError
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import TrainingProgress, train
+from fedjob_client.local.training import TrainingProgress, announced_examples, hardware, initial, train, trainer_backend
+from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.trainer import Trainer
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.client_api import TrainTask
+from fedjob_protocol.client_api import InitTask, TrainTask
+from fedjob_protocol.privacy.settings import Differential, PrivacyUnit
+
+_log = logging.getLogger(__name__)
+
+
+def admit(job: Loaded, *, may_create_ledger: bool) -> None:
+    """Refuse a job at its start if its differential privacy cannot be kept. Each training checks the same again.
+
+    Raises:
+        ClientError: The settings or the trainer are not supported, or a ledger cannot be used.
+    """
+    settings = check_support(job)
+    if settings is not None and settings.unit is PrivacyUnit.RECORD:
+        _budget(job, settings).open(may_create=may_create_ledger)
+
+
+def check_support(job: Loaded) -> Differential | None:
+    """Return the job's differential privacy, if any; raise `ClientError` if settings or trainer do not support it."""
+    settings = _checked_settings(job)
+    # The trainer of a table exists only after the survey.
+    if settings is not None and settings.unit is PrivacyUnit.RECORD and not isinstance(job.trainer, TableTrainer):
+        loop_for(job.config, job.context, job.trainer)
+    return settings
+
+
+def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
+    """Create the initial model as `fedjob_client.local.training.initial` does, unless it would reveal the data."""
+    settings = _checked_settings(job)
+    for preparation in (task.preparation, given.preparation if given else None):
+        check_preparation(job.config, trainer, preparation)
+    update = initial(trainer, given, task)
+    if settings is not None and settings.unit is PrivacyUnit.RECORD:
+        loop_for(job.config, job.context, trainer)
+    return update
 
 
 def train_for(
     job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
     """Train as `fedjob_client.local.training.train` does. In a private job, the report tells nothing about the data."""
-    update = train(trainer, base, round_number, task, progress)
+    settings = _checked_settings(job)
+    if settings is None:
+        update = train(trainer, base, round_number, task, progress)
+    elif settings.unit is PrivacyUnit.RECORD:
+        update = _train_records(job, settings, trainer, base, round_number, task, progress)
+    else:
+        update = _train_bounded(settings, trainer, base, round_number, task, progress)
     if job.config.privacy is None:
         return update
     report = update.report
-    return replace(update, report=TrainingReport(train_seconds=report.train_seconds, machine=report.machine))
+    told = TrainingReport(train_seconds=report.train_seconds, machine=report.machine, spending=report.spending)
+    return replace(update, report=told)
+
+
+def _checked_settings(job: Loaded) -> Differential | None:
+    settings = job.config.privacy.differential if job.config.privacy else None
+    if settings is not None:
+        check_settings(job.config, settings.unit)
+    return settings
+
+
+def _budget(job: Loaded, settings: Differential) -> Budget:
+    folder = job.context.state_folder  # <state directory>/<job>/<client>
+    return Budget(job.config, settings, folder.parents[1] if folder else None)
+
+
+def _train_records(
+    job: Loaded,
+    settings: Differential,
+    trainer: Trainer,
+    base: LoadedModel,
+    round_number: int,
+    task: TrainTask,
+    progress: TrainingProgress,
+) -> EncodedUpdate:
+    check_preparation(job.config, trainer, base.preparation)
+    prepare(trainer, base.preparation)
+    budget, receipts = _budget(job, settings), list[Receipt]()
+    noisy = NoisyTrainer(
+        loop_for(job.config, job.context, trainer),
+        settings,
+        lambda plan: receipts.append(budget.charge(round_number, plan.sampling_rate, plan.steps)),
+        trainer_backend(trainer),
+    )
+    update = train(cast("Trainer", noisy), replace(base, preparation=None), round_number, task, progress)
+    (receipt,) = receipts
+    return NoisyUpdate(
+        blocks=update.blocks,
+        size=update.size,
+        digest=update.digest,
+        examples=update.examples,
+        report=update.report.model_copy(update={"spending": receipt.spending}),
+        proof=receipt.proof,
+    )
+
+
+def _train_bounded(
+    settings: Differential,
+    trainer: Trainer,
+    base: LoadedModel,
+    round_number: int,
+    task: TrainTask,
+    progress: TrainingProgress,
+) -> EncodedUpdate:
+    began = time.perf_counter()
+    try:
+        return clipped(train(trainer, base, round_number, task, progress), settings.clip_norm)
+    except NonFiniteError as error:  # a failure would tell the server something about the data
+        _log.warning("round %d: the update counts as zero: %s", round_number, error)
+    seconds = round(time.perf_counter() - began, 6)
+    report = TrainingReport(train_seconds=seconds, machine=hardware(trainer_backend(trainer)))
+    return zero_update(base.params, announced_examples(trainer) or 1, report)

@@ -1,0 +1,1 @@
+"""The cost of secure sums and of differential privacy."""

@@ -1,0 +1,107 @@
+"""Decide whether the noise covers all that a job's settings and trainer reveal, and choose the loop that adds it."""
+
+import sys
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from importlib.util import find_spec
+from typing import Any, Final, TypeAlias
+from weakref import WeakValueDictionary
+
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.differential.dense import LAYERS, train_dense
+from fedjob_client.differential.errors import UnsupportedError
+from fedjob_client.differential.mechanism import Mechanism
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import ClientContext, Params, TrainConfig, Trainer, Update, load_trainer, make_trainer
+from fedjob_protocol.config import ClientConfig, Device
+from fedjob_protocol.privacy.settings import PrivacyUnit
+from fedjob_protocol.tables.summary import TABLE
+
+RECORDS: Final = "privacy.differential: with unit Record,"
+OWN_FILES: Final = frozenset({"csv", "npz", TABLE})
+"""Data sets that find their classes in the labels, unless they are given."""
+
+Loop: TypeAlias = Callable[[Params, TrainConfig, Callable[[int], Mechanism]], Update]
+"""Trains with noise. It calls its last argument with the number of examples, before it uses one."""
+
+_checked: WeakValueDictionary[int, Any] = WeakValueDictionary()
+
+
+def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
+    """Raise `UnsupportedError` for a job that cannot have differential privacy, whatever the data."""
+    if config.newton:
+        raise UnsupportedError("privacy.differential: Newton sends exact sums; use another strategy")
+    has_classes = config.trainer is None and config.model.name not in {"linear", "cox"}
+    if unit is PrivacyUnit.RECORD:
+        if config.model.exclude:
+            raise UnsupportedError(f"{RECORDS} personal layers are refused; remove model.exclude")
+        if config.trainer is None:
+            _check_built_in(config)
+        else:
+            has_classes = _torch_class(config.trainer, config.trainer_path).task == "classification"
+    given = config.data.parameters
+    is_fixed = given.get("classes") not in (None, "Auto") or (config.data.name == TABLE and given.get("positive"))
+    if has_classes and config.data.name in OWN_FILES and not is_fixed:
+        raise UnsupportedError("privacy.differential: the model would tell the labels; set data.parameters.classes")
+    if "Balanced" in (given.get("classWeights"), given.get("class_weights")):
+        raise UnsupportedError(
+            "privacy.differential: classWeights: Balanced needs exact counts; give the weights as numbers"
+        )
+
+
+def _check_built_in(config: ClientConfig) -> None:
+    if config.model.name not in LAYERS:
+        raise UnsupportedError(
+            f"{RECORDS} the model {config.model.name} is refused; use {', '.join(LAYERS)} or a TorchTrainer"
+        )
+    if config.device is Device.GPU:
+        raise UnsupportedError(f"{RECORDS} the built-in models train on the CPU; set device to Auto or CPU")
+
+
+def _torch_class(reference: str, path: str | None) -> Any:
+    kind: Any = load_trainer(reference, path)
+    module = sys.modules.get("fedjob_client.torch.trainer")
+    if module is None or not isinstance(kind, type) or not issubclass(kind, module.TorchTrainer):
+        raise UnsupportedError(
+            f"{RECORDS} {reference} is refused, because fedjob has to run the loop; use a built-in model, or a "
+            "subclass of fedjob_client.torch.TorchTrainer"
+        )
+    base, methods = module.TorchTrainer, ("fit", "train", "train_with", "init")
+    own = [name for name in methods if getattr(kind, name) is not getattr(base, name)]
+    if own := own + ["adds_proximal_term"] * bool(getattr(kind, "adds_proximal_term", False)):
+        raise UnsupportedError(
+            f"{RECORDS} {reference} is refused, because fedjob has to run the loop; remove its {' and '.join(own)}"
+        )
+    if find_spec("opacus") is None:
+        raise UnsupportedError(f"{RECORDS} a TorchTrainer needs Opacus; install it: pip install opacus")
+    return kind
+
+
+def loop_for(config: ClientConfig, context: ClientContext, trainer: Trainer) -> Loop:
+    """Return the loop of a job that has passed `check_settings`. The trainer of a table has to be prepared.
+
+    Raises:
+        UnsupportedError: The trainer's module or loader cannot be protected.
+    """
+    if isinstance(trainer, TableTrainer):
+        context = replace(context, dataset=trainer.dataset, preparation=trainer.preparation)
+        trainer = trainer.prepared
+    if isinstance(trainer, BuiltinTrainer):
+        trainer.stay_on_cpu("differential privacy for records works on the CPU only")
+        return partial(train_dense, config.model.name, trainer)
+    return _torch_loop(context, trainer)
+
+
+def _torch_loop(context: ClientContext, trainer: Any) -> Loop:
+    # Imported here, because PyTorch and Opacus are optional.
+    from fedjob_client.differential import pytorch, pytorch_checks  # noqa: PLC0415
+
+    if _checked.get(id(trainer)) is not trainer:
+        pytorch_checks.check_module(trainer)
+        make: Any = partial(make_trainer, type(trainer))
+        # A client with few examples cannot run all experiments for the others of its host.
+        name = ("independence", min(trainer.num_examples or 0, pytorch_checks.PROBED + 1))
+        context.once(name, partial(pytorch_checks.check_independence, context, make))
+        _checked[id(trainer)] = trainer
+    return partial(pytorch.train_torch, trainer)
