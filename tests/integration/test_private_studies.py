@@ -45,10 +45,11 @@ def test_a_total_that_lacks_the_rare_rows_of_a_site_is_marked(files):
     job = fedjob.Job.from_tables(files, label="ill", held_out=0, privacy={"secure_aggregation": {}})
     report = job.run().report().to_dict()
     lines = {each["name"]: [row["overall"] for row in each["levels"]] for each in report["table1"]}
-    assert ({cell["isPartial"] for cell in lines["ward"]}, {cell["isPartial"] for cell in lines["smoker"]}) == (
-        {True},
-        {False},
-    )
+    # The total of the rare value is hidden: with the others, it would tell the two rows.
+    assert [(cell["count"] is None, cell["isPartial"]) for cell in lines["ward"]] == [(False, True)] * 2 + [
+        (True, False)
+    ]
+    assert [cell["isPartial"] for cell in lines["smoker"]] == [False, False]
     assert report["metrics"]["measuredOn"] == "training rows"
 
 

@@ -23,12 +23,14 @@ from fedjob._local.locations import local_path, location
 from fedjob._manifest.checks import check_here, home_of
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
+from fedjob._manifest.privacy_warnings import privacy_warnings
 from fedjob._manifest.reading import check_document, job_document, read_document
 from fedjob._manifest.rehearsal import rehearse
 from fedjob._manifest.tables import Request, draft
 from fedjob._manifest.trial import run_trial, validated
 from fedjob._manifest.writing import manifest_text
 from fedjob._observer import warn
+from fedjob._results.forecast import Forecast, forecast, tell
 from fedjob._results.partition import class_count, count_examples, draw, padded
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
@@ -115,6 +117,7 @@ class Job:
         name: str = "study",
         model: str | None = None,
         clients: int | None = None,
+        privacy: Mapping[str, Any] | None = None,
         **parameters: Any,
     ) -> Self:
         """Read a table for each site, and choose a model for them, as `fedjob init --table` does.
@@ -126,6 +129,8 @@ class Job:
             name: Name of the job.
             model: A built-in model. Default: chosen by the label.
             clients: Divide one table among this many clients.
+            privacy: The field of the spec, such as `{"secure_aggregation": {}}`. With secure sums alone, its `columns`
+                default to those of the files.
             **parameters: [Parameters of the tables](../data.md), also in snake_case: `label`, or `time` and `event`;
                 `positive`, `ignore`, `categorical` and others.
         """
@@ -140,7 +145,9 @@ class Job:
         for listed in data.keys() & {"positive", "ignore", "categorical"}:
             data[listed] = data[listed] if isinstance(data[listed], list) else [data[listed]]
         paths = [location(cast("StrPath", file)) for file in files]
-        found = draft(Request(tables=paths, parameters=data, folder=Path.cwd(), model=model, clients=clients))
+        found = draft(
+            Request(tables=paths, parameters=data, folder=Path.cwd(), model=model, clients=clients, privacy=privacy)
+        )
         job, survey = cls.from_dict(found.document).replace(name=name), found.rehearsal.survey
         job.notes = (*findings(survey), *(f"note: {choice}" for choice in found.choices))
         for line in (*survey.warnings, *(f"the job would fail: {error}" for error in survey.errors)):
@@ -229,9 +236,21 @@ class Job:
         return text
 
     def validate(self) -> list[Problem]:
-        """Import the trainers, and return the problems that keep the job from running on this machine only."""
+        """Import the trainers, and return the problems that keep the job from running on this machine only.
+
+        With differential privacy, it logs `budget()`, and warns if that ends the job early. It warns of known leaks.
+        """
         with self._code.import_path() as path:
-            return validated(self._job, self.folder, path)
+            problems = validated(self._job, self.folder, path)
+        if found := self.budget():
+            tell(found)
+        for line in privacy_warnings(self.spec):
+            warn(f"warning: {line}")
+        return problems
+
+    def budget(self) -> Forecast | None:
+        """Return the epsilon of all rounds, and the noise that `maxEpsilon` needs; `None` without a budget."""
+        return forecast(self._job, self.folder)
 
     def try_client(self, client: int = 0) -> dict[str, Any]:
         """Train one client for one epoch on a few examples, as `fedjob try` does, and return its figures."""

@@ -55,6 +55,8 @@ def init_study(
     choices = [f"note: {choice}" for choice in found.choices]
     above = ["A study of tables. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`.", *choices]
     below = ["Found in the training rows:", *contents(survey), *findings(survey)]
+    if found.is_private:  # the sites get the manifest, too
+        below = []
     with file_errors(file), file.open("x", encoding="utf-8") as stream:
         stream.write(manifest_text(found.document, above, below))
     answer(

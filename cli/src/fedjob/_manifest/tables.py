@@ -62,6 +62,8 @@ class Draft:
     rehearsal: Rehearsal
     choices: tuple[str, ...]
     """Each choice that was made for the user, with its reason."""
+    is_private: bool
+    """True with secure sums or differential privacy."""
 
 
 def draft(request: Request) -> Draft:
@@ -89,7 +91,7 @@ def draft(request: Request) -> Draft:
             choices += declare(document["spec"], found)
         if problems := list(privacy_problems(check_document(document).spec, is_packed_later=True)):
             raise ManifestError(problems)
-    return Draft(document, found, tuple(choices))
+    return Draft(document, found, tuple(choices), is_private=privacy is not None)
 
 
 def group_names(tables: Sequence[Path]) -> list[str]:
