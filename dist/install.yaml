@@ -1329,6 +1329,167 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   rule: self.mode == oldSelf.mode
+              privacy:
+                description: 'TLS between pods, secure sums and differential privacy.
+                  Immutable. Default: none.'
+                properties:
+                  columns:
+                    description: 'For the data set `table` with secureAggregation
+                      or differential: the model''s inputs, since no site tells its
+                      columns. Default: none.'
+                    items:
+                      description: An input column of a table.
+                      properties:
+                        categories:
+                          description: 'Its values, as strings. Default: it has numbers.'
+                          items:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          maxItems: 1000
+                          minItems: 2
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        mean:
+                          description: 'With differential privacy: a typical number,
+                            from public knowledge. It is subtracted, and fills gaps.'
+                          type: number
+                        name:
+                          description: Name in the files.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        scale:
+                          description: 'With differential privacy: a typical deviation
+                            from the mean, by which the numbers are divided.'
+                          exclusiveMinimum: true
+                          maximum: 1000000000000000
+                          minimum: 0
+                          type: number
+                      required:
+                      - name
+                      type: object
+                    maxItems: 2000
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  differential:
+                    description: 'Differential privacy. Default: none.'
+                    properties:
+                      clipNorm:
+                        default: 1
+                        description: Largest norm of an example's gradient, or of
+                          a client's update. Default 1.
+                        maximum: 10000
+                        minimum: 1e-06
+                        type: number
+                      delta:
+                        default: 1e-05
+                        description: Probability with which epsilon may be exceeded;
+                          choose it well below one over the number of units. Default
+                          0.00001.
+                        maximum: 0.1
+                        minimum: 1e-30
+                        type: number
+                      maxEpsilon:
+                        description: 'The budget: the job completes before a round
+                          could exceed it.'
+                        exclusiveMinimum: true
+                        maximum: 1000000
+                        minimum: 0
+                        type: number
+                      noiseMultiplier:
+                        description: Standard deviation of the noise, as a multiple
+                          of clipNorm. `fedjob validate` tells which one a budget
+                          needs.
+                        maximum: 1000
+                        minimum: 0.1
+                        type: number
+                      unit:
+                        description: Record (each training example; its site adds
+                          the noise) or Client (each client; the aggregator adds it).
+                        enum:
+                        - Record
+                        - Client
+                        type: string
+                    required:
+                    - unit
+                    - noiseMultiplier
+                    - maxEpsilon
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .unit
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.unit == oldSelf.unit
+                    - fieldPath: .clipNorm
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.clipNorm == oldSelf.clipNorm
+                    - fieldPath: .noiseMultiplier
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.noiseMultiplier == oldSelf.noiseMultiplier
+                    - fieldPath: .delta
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.delta == oldSelf.delta
+                    - fieldPath: .maxEpsilon
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.maxEpsilon == oldSelf.maxEpsilon
+                  secureAggregation:
+                    description: 'Secure sums of updates, metrics and statistics.
+                      Default: the aggregator sees each update.'
+                    properties:
+                      minParties:
+                        default: 3
+                        description: Fewest parties with examples in a sum. A party
+                          is a pod or a member; a host of many clients counts once.
+                          Default 3.
+                        maximum: 100
+                        minimum: 3
+                        type: integer
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .minParties
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.minParties == oldSelf.minParties
+                  tls:
+                    description: 'Encrypt the traffic between pods. Default: true
+                      with secureAggregation or differential, otherwise false.'
+                    type: boolean
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .tls
+                  message: cannot be false with secureAggregation or differential;
+                    remove it
+                  reason: FieldValueInvalid
+                  rule: '!has(self.tls) || self.tls || !(has(self.secureAggregation)
+                    || has(self.differential))'
+                - fieldPath: .columns
+                  message: are only for secureAggregation or differential
+                  reason: FieldValueForbidden
+                  rule: '!has(self.columns) || has(self.secureAggregation) || has(self.differential)'
+                - fieldPath: .tls
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.tls) == has(oldSelf.tls) && (!has(self.tls) || self.tls
+                    == oldSelf.tls)
+                - fieldPath: .secureAggregation
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.secureAggregation) == has(oldSelf.secureAggregation)
+                - fieldPath: .differential
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.differential) == has(oldSelf.differential)
+                - fieldPath: .columns
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.columns) == has(oldSelf.columns) && (!has(self.columns)
+                    || self.columns == oldSelf.columns)
               roundPolicy:
                 default:
                   deadlineSeconds: 3600
@@ -1842,6 +2003,16 @@ spec:
             - clientGroups
             type: object
             x-kubernetes-validations:
+            - fieldPath: .clientPods
+              message: must be PerJob with secure sums
+              reason: FieldValueInvalid
+              rule: '!has(self.privacy) || !has(self.privacy.secureAggregation) ||
+                self.clientPods != ''PerRound'''
+            - fieldPath: .strategy.weighting
+              message: must be Uniform with differential privacy for clients
+              reason: FieldValueInvalid
+              rule: '!has(self.privacy) || !has(self.privacy.differential) || self.privacy.differential.unit
+                != ''Client'' || self.strategy.weighting == ''Uniform'''
             - fieldPath: .strategy.parameters.byzantine
               message: 'is too high: clientsPerRound must be at least 2 * byzantine
                 + 3'
@@ -1997,6 +2168,10 @@ spec:
               message: cannot be changed
               reason: FieldValueForbidden
               rule: has(self.objectStore) == has(oldSelf.objectStore)
+            - fieldPath: .privacy
+              message: cannot be changed
+              reason: FieldValueForbidden
+              rule: has(self.privacy) == has(oldSelf.privacy)
             - fieldPath: .objective
               message: cannot be changed
               reason: FieldValueForbidden
@@ -2743,6 +2918,18 @@ spec:
                 - Complete
                 - Failed
                 type: string
+              privacy:
+                description: The budget of differential privacy; unset without it.
+                properties:
+                  epsilon:
+                    description: The most that any client has spent in the committed
+                      rounds.
+                    minimum: 0
+                    type: number
+                  isExhausted:
+                    description: True if one more round could exceed maxEpsilon.
+                    type: boolean
+                type: object
               reason:
                 description: Reason of the condition that explains the phase.
                 maxLength: 1024
@@ -2904,6 +3091,57 @@ spec:
                     maximum: 1000000
                     minimum: 0
                     type: integer
+                type: object
+              secureSum:
+                description: The current secure sum; unset without `privacy.secureAggregation`.
+                properties:
+                  attempt:
+                    description: 'Of a survey or an evaluation: number of the attempt.'
+                    maximum: 9007199254740991
+                    minimum: 1
+                    type: integer
+                  clients:
+                    description: Indices of the clients in the roster, ascending.
+                      After the seal, they never change.
+                    items:
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    maxItems: 10000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  purpose:
+                    description: Survey, Update or Evaluation.
+                    enum:
+                    - Survey
+                    - Update
+                    - Evaluation
+                    type: string
+                  roster:
+                    description: 'Of a survey or an evaluation: digest of this attempt''s
+                      roster.'
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  round:
+                    description: Number of its round.
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  seal:
+                    description: Digest of the parties and their inputs, written before
+                      any of them is asked to unmask.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  sealedAt:
+                    description: Time of the seal.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                required:
+                - purpose
+                - round
                 type: object
               serving:
                 description: The model servers; unset if none were requested.
