@@ -72,10 +72,10 @@ def test_equal_seeds_give_different_models(first, tmp_path):
 
 
 @pytest.mark.slow
-def test_more_rounds_bring_no_new_budget(tmp_path):
-    digests = run(tmp_path, a_job(rounds=4)).digests()
-    fedjob("run", write_manifest(tmp_path, a_job()), "--dir", tmp_path / "run", "--resume", cwd=tmp_path)
-    assert Folder(tmp_path / "run").digests() == digests
+def test_a_killed_run_that_is_resumed_with_more_rounds_gets_no_new_budget(tmp_path):
+    with live_run(write_manifest(tmp_path, a_job(rounds=4)), tmp_path / "run", settings=holding(tmp_path, 3)) as live:
+        live.wait_until(lambda: live.folder.committed() == 2, "round 2")
+    assert_spent_exactly(run(tmp_path, a_job(rounds=9), "--resume"))
 
 
 @pytest.mark.slow

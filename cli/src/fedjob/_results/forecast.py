@@ -4,7 +4,6 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from decimal import ROUND_CEILING, Context
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -20,7 +19,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.budget import settings_of
 from fedjob_operator.core.clients import wanted_clients
 from fedjob_operator.core.selection import select
-from fedjob_protocol.privacy.accountant import noise_for, record_steps, spent, trainings_within
+from fedjob_protocol.privacy.accountant import noise_for, record_steps, rounded_up, spent, trainings_within
 from fedjob_protocol.privacy.settings import Differential, PrivacyUnit
 
 ASSUMED_EXAMPLES: Final = (100, 1000, 10_000, 100_000)
@@ -67,7 +66,7 @@ class Forecast:
         if known := self.known:
             who = "a client" if known.examples is None else f"a client with {known.examples} examples"
             yield (
-                f"  {self.rounds} rounds spend epsilon {_rounded_up(known.epsilon)}, at {who} in {known.trainings} "
+                f"  {self.rounds} rounds spend epsilon {rounded_up(known.epsilon)}, at {who} in {known.trainings} "
                 "of them"
             )
             needed = known.needed_noise
@@ -77,7 +76,7 @@ class Forecast:
             yield "  examples   epsilon  rounds that fit  noiseMultiplier for all"
         for row in self.assumed:
             noise = f"{row.needed_noise:g}" if row.needed_noise else "none"
-            yield f"  {row.examples:>8}  {_rounded_up(row.epsilon):>8}  {row.rounds:>15}  {noise:>23}"
+            yield f"  {row.examples:>8}  {rounded_up(row.epsilon):>8}  {row.rounds:>15}  {noise:>23}"
 
     @override
     def __repr__(self) -> str:
@@ -166,8 +165,3 @@ def _outlook(spec: FederatedJobSpec, settings: Differential, clients: Iterable[_
     epsilon, trainings, examples = max(spendings, key=lambda spending: spending[:2])
     least = needed if math.isfinite(needed) else None
     return Outlook(examples=examples, trainings=trainings, epsilon=epsilon, rounds=end, needed_noise=least)
-
-
-def _rounded_up(epsilon: float) -> str:
-    """Return four digits, rounded up so that they are enough as a budget."""
-    return f"{Context(prec=4, rounding=ROUND_CEILING).create_decimal(epsilon):f}"

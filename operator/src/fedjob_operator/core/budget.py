@@ -16,7 +16,7 @@ from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.hosts import announced
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.privacy.accountant import noise_for, record_steps, spent, trainings_within
+from fedjob_protocol.privacy.accountant import noise_for, record_steps, rounded_up, spent, trainings_within
 from fedjob_protocol.privacy.settings import Differential, PrivacyUnit, differential
 from fedjob_protocol.reasons import Reason
 
@@ -40,7 +40,7 @@ def too_small(spec: FederatedJobSpec) -> str | None:
         return None
     needed = noise_for(1.0, 1, settings.delta, settings.max_epsilon)
     remedy = f"raise that, or noiseMultiplier to at least {needed:g}" if math.isfinite(needed) else "raise that"
-    return f"one round spends epsilon {first:.4g}, but maxEpsilon is {settings.max_epsilon:g}; {remedy}"
+    return f"one round spends epsilon {rounded_up(first)}, but maxEpsilon is {settings.max_epsilon:g}; {remedy}"
 
 
 def spent_after(spec: FederatedJobSpec, before: PrivacyStatus | None, record: RoundRecord) -> PrivacyStatus | None:
@@ -49,7 +49,7 @@ def spent_after(spec: FederatedJobSpec, before: PrivacyStatus | None, record: Ro
         return before
     known = before or PrivacyStatus()
     # The client that has spent most need not be the first to run out.
-    reports = [each.spending for each in (record, *record.contributors) if each.spending]
+    reports = [each for each in (record.spending, *(item.spending for item in record.contributors)) if each]
     return PrivacyStatus(
         epsilon=max([known.epsilon, *(each.epsilon for each in reports)]),
         is_exhausted=known.is_exhausted or any(each.is_exhausted for each in reports),
@@ -71,7 +71,7 @@ def exhaustion(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reas
     if settings is None or status.privacy is None or not status.privacy.is_exhausted:
         return None
     return Reason.PRIVACY_BUDGET_SPENT, (
-        f"epsilon is {status.privacy.epsilon:.4g} after {status.rounds.committed} of {spec.rounds} rounds; "
+        f"epsilon is {rounded_up(status.privacy.epsilon)} after {status.rounds.committed} of {spec.rounds} rounds; "
         f"another could exceed the budget (maxEpsilon {settings.max_epsilon:g})"
     )
 

@@ -7,6 +7,7 @@ discrete Gaussian of `noise` (Canonne, Kamath and Steinke, "The Discrete Gaussia
 import math
 from bisect import bisect_left
 from collections.abc import Sequence
+from decimal import ROUND_CEILING, Context
 from functools import lru_cache
 from typing import Final
 
@@ -75,6 +76,11 @@ def trainings_within(sampling_rate: float, noise_multiplier: float, steps: int, 
     return bisect_left(
         counts, True, key=lambda count: spent(sampling_rate, noise_multiplier, count * steps, delta) > epsilon
     )
+
+
+def rounded_up(epsilon: float) -> str:
+    """Return four digits, rounded up so that they are enough as a budget."""
+    return f"{Context(prec=4, rounding=ROUND_CEILING).create_decimal(repr(epsilon)):f}"
 
 
 def _conversion(order: int, delta: float) -> float:

@@ -45,7 +45,7 @@ class SecretRandom:
 
     def uniform(self, count: int) -> npt.NDArray[np.float64]:
         """Return multiples of 2^-53 that are at least 0 and below 1."""
-        return (self.words(count) >> 11).view(np.int64) * 2.0**-53
+        return np.multiply((self.words(count) >> 11).view(np.int64), 2.0**-53, dtype=np.float64)
 
 
 def grid_sensitivity(clip_norm: float, scale_bits: int, elements: int) -> float:
