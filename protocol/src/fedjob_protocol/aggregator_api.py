@@ -215,6 +215,8 @@ class InitialModel(Message):
     """URL on another job's aggregator, or path of a file."""
     token: Annotated[str, Field(max_length=253)] | None = Field(default=None, repr=False)
     """Credential for the URL."""
+    authority: Annotated[str, Field(min_length=1, max_length=2048)] | None = Field(default=None, exclude_if=is_absent)
+    """Certificate of the other job's authority, if that job has TLS."""
 
 
 class RoundSpec(Message):

@@ -22,6 +22,12 @@ AGGREGATOR_KEY_VARIABLE: Final = "FEDJOB_AGGREGATOR_KEY"
 
 IDENTITY_VARIABLE: Final = "FEDJOB_IDENTITY"
 """Environment variable of a client's pod with the secret of its identity in secure sums."""
+TLS_AUTHORITY_VARIABLE: Final = "FEDJOB_TLS_AUTHORITY"
+"""Environment variable of the pods of a job with TLS, with the certificate of its authority."""
+TLS_POD_VARIABLE: Final = "FEDJOB_TLS_POD"
+"""Environment variable with the key and the certificate with which a pod serves."""
+REQUIRE_TLS_OPTION: Final = "--require-tls"
+"""Option of these pods' programs. Those that would ignore the variables do not know it, and so do not start."""
 
 AGGREGATOR: Final = "aggregator"
 """Role of aggregators, and holder of the credential that a standby presents to its leader."""
@@ -51,6 +57,16 @@ def holder_of(key: str, shown: str) -> str | None:
 def identity_secret(job_key: str, index: int) -> str:
     """Return the secret of a pod's identity in secure sums: the same for its replacements, unknown to aggregators."""
     return _mac(job_key, f"identity/{index}")
+
+
+def tls_secret(job_key: str, holder: str) -> bytes:
+    """Return the private key for TLS of a pod, or of the job's authority."""
+    return hmac.digest(job_key.encode(), f"tls/{holder}".encode(), "sha256")
+
+
+def certified_name(pod: str) -> str:
+    """Return the host name in the certificate of a pod, such as ``client-3``, or of all aggregators. No DNS has it."""
+    return f"{pod}.fedjob.internal"
 
 
 def pod_holder(role: str, index: int) -> str:

@@ -8,6 +8,7 @@ import ipaddress
 import logging
 import os
 import socket
+import ssl
 import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager, suppress
@@ -109,9 +110,11 @@ class BoundedProtocol(HttpToolsProtocol):
             self.transport.abort()
 
 
-def server_config(app: ASGIApp, protocol: type[BoundedProtocol] = BoundedProtocol) -> uvicorn.Config:
+def server_config(
+    app: ASGIApp, protocol: type[BoundedProtocol] = BoundedProtocol, *, tls: ssl.SSLContext | None = None
+) -> uvicorn.Config:
     """Return uvicorn's settings: the fastest parser and loop, no access log, no unused headers."""
-    return uvicorn.Config(
+    config = uvicorn.Config(
         app,
         http=protocol,
         ws="none",
@@ -125,6 +128,10 @@ def server_config(app: ASGIApp, protocol: type[BoundedProtocol] = BoundedProtoco
         timeout_keep_alive=75,  # the operator reuses its connection in each round
         timeout_graceful_shutdown=GRACE_SECONDS,
     )
+    if tls is not None:  # older versions of uvicorn take no context, and loading resets it
+        config.load()
+        config.ssl = tls
+    return config
 
 
 Hook = Callable[[], Awaitable[None]]

@@ -169,10 +169,11 @@ def loopback_for(host: str) -> str:
     return "127.0.0.1"
 
 
-def base_url(listening: socket.socket) -> str:
+def base_url(listening: socket.socket, *, has_tls: bool = False) -> str:
     """Return the URL of a listening socket for programs on this machine, without a slash at the end."""
     host, port = listening.getsockname()[:2]
-    return "http://" + host_and_port(loopback_for(host) if host in {ALL_IPV4, "::"} else host, port)
+    scheme = "https://" if has_tls else "http://"
+    return scheme + host_and_port(loopback_for(host) if host in {ALL_IPV4, "::"} else host, port)
 
 
 class Announcement(Answer):

@@ -44,7 +44,7 @@ GPU = "nvidia.com/gpu"
 LOOK_SECONDS = 0.2
 """Polling interval while a pod is pending, and probe interval until it first becomes ready."""
 PULL_SECONDS = 1.0
-_SERVICE = re.compile(r"//([a-z0-9-]+\.[a-z0-9-]+\.svc):")
+_SERVICE = re.compile(r"(?<=[/@])([a-z0-9-]+\.[a-z0-9-]+\.svc):")
 """Name of a Service in a URL: there is no DNS here."""
 MAX_BACK_OFF_SECONDS = 8.0
 LOCK_PORT = 6009
@@ -335,7 +335,7 @@ class PodLife:
             wanted = ",".join(f"{key}={text}" for key, text in service["spec"]["selector"].items())
             pods = await self._node.call("GET", path("pods", namespace) + f"?labelSelector={quote(wanted)}")
             addresses = [pod["status"]["podIP"] for pod in pods["items"] if pod.get("status", {}).get("podIP")]
-            value = value.replace(f"//{host}:", f"//{addresses[0]}:") if addresses else value
+            value = value.replace(f"{host}:", f"{addresses[0]}:") if addresses else value
         return value
 
     def _restarts(self, code: int) -> bool:
@@ -362,7 +362,8 @@ class PodLife:
             return
         ports = {port["name"]: port["containerPort"] for port in container.get("ports", []) if "name" in port}
         get = probe["httpGet"]
-        url = f"http://{self._status.ip}:{ports.get(get['port'], get['port'])}{get['path']}"
+        scheme = get.get("scheme", "HTTP").lower()
+        url = f"{scheme}://{self._status.ip}:{ports.get(get['port'], get['port'])}{get['path']}"
         timeout = aiohttp.ClientTimeout(total=probe.get("timeoutSeconds", 1))
         failures = 0
         async with aiohttp.ClientSession(timeout=timeout) as session:

@@ -119,7 +119,7 @@ Launch = Callable[[Document, dict[str, str], Sandbox], Awaitable[Process]]
 async def start(container: Document, variables: dict[str, str], sandbox: Sandbox) -> Process:
     """Start a container's program. It never outlives this process."""
     sandbox.termination_log.write_bytes(b"")
-    command = [sys.executable, "-P", "-m", MODULES[container["name"]]]
+    command = [sys.executable, "-P", "-m", MODULES[container["name"]], *_options(container)]
     with sandbox.log.open("ab") as log:
         return await asyncio.create_subprocess_exec(
             *command,
@@ -132,6 +132,12 @@ async def start(container: Document, variables: dict[str, str], sandbox: Sandbox
         )
 
 
+def _options(container: Document) -> list[str]:
+    """Return the options in the command of one of our programs."""
+    program, *options = container.get("command") or [""]
+    return options if program == f"fedjob-{container['name']}" else []
+
+
 def forked(server: ForkServer) -> Launch:
     """Fork programs from a preloaded process."""
 
@@ -139,7 +145,11 @@ def forked(server: ForkServer) -> Launch:
         sandbox.termination_log.write_bytes(b"")
         name = container["name"]
         invocation = Invocation(
-            name=name, module=MODULES[name], arguments=(), environment=variables, folder=str(sandbox.folder)
+            name=name,
+            module=MODULES[name],
+            arguments=_options(container),
+            environment=variables,
+            folder=str(sandbox.folder),
         )
         with sandbox.log.open("ab") as log:
             return await server.start(invocation, log)
@@ -161,9 +171,9 @@ def termination_message(container: Document, sandbox: Sandbox, code: int) -> str
 
 
 async def answers(session: aiohttp.ClientSession, url: str) -> bool:
-    """Return whether a probe succeeds."""
+    """Return whether a probe succeeds. A kubelet verifies no certificate."""
     try:
-        async with session.get(url) as answer:
+        async with session.get(url, ssl=False) as answer:
             return answer.status < 400
     except (aiohttp.ClientError, TimeoutError):
         return False

@@ -25,7 +25,10 @@ _PATH = re.compile(
     r"^/(?:api/v1|apis/[^/]+/[^/]+)(?:/namespaces/(?P<namespace>[^/]+)(?=/[^/]))?"
     r"/(?P<resource>[^/]+)(?:/(?P<name>[^/]+))?(?:/(?P<sub>[^/]+))?$"
 )
-_POD = re.compile(r"^/api/v1/namespaces/(?P<namespace>[^/]+)/pods/(?P<name>[^/:]+):(?P<port>\d+)/proxy(?P<path>/.*)$")
+_POD = re.compile(
+    r"^/api/v1/namespaces/(?P<namespace>[^/]+)/pods/(?:(?P<scheme>https):)?(?P<name>[^/:]+):(?P<port>\d+)"
+    r"/proxy(?P<path>/.*)$"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -373,9 +376,10 @@ class Proxy:
         address = json.loads(found.body)["status"].get("podIP")
         query = f"?{request.query_string}" if request.query_string else ""
         headers = {name: value for name, value in self._headers(request).items() if name.lower() != "authorization"}
-        url = f"http://{address}:{pod['port']}{pod['path']}{query}"
+        url = f"{pod['scheme'] or 'http'}://{address}:{pod['port']}{pod['path']}{query}"
+        sent = {"data": body or None, "headers": headers, "ssl": False}  # the real one verifies no pod either
         try:
-            async with self._session.request(request.method, url, data=body or None, headers=headers) as answer:
+            async with self._session.request(request.method, url, **sent) as answer:
                 return _Answer(answer.status, _kept(answer.headers), await answer.read())
         except aiohttp.ClientError as error:
             status = {"kind": "Status", "status": "Failure", "code": 503, "message": f"error trying to reach: {error}"}

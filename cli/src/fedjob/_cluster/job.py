@@ -23,6 +23,7 @@ from fedjob_operator.api.v1alpha1 import (
     JOB_UID_LABEL,
     READER_SECRET_ANNOTATION,
     ROLE_LABEL,
+    TLS_LABEL,
     FederatedJob,
 )
 from fedjob_operator.core.conditions import is_finished
@@ -254,7 +255,8 @@ class ClusterJob:
         on_bytes: OnBytes = lambda _received, _expected: None,
     ) -> bytes:
         """Send a request to a pod: POST with a ``body`` as JSON or ``files`` as a form, otherwise GET."""
-        url = self.cluster.path(PODS, f"{pod['metadata']['name']}:{port}") + f"/proxy{path}"
+        scheme = "https:" if pod["metadata"].get("labels", {}).get(TLS_LABEL) == "true" else ""
+        url = self.cluster.path(PODS, f"{scheme}{pod['metadata']['name']}:{port}") + f"/proxy{path}"
         sent, data = {"Accept-Encoding": "identity", **(headers or {})}, None
         if files:
             data, sent["Content-Type"] = urllib3.encode_multipart_formdata([("file", item) for item in files.items()])

@@ -69,6 +69,8 @@ class Settings(ServerSettings):
     """Credential of the operator in the header ``Fedjob-Token``; ``None``: no request needs a credential."""
     key: Annotated[str | None, NO_OPTION] = field(default=None, repr=False)
     """Key of the credentials of clients, readers and standbys."""
+    authority: Annotated[str | None, NO_OPTION] = None
+    """Certificate of the job's authority, which the leader has to prove; ``None``: the job has no TLS."""
     groups: Annotated[tuple[Group, ...], NO_OPTION] = (open_group(),)
     """Clients that may register."""
 
@@ -97,7 +99,7 @@ def create_service(
     )
     if name is not None and isinstance(store, ReplicaStore):
         token = None if key is None else credential(key, AGGREGATOR)
-        follower = Follower(store, writer, registrations, name=name, token=token)
+        follower = Follower(store, writer, registrations, name=name, token=token, authority=settings.authority)
         replica = Replica(store, follower, name=name, boot_id=boot_id)
     area = StagingArea(store.staging_folder, settings.staging_bytes)
     return Service(

@@ -3,9 +3,11 @@
 import os
 import secrets
 import socket
+import ssl
 import sys
 from dataclasses import replace
 from pathlib import Path
+from typing import NoReturn
 
 from pydantic import ValidationError
 from starlette.types import ASGIApp
@@ -18,6 +20,7 @@ from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_application import describe
 from fedjob_protocol.http_server import HttpServer, open_ports, server_config
 from fedjob_protocol.options import program
+from fedjob_protocol.privacy.tls import PodTls, TlsError
 from fedjob_protocol.process import (
     EXIT_FATAL,
     EXIT_USAGE,
@@ -31,6 +34,7 @@ from fedjob_protocol.process import (
     stop_on_signals,
     utc_now,
 )
+from fedjob_protocol.reasons import Reason
 from fedjob_protocol.registration import (
     EXTERNAL_GROUPS_VARIABLE,
     REGISTRATION_TOKEN_VARIABLE,
@@ -58,10 +62,33 @@ def run(*, options: Settings = Settings()) -> None:
     token = os.environ.get(TOKEN_VARIABLE) or None
     groups = _groups(options.max_clients, is_job=token is not None and not options.sessions)
     key = os.environ.get(AGGREGATOR_KEY_VARIABLE) or None
-    settings = replace(options, token=token, key=key, groups=groups)
+    authority, tls = _pod_tls(options)
+    settings = replace(options, token=token, key=key, groups=groups, authority=authority)
     metrics = MetricsRecorder()
     listening = open_ports(PROGRAM, settings, metrics.registry, _open_to_all(settings))
-    serve(settings, listening, metrics)
+    serve(settings, listening, metrics, tls)
+
+
+def _pod_tls(settings: Settings) -> tuple[str | None, ssl.SSLContext | None]:
+    """Return the job's authority and the context to serve with, if this is a pod with TLS; exit if they are invalid."""
+    try:
+        found = PodTls.read(os.environ)
+        context = None if found is None else found.serving()
+    except TlsError as error:
+        _refuse(str(error))
+    if found is None:
+        if settings.require_tls and settings.tls_cert is None:
+            problem = f"spec.privacy demands TLS, but there is no certificate to listen on {settings.host} with"
+            _refuse(f"{problem}; give one with --tls-cert, or listen on 127.0.0.1 behind a proxy that adds TLS")
+        return None, None
+    if settings.tls_cert is not None:
+        _refuse("--tls-cert cannot be used in a pod with privacy.tls, which has its own certificate; remove it")
+    return found.authority, context
+
+
+def _refuse(problem: str) -> NoReturn:
+    leave_termination(os.environ, Reason.INVALID_SPEC, problem)
+    exit_now(EXIT_USAGE)
 
 
 def _open_to_all(settings: Settings) -> str | None:
@@ -92,7 +119,9 @@ def _groups(max_clients: int, *, is_job: bool) -> tuple[Group, ...]:
     return tuple(accepted)
 
 
-def serve(settings: Settings, listening: socket.socket, metrics: MetricsRecorder) -> None:
+def serve(
+    settings: Settings, listening: socket.socket, metrics: MetricsRecorder, tls: ssl.SSLContext | None = None
+) -> None:
     """Serve until a signal, then end the process. Earlier requests wait in the socket."""
     boot_id = secrets.token_hex(8)
     try:
@@ -113,7 +142,7 @@ def serve(settings: Settings, listening: socket.socket, metrics: MetricsRecorder
     async def started() -> None:
         if encrypted is not None:
             renewing.append(await encrypted.serve(server))
-        announce(PROGRAM, base_url(plain), boot_id)
+        announce(PROGRAM, base_url(plain, has_tls=tls is not None), boot_id)
 
     async def stopping() -> None:
         service.stop()
@@ -122,7 +151,7 @@ def serve(settings: Settings, listening: socket.socket, metrics: MetricsRecorder
     if settings.replica is not None:
         from fedjob_aggregator.http.forwarding import Forwarding  # noqa: PLC0415 - aiohttp takes a while to import
 
-        app = Forwarding(app, settings.key, service.leader_url)
-    server = HttpServer(server_config(app, AggregatorProtocol), started=started, stopping=stopping)
+        app = Forwarding(app, settings.key, service.leader_url, settings.authority)
+    server = HttpServer(server_config(app, AggregatorProtocol, tls=tls), started=started, stopping=stopping)
     server.run([plain])
     exit_now(0)  # cuts off a commit that is being written: the one before it counts, as after any crash

@@ -38,6 +38,7 @@ from fedjob_protocol.aggregator_api import (
     state_name,
 )
 from fedjob_protocol.errors import FedJobError, ProblemDetails
+from fedjob_protocol.privacy.tls import TlsError, require_https, split_name, trusting
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import (
     COPY_PATH,
@@ -73,15 +74,35 @@ class PeerError(FedJobError):
     """A request to the leader failed."""
 
 
+class _VerifiedConnection(http.client.HTTPConnection):
+    """A connection with TLS to the pod that a URL names; `http.client.HTTPSConnection` would verify its address."""
+
+    def __init__(self, url: str, authority: str) -> None:
+        parts = urlsplit(url)
+        super().__init__(parts.hostname or "", parts.port, timeout=CONNECT_SECONDS)
+        self._url, self._authority = url, authority
+
+    @override
+    def connect(self) -> None:
+        require_https(self._url)
+        super().connect()
+        name = split_name(self._url)[1] or self.host
+        self.sock = trusting(self._authority).wrap_socket(self.sock, server_hostname=name)
+
+
 class Peer:
     """Client of a leader's API. Every method raises `PeerError` if there is no usable answer."""
 
-    def __init__(self, url: str, token: str | None) -> None:
+    def __init__(self, url: str, token: str | None, authority: str | None = None) -> None:
         self._url, parts = url, urlsplit(url)
         self._headers = {PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Accept-Encoding": "identity"}
         if token is not None:
             self._headers[TOKEN_HEADER] = token
-        self._connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=CONNECT_SECONDS)
+        self._connection = (
+            http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=CONNECT_SECONDS)
+            if authority is None
+            else _VerifiedConnection(url, authority)
+        )
         self._is_closed = False
 
     def report(self, name: str, progress: Progress, wait_seconds: float) -> Holdings:
@@ -113,9 +134,10 @@ class Peer:
     def close(self) -> None:
         """Interrupt the current request, and refuse others; may be called in another thread."""
         self._is_closed = True
-        if self._connection.sock is not None:
+        if (opened := self._connection.sock) is not None:
             with suppress(OSError):
-                self._connection.sock.shutdown(socket.SHUT_RDWR)
+                # Not the method of `ssl.SSLSocket`: it first turns TLS off, while the other thread may be sending.
+                socket.socket.shutdown(opened, socket.SHUT_RDWR)
 
     def _message(self, kind: type[Answer], method: str, path: str, **options: Any) -> Answer:
         with self._answer(method, path, **options) as response:
@@ -130,7 +152,7 @@ class Peer:
             yield self._send(method, path, **options)
         except BaseException as error:
             self._connection.close()
-            if isinstance(error, OSError | http.client.HTTPException | ValidationError | PeerError):
+            if isinstance(error, OSError | http.client.HTTPException | ValidationError | PeerError | TlsError):
                 raise PeerError(f"{method} {self._url}{path}: {str(error) or repr(error)}") from error
             raise
 
@@ -297,17 +319,27 @@ def open_replica(folder: Path, disk: Disk | None = None, *, job_uid: str | None)
 class Follower:
     """Follows one leader at a time; ``name`` and ``token`` identify this aggregator to it.
 
+    With ``authority``, the certificate of the job's authority, it only follows a leader that proves its name.
+
     It uses the writer's thread, which has nothing else to do on a standby.
     """
 
     def __init__(
-        self, store: ReplicaStore, writer: Writer, registrations: Registrations, *, name: str, token: str | None
+        self,
+        store: ReplicaStore,
+        writer: Writer,
+        registrations: Registrations,
+        *,
+        name: str,
+        token: str | None,
+        authority: str | None = None,
     ) -> None:
         self._store = store
         self._writer = writer
         self._registrations = registrations
         self._name = name
         self._token = token
+        self._authority = authority
         self._peer: Peer | None = None
         self._task: asyncio.Task[None] | None = None
 
@@ -315,7 +347,7 @@ class Follower:
         """Follow a leader, and call ``copied`` when the folder may have changed; call `leave` before."""
         assert self._task is None
         assert leadership.leader_url is not None
-        self._peer = Peer(leadership.leader_url, self._token)
+        self._peer = Peer(leadership.leader_url, self._token, self._authority)
         self._task = asyncio.create_task(self._keep_following(leadership, self._peer, copied))
 
     async def leave(self) -> None:

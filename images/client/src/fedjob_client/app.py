@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Final
 
+import aiohttp
 from starlette.datastructures import Headers
 
 from fedjob_client.host.routes import host_router
@@ -16,6 +17,7 @@ from fedjob_client.program.lab import Lab
 from fedjob_client.program.registration import Membership
 from fedjob_client.program.routes import job_router, simple_router
 from fedjob_client.program.service import Service
+from fedjob_client.secure.routes import secure_router
 from fedjob_client.settings import Settings
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded
@@ -51,7 +53,7 @@ def create_app(
 
     @asynccontextmanager
     async def lifespan(app: Application) -> AsyncIterator[None]:
-        async with open_session(settings.aggregator_token, settings.server_ca) as session, AsyncExitStack() as stack:
+        async with _session(settings) as session, AsyncExitStack() as stack:
             service = Service(settings, loaded, session, recorder or MetricsRecorder())
             app.state.service = api.state.service = service
             stack.push_async_callback(service.close)
@@ -60,14 +62,14 @@ def create_app(
                 member.add_done_callback(_end_with)
             yield
 
-    routers = [simple_router] if settings.server_urls else [job_router, simple_router]
+    routers = [simple_router] if settings.server_urls else [job_router, secure_router, simple_router]
     is_model_server = loaded is not None and loaded.config.role is Role.SERVER
     public = {routes.HEALTH_PATH, routes.READY_PATH, *([routes.PREDICT_PATH] if is_model_server else [])}
     check = partial(_check, settings, public)
     app = Application(PROGRAM, routers, check, is_documented=True, lifespan=lifespan)
     api = app
     if settings.server_urls:  # a member's job API is called in memory only
-        api = Application(PROGRAM, [job_router], lambda *_: None, is_documented=False)
+        api = Application(PROGRAM, [job_router, secure_router], lambda *_: None, is_documented=False)
     app.state.lab, app.state.api = Lab(), api
     return app
 
@@ -77,7 +79,7 @@ def create_host_app(settings: Settings, loaded: LoadedHost, recorder: MetricsRec
 
     @asynccontextmanager
     async def lifespan(app: Application) -> AsyncIterator[None]:
-        async with open_session(settings.aggregator_token, settings.server_ca) as session:
+        async with _session(settings) as session:
             app.state.service = Host(loaded, session, recorder)
             try:
                 yield
@@ -85,7 +87,11 @@ def create_host_app(settings: Settings, loaded: LoadedHost, recorder: MetricsRec
                 await app.state.service.close()
 
     check = partial(_check, settings, {routes.HEALTH_PATH, routes.READY_PATH})
-    return Application(PROGRAM, [host_router], check, is_documented=True, lifespan=lifespan)
+    return Application(PROGRAM, [host_router, secure_router], check, is_documented=True, lifespan=lifespan)
+
+
+def _session(settings: Settings) -> aiohttp.ClientSession:
+    return open_session(settings.aggregator_token, settings.server_ca, tls=settings.tls)
 
 
 def _end_with(member: asyncio.Task[None]) -> None:
@@ -114,10 +120,13 @@ def serve(
     else:
         app = create_app(settings, loaded, recorder)
 
-    async def started() -> None:
-        _log.info("serving at %s", base_url(listening))
-        announce(PROGRAM, base_url(listening), app.state.service.boot_id)
+    tls = settings.serving_context()
+    url, config = base_url(listening, has_tls=tls is not None), server_config(app, tls=tls)
 
-    server = HttpServer(server_config(app), started=started, stopping=lambda: app.state.service.close())  # noqa: PLW0108 - set at the start
+    async def started() -> None:
+        _log.info("serving at %s", url)
+        announce(PROGRAM, url, app.state.service.boot_id)
+
+    server = HttpServer(config, started=started, stopping=lambda: app.state.service.close())  # noqa: PLW0108 - set at the start
     server.run(sockets=[listening])
     return server.started

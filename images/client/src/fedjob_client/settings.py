@@ -20,8 +20,9 @@ from fedjob_client.errors import SettingsError
 from fedjob_client.site import NO_SITE, Site
 from fedjob_client.site.proxies import Proxy
 from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, ConfigWithCode
-from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device
+from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
 from fedjob_protocol.options import NO_OPTION, CommaSeparated, ServerSettings, between
+from fedjob_protocol.privacy.tls import PodTls, TlsError
 from fedjob_protocol.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
 from fedjob_protocol.registration import RegisterRequest
 from fedjob_protocol.routes import CLIENT_PORT
@@ -74,8 +75,22 @@ class Settings(ServerSettings):
     proxies: Annotated[Mapping[str, Proxy] | None, NO_OPTION] = None
     """Proxies of a member, by the URL of its server."""
 
+    @property
+    def tls(self) -> PodTls | None:
+        """Credentials of a pod in a job with TLS, which only the environment has."""
+        return PodTls.read(os.environ, is_required=self.require_tls)
+
+    def serving_context(self) -> ssl.SSLContext | None:
+        """Return the context to serve with; ``None`` without TLS, and for a model server, which anyone may call."""
+        tls, is_model_server = self.tls, self.config is not None and self.config.role is Role.SERVER
+        return None if tls is None or is_model_server else tls.serving()
+
     def check(self) -> None:
         """Raise `SettingsError` if the settings cannot be used together."""
+        try:
+            self.serving_context()
+        except TlsError as error:
+            raise SettingsError(str(error)) from error
         try:
             RegisterRequest(client_url=self.client_url, group=self.group)
         except ValidationError as problem:

@@ -3,8 +3,9 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
+from functools import cached_property
 from http import HTTPStatus
-from typing import Final
+from typing import Any, Final
 
 import aiohttp
 from pydantic import BaseModel, ValidationError
@@ -19,6 +20,16 @@ from fedjob_protocol.client_api import ClientInfo, EvaluationView, InitTask, Sur
 from fedjob_protocol.credentials import credential
 from fedjob_protocol.errors import ErrorCode, ProblemDetails, Refusal
 from fedjob_protocol.host_api import Counts, HostEvaluateTask, HostEvaluations, HostSurveyTask, HostTask, Summaries
+from fedjob_protocol.privacy.certificates import Authority
+from fedjob_protocol.privacy.party_api import (
+    PartyView,
+    RevealTask,
+    RosterTask,
+    SecureEvaluateTask,
+    SecureSurveyTask,
+    SecureTrainTask,
+)
+from fedjob_protocol.privacy.tls import verified
 from fedjob_protocol.routes import check_protocol
 from fedjob_protocol.wire import Message, printable
 
@@ -36,7 +47,13 @@ ANSWER_SECONDS: Final = 10.0
 MAX_ANSWER_BYTES: Final = 8 << 20
 """Size limit of an aggregator's answer; a round with 10,000 contributors takes half of it."""
 MAX_CLIENT_BYTES: Final = 1 << 20
-_OF_CLIENTS: Final = (ClientInfo, TaskView, EvaluationView, SurveyView)
+_OF_CLIENTS: Final = (ClientInfo, TaskView, EvaluationView, SurveyView, PartyView)
+_PARTY_PATHS: Final = {
+    SecureSurveyTask: routes.SECURE_SURVEY_PATH,
+    SecureEvaluateTask: routes.SECURE_EVALUATE_PATH,
+    RosterTask: routes.ROSTER_PATH,
+    RevealTask: routes.REVEAL_PATH,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +122,7 @@ class HttpPrograms:
                 asyncio.timeout(request.wait + ANSWER_SECONDS),
                 self.session.request(
                     request.method,
-                    self.via(url) if self.via else url,
+                    **self._target(url),
                     data=data,
                     headers=headers,
                     timeout=timeout,
@@ -115,6 +132,16 @@ class HttpPrograms:
                 return response.status, await _read(response, most), response.headers
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise CallError(f"{request.method} {url}: {type(error).__name__}: {error}") from error
+
+    def _target(self, url: str) -> dict[str, Any]:
+        """Return the arguments of a request that decide who may answer it."""
+        if self.via:
+            return {"url": self.via(url)}
+        return verified(url, self._authority if url.startswith("https://") else None)
+
+    @cached_property
+    def _authority(self) -> str:
+        return Authority(self.job_key).certificate()
 
 
 def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case per action
@@ -133,6 +160,7 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
         case actions.WatchRound():
             settled = "" if action.settled is None else f"&settled={action.settled}"
             path = f"{routes.ROUND_PATH.format(round_number=action.round)}?wait={WATCH_SECONDS}{settled}"
+            path += f"&phase={action.phase}" if action.phase else ""
             return _HttpCall("GET", path, RoundView, wait=WATCH_SECONDS)
         case actions.ReportFailure():
             path = routes.FAILURE_PATH.format(round_number=action.round, client=action.client)
@@ -148,6 +176,12 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
             return _HttpCall("POST", routes.DISMISSAL_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
         case actions.StartTask(task=InitTask()):
             return _HttpCall("POST", routes.INIT_PATH, TaskView, action.task)
+        case actions.StartTask(task=SecureTrainTask()):
+            return _HttpCall("POST", routes.SECURE_TRAIN_PATH.format(round_number=action.round), TaskView, action.task)
+        case actions.AskParty():
+            return _to_host(_PARTY_PATHS[type(action.task)], PartyView, action.task)
+        case actions.SendSeeds():
+            return _HttpCall("PUT", routes.SEEDS_PATH.format(round_number=action.round), RoundView, action.seeds)
         case actions.StartTask(task=HostTask()):
             return _HttpCall("POST", routes.HOST_TRAIN_PATH.format(round_number=action.round), TaskView, action.task)
         case actions.CountExamples():
@@ -167,7 +201,7 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
 
 
 def _to_host(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
-    """Return a call that a host answers for the clients that it gets to within a long poll."""
+    """Return a call that a host or a party answers with what it gets to within a long poll."""
     return _HttpCall("POST", f"{path}?wait={WATCH_SECONDS}", answer, body, wait=WATCH_SECONDS + LOAD_SECONDS)
 
 

@@ -7,6 +7,7 @@ lifeline: when this process ends, however it ends, the pipe closes and the child
 """
 
 import asyncio
+import ipaddress
 import json
 import logging
 import os
@@ -24,6 +25,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from fedjob_operator.api.resolve import has_tls
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config, ledger_variables
@@ -36,7 +38,7 @@ from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError
 from fedjob_protocol.aggregator_api import checkpoint_name
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE
-from fedjob_protocol.credentials import credential, pod_environment, pod_holder
+from fedjob_protocol.credentials import REQUIRE_TLS_OPTION, credential, pod_environment, pod_holder
 from fedjob_protocol.forkserver import Forked, ForkServer, Invocation
 from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol.process import LISTENING_VARIABLE, Announcement, loopback_for
@@ -314,6 +316,8 @@ class LocalPods:
             address = ["--host", host, "--port", str(port and port + action.index), "--dir", folder]
             members = settings.members_folder if action.index == 0 else None
             flags = [*(settings.sessions or ()), *(["--members-dir", str(members)] if members else [])]
+            if has_tls(job.spec) and not ipaddress.ip_address(host).is_loopback:  # all others listen on loopback
+                flags.append(REQUIRE_TLS_OPTION)
             return "fedjob_aggregator", [*address, *replica, *flags], self._registration(job)
         init_from, origin = job.spec.model.init_from, job.status.origin
         config = client_config(

@@ -87,6 +87,11 @@ def client_privacy(spec: FederatedJobSpec) -> Privacy | None:
     return spec.privacy if spec.privacy and spec.privacy.hides_clients else None
 
 
+def has_tls(spec: FederatedJobSpec) -> bool:
+    """Return whether the job's traffic has to be encrypted."""
+    return spec.privacy is not None and spec.privacy.has_tls
+
+
 def is_secure(spec: FederatedJobSpec) -> bool:
     """Return whether the job has secure sums."""
     return secure_aggregation(spec.privacy) is not None

@@ -21,6 +21,8 @@ JOB_UID_LABEL: Final = f"{GROUP}/job-uid"
 """Unique id of the job, so that a recreated job does not adopt the pods of its namesake."""
 ROLE_LABEL: Final = f"{GROUP}/role"
 INDEX_LABEL: Final = f"{GROUP}/index"
+TLS_LABEL: Final = f"{GROUP}/tls"
+"""On pods that serve HTTPS."""
 READER_SECRET_ANNOTATION: Final = f"{GROUP}/reader-secret"
 """On aggregators: name of the Secret with which users of ``fedjob`` read models and rounds."""
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fedjob_operator.api.resolve import is_secure
+from fedjob_operator.api.resolve import has_tls, is_secure
 from fedjob_operator.api.settings import NetworkSettings
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.types import Document
@@ -14,6 +14,7 @@ from fedjob_operator.build.names import (
     owned,
     secret_name,
     selecting_labels,
+    service_host,
     unique_name,
 )
 from fedjob_operator.core.clients import client_indices, hosted_clients, pod_index
@@ -23,16 +24,21 @@ from fedjob_protocol.credentials import (
     IDENTITY_VARIABLE,
     READER,
     SHOWN_VARIABLE,
+    TLS_AUTHORITY_VARIABLE,
+    TLS_POD_VARIABLE,
     TOKEN_VARIABLE,
     aggregator_key,
     credential,
     identity_secret,
     pod_environment,
 )
+from fedjob_protocol.privacy.certificates import Authority
 from fedjob_protocol.routes import AGGREGATOR_PORT
 
 CLIENTS_PER_SECRET: Final = 1000
 """A Secret holds at most 1 MiB."""
+AUTHORITY_KEY: Final = "ca.crt"
+"""Key with the certificate of the job's authority, under the name that gateways expect."""
 READER_SECRET: Final = READER
 """Purpose of the Secret for users of ``fedjob``, which only allows reading models and the round log."""
 REGISTRATION_SECRET: Final = "registration"  # noqa: S105 - the name's end
@@ -54,12 +60,27 @@ def pod_secret(job: FederatedJob, job_key: str, role: str, index: int) -> Docume
     }
     parties = [index for role, index in pods if role == PodRole.CLIENT] if is_secure(job.spec) else []
     data |= {_key(IDENTITY_VARIABLE, PodRole.CLIENT, index): identity_secret(job_key, index) for index in parties}
+    if has_tls(job.spec):
+        data |= _certificates(job, Authority(job_key), pods)
     return _secret(job, pod_secret_name(job, role, index), data)
 
 
+def _certificates(job: FederatedJob, authority: Authority, pods: list[tuple[str, int]]) -> dict[str, str]:
+    """Return the entries for TLS. Model servers only call, so they have no key."""
+    hosts: dict[str, list[str]] = {PodRole.AGGREGATOR: [service_host(job)]}
+    issued = {
+        _key(TLS_POD_VARIABLE, role, index): authority.issue(role, index, hosts.get(role, ()))
+        for role, index in pods
+        if role != SERVER_ROLE
+    }
+    return {AUTHORITY_KEY: authority.certificate(), **issued}
+
+
 def token_secret(job: FederatedJob, job_key: str, purpose: str) -> Document:
-    """Return a Secret with one credential: `READER_SECRET` or `REGISTRATION_SECRET`."""
-    return _secret(job, secret_name(job, purpose), {TOKEN_KEY: credential(aggregator_key(job_key), purpose)})
+    """Return a Secret with one credential, `READER_SECRET` or `REGISTRATION_SECRET`, and the job's authority."""
+    data = {TOKEN_KEY: credential(aggregator_key(job_key), purpose)}
+    data |= {AUTHORITY_KEY: Authority(job_key).certificate()} if has_tls(job.spec) else {}
+    return _secret(job, secret_name(job, purpose), data)
 
 
 def pod_secret_name(job: FederatedJob, role: str, index: int) -> str:
@@ -72,7 +93,9 @@ def credential_variables(job: FederatedJob, role: str, index: int) -> list[Docum
     name = pod_secret_name(job, role, index)
     variables = [TOKEN_VARIABLE, AGGREGATOR_KEY_VARIABLE if role == PodRole.AGGREGATOR else SHOWN_VARIABLE]
     variables += [IDENTITY_VARIABLE] if role == PodRole.CLIENT and is_secure(job.spec) else []
-    return [secret_variable(variable, name, _key(variable, role, index)) for variable in variables]
+    variables += [TLS_POD_VARIABLE] if role != SERVER_ROLE and has_tls(job.spec) else []
+    own = [secret_variable(variable, name, _key(variable, role, index)) for variable in variables]
+    return own + ([secret_variable(TLS_AUTHORITY_VARIABLE, name, AUTHORITY_KEY)] if has_tls(job.spec) else [])
 
 
 def secret_variable(variable: str, secret: str, key: str) -> Document:

@@ -58,6 +58,11 @@ def service_name(job: FederatedJob) -> str:
     return f"{job.metadata.name}-aggregator"
 
 
+def service_host(job: FederatedJob) -> str:
+    """Return the host name of that Service in the cluster."""
+    return f"{service_name(job)}.{job.metadata.namespace}.svc"
+
+
 def secret_name(job: FederatedJob, purpose: str) -> str:
     """Return the name of one of the job's Secrets, which is unique for the job and the operator's key.
 

@@ -5,11 +5,12 @@ from collections.abc import Mapping
 from signal import SIGTERM
 from typing import Any, Final
 
+from fedjob_operator.api.resolve import has_tls
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
 from fedjob_operator.api.types import Document, as_object, entries
-from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, FederatedJob
+from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator.build.claims import STATE_VOLUME, client_claims
 from fedjob_operator.build.code import code_of, code_volumes
@@ -28,7 +29,7 @@ from fedjob_operator.build.names import (
     pod_labels,
     secret_name,
     selecting_labels,
-    service_name,
+    service_host,
 )
 from fedjob_operator.build.pod_security import check_allowed
 from fedjob_operator.build.queues import queue_metadata
@@ -49,6 +50,7 @@ from fedjob_protocol.config import (
     TERMINATION_LOG_VARIABLE,
     ClientConfig,
 )
+from fedjob_protocol.credentials import REQUIRE_TLS_OPTION
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, METRICS_PORT, READY_PATH, model_path
@@ -102,6 +104,7 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
     metadata = pod["metadata"]
     labels, queue_annotations = queue_metadata(job, action)
     metadata["labels"] = {**labels, **as_object(given.get("labels")), **pod_labels(job, *slot)}
+    metadata["labels"] |= {TLS_LABEL: "true"} if has_tls(job.spec) else {}
     if given.get("finalizers"):
         metadata["finalizers"] = given["finalizers"]
     if annotations := {**queue_annotations, **_annotations(given), **annotations}:
@@ -117,7 +120,8 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     Raises:
         ValueError: As `build_pod`.
     """
-    root = f"http://{service_name(job)}.{job.metadata.namespace}.svc:{AGGREGATOR_PORT}"
+    start = f"https://{PodRole.AGGREGATOR}@" if has_tls(job.spec) else "http://"  # any of them may answer
+    root = f"{start}{service_host(job)}:{AGGREGATOR_PORT}"
     config = server_config(job, digest=serving.model.digest, model_url=root + model_path(serving.model.round))
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = _probe(READY_PATH)  # there is a Service in front of them
@@ -166,6 +170,8 @@ def _with_templates(
     own["env"] += credential_variables(job, role, index) + _log_variables(job, role, index, settings)
     own["env"] = [_literal(variable) for variable in own["env"]]  # those of templates may refer to others
     own["env"].append({"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}})
+    if has_tls(job.spec):
+        _require_tls(own, serves=role != SERVER_ROLE)
     pod = merged(merged({"spec": spec}, _defaults(own["name"], settings)), template or {})
     spec = _required(pod.get("spec"), "template.spec")
     spec["restartPolicy"] = policy
@@ -179,6 +185,14 @@ def _with_templates(
         container["envFrom"] = [*entries(container.get("envFrom")), secret]
     check_allowed(pod, job.metadata.namespace, settings)
     return pod
+
+
+def _require_tls(container: Document, *, serves: bool) -> None:
+    """Let the program start only with TLS; if it ``serves`` HTTPS, so do its probes."""
+    container["command"].append(REQUIRE_TLS_OPTION)  # not in `args`, which a template would replace
+    for probe in ("startupProbe", "livenessProbe"):
+        if serves and probe in container:
+            container[probe]["httpGet"]["scheme"] = "HTTPS"
 
 
 def _literal(variable: Document) -> Document:

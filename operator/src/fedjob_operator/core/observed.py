@@ -16,6 +16,7 @@ from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, Ro
 from fedjob_protocol.client_api import ClientInfo, EvaluationView, SurveyView
 from fedjob_protocol.config import Termination
 from fedjob_protocol.host_api import BUSY_WITH, ClientCount
+from fedjob_protocol.privacy.party_api import PartyView
 from fedjob_protocol.reasons import REPORTED, Reason
 
 END_OF_TIME: Final = datetime.max.replace(tzinfo=UTC)
@@ -179,6 +180,8 @@ class OriginSeen:
     """URL of the other job's aggregator."""
     token: str | None = field(default=None, repr=False)
     """Credential for this one model."""
+    authority: str | None = None
+    """Certificate of the other job's authority, if it has TLS."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -263,6 +266,8 @@ class Observed:
     """By incarnation of a host: its clients that were selected so far."""
     host_summaries: Mapping[str, Mapping[int, SurveyView]] = field(default_factory=dict)
     """By incarnation of a host: the last answers of its clients to the survey."""
+    parties: Mapping[str, PartyView] = field(default_factory=dict)
+    """By incarnation: all that a party has answered in its last attempt at a secure sum."""
     logs: Mapping[str, str] = field(default_factory=dict)
     """Last lines of lingering pods, by incarnation."""
     pod_check: PodCheck | None = None

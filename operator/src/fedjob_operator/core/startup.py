@@ -242,7 +242,7 @@ def initial_model(context: Context, attempt: int) -> InitialModel | None:
     if wanted.claim is not None:
         return InitialModel(location=wanted.claim.mounted_path)
     if found := model_origin(context, attempt):
-        return InitialModel(location=found.model_url, token=found.token)
+        return InitialModel(location=found.model_url, token=found.token, authority=found.authority)
     return InitialModel(location=str(origin.path if origin else wanted.file))
 
 
@@ -256,5 +256,6 @@ def model_origin(context: Context, attempt: int) -> ModelOrigin | None:
         digest=origin.digest,
         model_url=found.url + model_path(origin.round),
         token=found.token,
+        authority=found.authority,
         max_model_bytes=context.spec.model.max_bytes,
     )

@@ -1,6 +1,7 @@
 """Forward the requests of members to the leader, so that they can use the address of any aggregator."""
 
 from collections.abc import Callable
+from functools import partial
 
 import aiohttp
 from starlette.datastructures import Headers
@@ -22,12 +23,16 @@ class Forwarding:
         app: The application.
         key: Key of the members' credentials.
         leader_url: Returns the leader's URL; empty if this aggregator leads, ``None`` if there is no leader.
+        authority: Certificate of the job's authority, if it has TLS.
     """
 
-    def __init__(self, app: ASGIApp, key: str | None, leader_url: Callable[[], str | None]) -> None:
+    def __init__(
+        self, app: ASGIApp, key: str | None, leader_url: Callable[[], str | None], authority: str | None = None
+    ) -> None:
         self._app = app
         self._key = key
         self._leader_url = leader_url
+        self._authority = authority
         self._session: aiohttp.ClientSession | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -58,9 +63,10 @@ class Forwarding:
         if self._key is not None and request.client is not None:
             headers.append((PEER_HEADER, credential(self._key, PEER + request.client.host)))
         target = f"{url}{request.url.path}?{request.url.query}"
+        forwarded = partial(Forwarded, request.method, target, headers, authority=self._authority)
         length = request.headers.get("Content-Length", "0")
         if length.isdigit() and int(length) > BLOCK_BYTES:
-            await Forwarded(request.method, target, headers, request.stream()).exchange(self._session, send)
+            await forwarded(request.stream()).exchange(self._session, send)
             return
         body = await read_body(request, MAX_REGISTRATION_BYTES if request.url.path == REGISTER_PATH else BLOCK_BYTES)
-        await while_connected(request, Forwarded(request.method, target, headers, body).exchange(self._session, send))
+        await while_connected(request, forwarded(body).exchange(self._session, send))

@@ -11,6 +11,7 @@ from starlette.types import Receive, Scope, Send
 from typing_extensions import override
 
 from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.privacy.tls import TlsError, verified
 
 CONNECT_SECONDS: Final = 3.0
 BLOCK_BYTES: Final = 1 << 20
@@ -21,11 +22,20 @@ _VERBATIM: Final[Any] = {"allow_redirects": False, "auto_decompress": False, "sk
 
 
 class Forwarded(Response):
-    """The answer of another program to a request."""
+    """The answer of another program to a request. With an ``authority``, it has to be the pod that the URL names."""
 
-    def __init__(self, method: str, url: str, headers: LooseHeaders, body: bytes | AsyncIterator[bytes] = b"") -> None:
+    def __init__(
+        self,
+        method: str,
+        url: str,
+        headers: LooseHeaders,
+        body: bytes | AsyncIterator[bytes] = b"",
+        *,
+        authority: str | None = None,
+    ) -> None:
         super().__init__()
         self._url = url
+        self._authority = authority
         self._request: dict[str, Any] = {"method": method, "headers": headers, "data": body or None}
 
     @override
@@ -41,8 +51,9 @@ class Forwarded(Response):
         """
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
         try:
-            response = await session.request(url=self._url, timeout=timeout, **_VERBATIM, **self._request)
-        except (aiohttp.ClientError, TimeoutError, ClientDisconnect) as error:
+            target = verified(self._url, self._authority)
+            response = await session.request(**target, timeout=timeout, **_VERBATIM, **self._request)
+        except (aiohttp.ClientError, TimeoutError, ClientDisconnect, TlsError) as error:
             raise Refusal(ErrorCode.UNAVAILABLE, f"{self._url} does not answer, try again: {error!r}") from error
         async with response:
             stream = StreamingResponse(response.content.iter_chunked(BLOCK_BYTES), response.status)

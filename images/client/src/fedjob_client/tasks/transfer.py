@@ -9,10 +9,10 @@ import secrets
 import ssl
 import sys
 from collections import deque
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from http import HTTPStatus
-from typing import Final
+from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -23,7 +23,7 @@ from aiohttp.payload import Payload
 from pydantic import ValidationError
 from typing_extensions import override
 
-from fedjob_client.local.encoding import EncodedUpdate, evenly_spaced
+from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes, evenly_spaced
 from fedjob_client.local.model_files import LoadedModel, decoded
 from fedjob_client.site.proxies import Proxy
 from fedjob_client.tasks.machine import pause_seconds
@@ -33,6 +33,8 @@ from fedjob_protocol.aggregator_api import FailureReport, TrainingReport
 from fedjob_protocol.client_api import Destination, ModelOrigin
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails, Refusal
 from fedjob_protocol.partial_sums import SUM_MEDIA_TYPE, SumReceipt
+from fedjob_protocol.privacy.secure_api import MASKED_MEDIA_TYPE, ReadyReport
+from fedjob_protocol.privacy.tls import PodTls, TlsError, require_https, trusting, verified
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tensors import Digest
 
@@ -55,6 +57,9 @@ TAIL_SECONDS: Final = 1.0
 """Time limit for the body of a successful response. It is read mainly to reuse the connection."""
 
 RETRYABLE_STATUS: Final = frozenset({HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS})
+
+
+Result = TypeVar("Result")
 
 
 class TransferError(FedJobError):
@@ -158,7 +163,8 @@ class Transfer:
         headers = {"Accept-Encoding": "identity", **self._authority()}
         if model.token is not None:
             headers[routes.TOKEN_HEADER] = model.token  # instead of the client's own
-        async with self._request("GET", self._url(model.model_url), headers, seconds=seconds) as response:
+        url, other_job = self._url(model.model_url), model if model.token and model.digest and not self._roots else None
+        async with self._request("GET", url, headers, seconds=seconds, other_job=other_job) as response:
             data, digest = await _read_model(response, model, min(model.max_model_bytes, self.max_model_bytes))
         self._recorder.received_bytes.inc(len(data))
         if model.digest not in {None, digest}:
@@ -186,6 +192,18 @@ class Transfer:
             return SumReceipt.model_validate_json(answer)
         except ValidationError as error:
             raise TransferError(f"{url} does not answer with a receipt", retryable=True) from error
+
+    async def report_ready(self, url: str, report: ReadyReport, *, seconds: float) -> None:
+        """Tell the aggregator that a party has its input for a secure sum."""
+        await self.send_json("PUT", self._url(url), report.model_dump_json(by_alias=True), seconds=seconds)
+
+    async def upload_masked(self, target: Destination, masked: memoryview, *, seconds: float) -> None:
+        """Send the masked input of a party."""
+        body = encoded_bytes(masked)
+        headers = self._upload_headers(target, body, MASKED_MEDIA_TYPE)
+        async with self._request("PUT", self._url(target.upload_url), headers, body, seconds=seconds) as response:
+            await _read_answer(response)
+        self._recorder.sent_bytes.inc(body.size)
 
     def _upload_headers(self, target: Destination, update: EncodedUpdate, media_type: str) -> dict[str, str]:
         return {
@@ -243,14 +261,20 @@ class Transfer:
         body: EncodedUpdate | bytes | None = None,
         *,
         seconds: float,
+        other_job: ModelOrigin | None = None,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Send a request and yield its successful response."""
+        """Send a request and yield its successful response.
+
+        The model of an ``other_job`` is fetched with the TLS of that job, or without if it has none: the request holds
+        nothing of this job, and the digest proves the answer.
+        """
         proxy = next((proxy for root, proxy in self.proxies.items() if url.startswith(f"{root}/")), None)
         try:
+            target = verified(url) if other_job is None else {**verified(url, other_job.authority), "middlewares": ()}
             async with asyncio.timeout(max(seconds, SHORTEST_TRY_SECONDS)) as limit:
                 async with self._session.request(
                     method,
-                    url,
+                    **target,
                     data=_payload(body, limit) if isinstance(body, EncodedUpdate) else body,
                     headers=headers,
                     expect100=isinstance(body, EncodedUpdate) and body.size > EXPECT_BYTES,
@@ -265,10 +289,12 @@ class Transfer:
                     if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
                         raise await _refusal(response)
                     yield response
+        except TlsError as error:
+            raise TransferError(str(error), retryable=False) from error
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             hint = ""
             is_unknown = re.search("issuer|self.signed", str(error)) is not None
-            if isinstance(error, aiohttp.ClientConnectorCertificateError) and is_unknown:
+            if isinstance(error, aiohttp.ClientConnectorCertificateError) and is_unknown and self._roots:
                 hint = "; if another authority signed the certificate, name its file with --server-ca"
             elif isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
                 hint = "; perhaps the server needs https://"
@@ -290,13 +316,21 @@ class Transfer:
         return f"{self.server_url}{parts.path}{f'?{parts.query}' if parts.query else ''}"
 
 
-def open_session(token: str | None, authority: str | None = None) -> aiohttp.ClientSession:
+def open_session(
+    token: str | None, authority: str | None = None, *, tls: PodTls | None = None
+) -> aiohttp.ClientSession:
     """Open the HTTP session of a process, inside its event loop.
 
     Args:
         token: Token that is sent with every request, if any.
         authority: PEM file with the authority that signed the servers' certificates; ``None``: those of the system.
+        tls: Credentials of a pod. Then only its job's authority counts, and requests without TLS are refused.
     """
+    context: ssl.SSLContext | bool = True
+    if tls is not None:
+        context = trusting(tls.authority)
+    elif authority is not None:
+        context = ssl.create_default_context(cafile=authority)
     headers = {routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION)}
     if token:
         headers[routes.TOKEN_HEADER] = token
@@ -304,11 +338,29 @@ def open_session(token: str | None, authority: str | None = None) -> aiohttp.Cli
         headers=headers,
         auto_decompress=False,
         cookie_jar=aiohttp.DummyCookieJar(),
-        connector=aiohttp.TCPConnector(
-            limit=8, ssl=True if authority is None else ssl.create_default_context(cafile=authority)
-        ),
+        connector=aiohttp.TCPConnector(limit=8, ssl=context),
         request_class=PatientRequest,
+        middlewares=() if tls is None else (_only_https,),
     )
+
+
+async def _only_https(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    require_https(str(request.url))
+    return await send(request)
+
+
+async def until_deadline(send: Callable[..., Awaitable[Result]], deadline: float) -> Result:
+    """Repeat a request that may succeed later, until a time on the event loop's clock. It takes ``seconds``."""
+    now, failures = asyncio.get_running_loop().time, 0
+    while True:
+        try:
+            return await send(seconds=deadline - now())
+        except TransferError as error:
+            failures += 1
+            pause = pause_seconds(failures, secrets.token_hex())
+            if not error.retryable or now() + pause >= deadline:
+                raise
+        await asyncio.sleep(pause)
 
 
 def training_header(report: TrainingReport) -> str:

@@ -12,7 +12,7 @@ from typing import Final
 
 from fedjob_operator.adapters.kube.documents import integer, job_of, label, meta, text, time, uid_of
 from fedjob_operator.api.types import Document, as_object, entries
-from fedjob_operator.api.v1alpha1 import INDEX_LABEL, ROLE_LABEL
+from fedjob_operator.api.v1alpha1 import INDEX_LABEL, ROLE_LABEL, TLS_LABEL
 from fedjob_operator.build.names import (
     AGGREGATOR_CONTAINER,
     CLIENT_CONTAINER,
@@ -22,6 +22,8 @@ from fedjob_operator.build.names import (
 )
 from fedjob_operator.core.gpus import gpus_of, names_gpu
 from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView
+from fedjob_protocol.credentials import REQUIRE_TLS_OPTION
+from fedjob_protocol.process import EXIT_USAGE
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
 from fedjob_protocol.wire import printable
@@ -58,6 +60,10 @@ _TOO_OLD: Final = Cause(
     reason=Reason.PROTOCOL_MISMATCH,
     message="the client in this image cannot unpack submitted code; rebuild the image on the current client image, or "
     "submit with --no-code",
+)
+_WITHOUT_TLS: Final = Cause(
+    reason=Reason.PROTOCOL_MISMATCH,
+    message="the program in this image is too old for privacy.tls; use the current image, or rebuild yours on it",
 )
 
 
@@ -140,7 +146,7 @@ def view(document: Document) -> PodView | None:
         incarnation=f"{uid}/{integer(pod.container.get('restartCount')) or 0}",
         phase=phase,
         since=_since(pod, phase),
-        url=_url(pod.status, role) if phase is PodPhase.READY else None,
+        url=_url(document, role, index) if phase is PodPhase.READY else None,
         exit=end,
         waiting=_waiting(pod) if phase is PodPhase.STARTING and end is None else None,
         silent_since=_silent_since(pod) if phase is PodPhase.STOPPING else None,
@@ -238,14 +244,15 @@ def _since(pod: _Pod, phase: PodPhase) -> datetime:
             return time((pod.terminated or pod.last_terminated).get("finishedAt")) or created
 
 
-def _url(status: Document, role: PodRole) -> str | None:
+def _url(document: Document, role: PodRole, index: int) -> str | None:
+    """Return the URL of a pod; with TLS it has the name that callers verify."""
     try:
-        address = ipaddress.ip_address(text(status.get("podIP")))
+        address = ipaddress.ip_address(text(as_object(document.get("status")).get("podIP")))
     except ValueError:
         return None
     port = AGGREGATOR_PORT if role is PodRole.AGGREGATOR else CLIENT_PORT
     host = f"[{address}]" if address.version == 6 else str(address)
-    return f"http://{host}:{port}"
+    return f"https://{role}-{index}@{host}:{port}" if label(document, TLS_LABEL) == "true" else f"http://{host}:{port}"
 
 
 def _silent_since(pod: _Pod) -> datetime | None:
@@ -380,6 +387,8 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
     end = Cause.with_code(code)
     if code in _NO_PROGRAM:
         end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")
+    if not container and code == EXIT_USAGE and REQUIRE_TLS_OPTION in message:
+        return _WITHOUT_TLS
     if (busy := end.during(message)) != end:
         return busy
     # Without a termination message this is the end of the log, whose last line is the most useful one.

@@ -291,12 +291,13 @@ def through_api_server(server: str, cache: PodCache, url: str) -> str:
     """Map the URL of a pod to the API server's proxy for this pod.
 
     Only the operator's own calls use the proxy; tasks contain the pods' URLs. The proxy forwards the header with the
-    credential, and removes our ``Authorization``.
+    credential, and removes our ``Authorization``. It encrypts the way to a pod with TLS, but verifies no certificate.
     """
     parts, key = urlsplit(url), cache.key
     pod = next((pod for pod in cache.pods() if pod.url == f"{parts.scheme}://{parts.netloc}"), None)
     if pod is None:
         raise CallError(f"{url}: there is no ready pod at this address")
     name = pod_name(key.name, pod.role, pod.index, pod.ordinal)
+    name = f"https:{name}" if parts.scheme == "https" else name
     query = f"?{parts.query}" if parts.query else ""
     return f"{server}/api/v1/namespaces/{key.namespace}/pods/{name}:{parts.port}/proxy{parts.path}{query}"

@@ -16,6 +16,7 @@ from fedjob_operator.adapters.kube.documents import JOBS, JobKey, integer, meta,
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.adapters.kube.nesting import is_nested
 from fedjob_operator.api.problems import problems_of
+from fedjob_operator.api.resolve import has_tls
 from fedjob_operator.api.status import Condition, FederatedJobStatus
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase, as_object, dump, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob, ObjectMeta
@@ -25,6 +26,7 @@ from fedjob_operator.core.observed import MAX_MESSAGE, OriginSeen, PodPhase, Pod
 from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError, UnreadableJobError
 from fedjob_protocol.credentials import aggregator_key, credential, model_holder
+from fedjob_protocol.privacy.certificates import Authority
 from fedjob_protocol.reasons import Reason
 
 log = logging.getLogger(__name__)
@@ -118,7 +120,8 @@ class KubeJobStore:
         if newest is None or newest.phase is not PodPhase.READY:
             return replace(found, message=f"the aggregator of job {ask.name} is not ready to serve it")
         token = credential(aggregator_key(self.job_key(known.uid)), model_holder(known.round))
-        return replace(found, url=newest.url, token=token)
+        authority = Authority(self.job_key(known.uid)).certificate() if has_tls(other.spec) else None
+        return replace(found, url=newest.url, token=token, authority=authority)
 
     async def _report(self, document: Document, problem: str) -> None:
         """Record in the status that the resource is invalid; best effort."""
