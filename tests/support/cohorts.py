@@ -10,6 +10,14 @@ from fedjob_protocol.config import ClientConfig
 from tests.support.runs import manifest
 
 OUTCOMES = {"logistic": {"label": "ill"}, "linear": {"label": "cost"}, "cox": {"time": "days", "event": "died"}}
+COLUMNS = [
+    {"name": "age"},
+    {"name": "weight"},
+    {"name": "ward", "categories": ["east", "main", "west"]},
+    {"name": "smoker"},
+    {"name": "year"},
+]
+"""The inputs of a cohort, for ``privacy.columns``."""
 
 
 def cohort(seed, rows=150, model="logistic"):

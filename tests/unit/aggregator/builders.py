@@ -12,6 +12,7 @@ from fedjob_aggregator.rounds.machine import (
     Folded,
     KeepRecord,
     Offer,
+    OfferReady,
     Open,
     RecordClosed,
     ReportFailure,
@@ -32,6 +33,7 @@ from fedjob_protocol.aggregator_api import (
     RefusedUpdate,
     RoundSpec,
 )
+from fedjob_protocol.privacy.secure_api import Ready, ReadyReport
 
 JOB, BOOT = "job-uid", "boot"
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -71,6 +73,13 @@ def an_update(client=0, *, examples=10, digest=None):
         received_seconds=0.0,
         transfer_seconds=0.1,
     )
+
+
+def a_ready(party, examples=None, attempt=1):
+    """Return a party's statement, with keys and a signature that are not valid."""
+    own = f"{party:064x}"
+    keys = {"identity": f"ed25519:{own}", "key": own, "tag": own, "signature": own * 2}
+    return Ready(context=sha(0), attempt=attempt, party=party, examples=examples or {party: 10}, **keys)
 
 
 def reference(**changes):
@@ -117,6 +126,10 @@ class Driver:
         self.offer(client, attempt=attempt, **changes)
         assert self.asked(Fold)
         return self.folded(client, attempt=attempt)
+
+    def ready(self, ready):
+        report = ReadyReport(job_uid=JOB, term=self.current.spec.term, boot_id=self.state.boot_id, ready=ready)
+        return self.apply(OfferReady(round=self.current.round, report=report, now=101.0))
 
     def refuse(self, client, code, *, attempt=1):
         refused = RefusedUpdate(client=client, code=code, detail="why", bytes=5, attempt=attempt)

@@ -10,22 +10,27 @@ from dataclasses import replace
 import pytest
 
 from fedjob_aggregator.rounds.machine import (
+    AddMasked,
     CommitFailed,
     Committed,
     Fold,
     Folded,
     KeepRecord,
+    MaskedAdded,
+    OfferMasked,
     RecordClosed,
     StartAttempt,
     State,
     SumsLost,
+    Unmask,
     WriteCheckpoint,
     restored,
 )
 from fedjob_protocol.aggregator_api import ModelReference
 from fedjob_protocol.errors import INVALID_CONTENT, Refusal
-from fedjob_protocol.round import RoundState
-from tests.unit.aggregator.builders import Driver, a_record, xxh
+from fedjob_protocol.privacy.secure_api import Seeds
+from fedjob_protocol.round import TRANSITIONS, WITH_ROSTER, RoundState
+from tests.unit.aggregator.builders import JOB, Driver, a_ready, a_record, xxh
 
 STEPS = 150
 HISTORIES = 120
@@ -47,8 +52,8 @@ class History:
         self.attempt = 1
         self.seen = Counter()
 
-    def run(self):
-        actions = {
+    def actions(self):
+        return {
             self.open: 6,
             self.offer: 14,
             self.write: 18,
@@ -58,7 +63,15 @@ class History:
             self.evaluate: 2,
             self.crash: 1,
         }
-        for _ in range(STEPS):
+
+    def settings(self, number):
+        clients = 1 if number <= 0 else CLIENTS
+        per_round = self.random.randint(1, min(3, clients))
+        return {"clients": clients, "clients_per_round": per_round}
+
+    def run(self, steps=STEPS):
+        actions = self.actions()
+        for _ in range(steps):
             (action,) = self.random.choices(list(actions), list(actions.values()))
             action()
             self.check()
@@ -76,7 +89,7 @@ class History:
             assert (after.last, after.current) == (before.last, before.current)
             self.seen[refusal.code.value] += 1
             return
-        kept = (StartAttempt, Fold, WriteCheckpoint, KeepRecord)
+        kept = (StartAttempt, Fold, AddMasked, WriteCheckpoint, KeepRecord)
         self.queue += [command for command in commands if isinstance(command, kept)]
 
     # Requests
@@ -87,11 +100,9 @@ class History:
         current = self.driver.current
         if current is None or (current.state is not RoundState.OPEN and self.random.random() < 0.8) or self.rarely():
             self.attempt += 1
-        clients = 1 if number <= 0 else CLIENTS
-        per_round = self.random.randint(1, min(3, clients))
+        settings = self.settings(number)
         if current is not None and self.attempt == current.spec.attempt and not self.rarely():
-            settings = current.spec.model_copy(update={"term": self.term})
-            self.apply(self.driver.open, max(number, 0), spec=settings)
+            self.apply(self.driver.open, max(number, 0), spec=current.spec.model_copy(update={"term": self.term}))
             return
         base = (
             ModelReference(round=number - 1, digest=self.disk[number - 1].digest)
@@ -103,9 +114,8 @@ class History:
             max(number, 0),
             term=max(1, self.term - self.rarely()),
             attempt=max(1, self.attempt - self.rarely()),
-            clients=clients,
-            clients_per_round=per_round,
-            min_reports=self.random.randint(1, per_round),
+            **settings,
+            min_reports=self.random.randint(1, settings["clients_per_round"]),
             expects_evaluation=self.random.random() < 0.5,
             base=None if self.rarely() else base,
         )
@@ -155,7 +165,7 @@ class History:
         match command:
             case StartAttempt():
                 self.sums = (command.attempt.round, command.attempt.spec.attempt, set())
-            case Fold():
+            case Fold() | AddMasked():
                 self.fold(command, fails=fails)
             case WriteCheckpoint():
                 self.commit(command.attempt, fails=fails)
@@ -218,6 +228,72 @@ class History:
             if current.state is RoundState.COMMITTING:
                 assert not current.folding, "committing while something is being folded"
                 assert sum(isinstance(command, WriteCheckpoint) for command in self.queue) == 1
+
+
+class SecureHistory(History):
+    """A history of secure sums. Party 3 is a host of two clients."""
+
+    def actions(self):
+        return super().actions() | {self.open: 3, self.offer: 4, self.ready: 30, self.mask: 30, self.unmask: 6}
+
+    def settings(self, number):
+        if number <= 0:
+            return super().settings(number)
+        return {"clients": CLIENTS, "clients_per_round": CLIENTS, "privacy": {"secureAggregation": {}}}
+
+    def apply(self, action, *arguments, **keywords):
+        before = self.driver.current
+        super().apply(action, *arguments, **keywords)
+        if before is None or (after := self.driver.current) is None:
+            return
+        self.seen[before.state, after.state] += 1
+        if before.state in WITH_ROSTER and after.spec.attempt == before.spec.attempt:
+            assert after.parties.roster == before.parties.roster, "the roster has changed"
+
+    def ready(self):
+        if (current := self.driver.current) is not None:
+            party = self.random.randrange(4)
+            examples = {client: int(not self.rarely()) for client in ((3, 4) if party == 3 else (party,))}
+            self.apply(self.driver.ready, a_ready(party, examples, max(1, current.spec.attempt - self.rarely())))
+
+    def mask(self):
+        if (current := self.driver.current) is not None:
+            key = {"round": current.round, "attempt": current.spec.attempt - self.rarely()}
+            self.apply(self.driver.apply, OfferMasked(**key, party=self.random.randrange(5), digest=xxh(0), bytes=8))
+
+    def unmask(self):
+        if (current := self.driver.current) is not None and current.parties is not None:
+            attempt = max(1, current.spec.attempt - self.rarely())
+            seeds = {party: f"{attempt:064x}" for party in current.parties.ready if not self.rarely()}
+            key = {"job_uid": JOB, "term": current.spec.term, "attempt": attempt, "boot_id": self.driver.state.boot_id}
+            self.apply(self.driver.apply, Unmask(round=current.round, seeds=Seeds(**key, seeds=seeds)))
+
+    def fold(self, command, *, fails):
+        assert isinstance(command, AddMasked) == (command.round > 0), "a plain update in a secure sum"
+        if fails or command.round == 0:
+            super().fold(command, fails=fails)
+            return
+        assert (command.round, command.attempt) == self.sums[:2], "added to the sums of another attempt"
+        assert command.party not in self.sums[2], "added twice"
+        self.sums[2].update((3, 4) if command.party == 3 else (command.party,))
+        self.apply(self.driver.apply, MaskedAdded(round=command.round, attempt=command.attempt, party=command.party))
+
+    def commit(self, attempt, *, fails):
+        if attempt.round > 0:
+            assert sum(ready.has_examples for ready in attempt.parties.roster) >= 3
+            assert attempt.parties.seeds == (f"{attempt.spec.attempt:064x}",) * len(attempt.parties.roster)
+        super().commit(attempt, fails=fails)
+
+
+def test_a_secure_sum_is_committed_only_with_every_input_and_seed_of_its_roster():
+    seen = Counter()
+    for seed in range(HISTORIES // 4):
+        history = SecureHistory(seed)
+        history.run(8 * STEPS)
+        seen += history.seen
+    secure = {(state, after) for (state, _), after in TRANSITIONS.items() if {state, after} & WITH_ROSTER}
+    assert secure <= seen.keys()
+    assert seen["forbidden"]
 
 
 @pytest.mark.parametrize("block", range(4))

@@ -1,11 +1,13 @@
 """An evaluation as one vector of sums, so that only the mean over all clients is known."""
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from fractions import Fraction
 from typing import Final, NamedTuple
 
 from fedjob_protocol.client_api import EvaluationView, non_finite_metrics
 from fedjob_protocol.privacy.secure_api import Ready
+from fedjob_protocol.privacy.settings import MIN_PARTIES
 from fedjob_protocol.scores import NAMES, pooled_metrics
 from fedjob_protocol.sums import LARGEST, ONE, to_fixed
 from fedjob_protocol.wire import MAX_METRICS
@@ -44,8 +46,9 @@ def own_names(figures: Iterable[str]) -> tuple[str, ...]:
 
 
 def metric_layout(roster: Iterable[Ready]) -> list[str]:
-    """Return the entries of the vector in order."""
-    own = sorted({name for ready in roster for name in ready.names}.difference(USUAL))[:MAX_METRICS]
+    """Return the entries of the vector in order. It omits a metric of too few parties, whose mean would be theirs."""
+    times = Counter(name for ready in roster if ready.has_examples for name in set(ready.names).difference(USUAL))
+    own = sorted(name for name, count in times.items() if count >= MIN_PARTIES)[:MAX_METRICS]
     means = (f"{kind}/{name}" for name in (*USUAL, *own) for kind in ("mean", "weight", "lost"))
     return ["clients", "pooled", *means, *(f"sum/{name}" for name in sorted(NAMES))]
 

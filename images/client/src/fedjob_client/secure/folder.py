@@ -31,6 +31,7 @@ class SealError(ClientError):
 
 class _Stored(Message):
     context: str
+    terms: str | None
     examples: dict[int, int]
     form: Literal["array", "wide", "metrics"]
     spending: Spending | None
@@ -71,38 +72,41 @@ class PartyFolder:
         """Make a seal durable; raise `SealError` if there is another."""
         self.check_seal(purpose, number, seal)
         name = f"{purpose} {number}"
-        if name in self._seals:
-            return
         if not self._seals_file.exists():
             _write(self._seals_file, [])
         with self._seals_file.open("r+b") as stream:
-            stream.seek(sum(len(f"{key} {value}\n") for key, value in self._seals.items()))  # over a torn line
-            stream.write(f"{name} {seal}\n".encode())
-            stream.truncate()
-            stream.flush()
-            os.fsync(stream.fileno())
+            if name not in self._seals:
+                stream.seek(sum(len(f"{key} {value}\n") for key, value in self._seals.items()))  # over a torn line
+                stream.write(f"{name} {seal}\n".encode())
+                stream.truncate()
+                stream.flush()
+            os.fsync(stream.fileno())  # also if it is known: an earlier process may have died before this line
         self._seals[name] = seal
 
     def keep_update(self, given: Input) -> None:
         """Make the input of a training durable, since another training might give other bits."""
         checksum = xxhash.xxh3_128_hexdigest(given.data)
         head = _Stored(
-            context=given.context, examples=dict(given.examples), form=given.form, spending=given.spending,
-            checksum=checksum,
+            context=given.context, terms=given.terms, examples=dict(given.examples), form=given.form,
+            spending=given.spending, checksum=checksum,
         )  # fmt: skip
         _write(self._update_file, [head.model_dump_json().encode(), b"\n", given.data])
 
-    def update(self, context: str) -> Input | None:
-        """Return the stored input, if it is whole and belongs to a context."""
+    def update(self, context: str, terms: str | None) -> Input | None:
+        """Return the stored input, if it is whole and belongs to a context and to a site's terms."""
         try:
             with self._update_file.open("rb") as stream:
                 head = _Stored.model_validate_json(stream.readline())
-                data = stream.read() if head.context == context else b""
+                if (head.context, head.terms) != (context, terms):
+                    return None
+                data = stream.read()
         except (OSError, ValidationError):
             return None
         if xxhash.xxh3_128_hexdigest(data) != head.checksum:
             return None
-        return Input(context=context, examples=head.examples, form=head.form, data=data, spending=head.spending)
+        return Input(
+            context=context, terms=terms, examples=head.examples, form=head.form, data=data, spending=head.spending
+        )
 
     @cached_property
     def _seals(self) -> dict[str, str]:

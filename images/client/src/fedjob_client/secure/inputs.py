@@ -24,6 +24,8 @@ class Input:
     form: Literal["array", "wide", "metrics"]
     """Integers of 64 bits; of 256 bits; or JSON with integers by name, whose order follows from the roster."""
     data: bytes = field(repr=False)
+    terms: str | None = None
+    """Those under which it was computed. A server can change the job's data or their order afterwards."""
     names: tuple[str, ...] = ()
     spending: Spending | None = None
     weights: SumRule | None = None

@@ -20,6 +20,7 @@ from fedjob_protocol.csv_columns import hashed
 from fedjob_protocol.privacy.identities import IdentityKey
 from fedjob_protocol.privacy.secure_api import Purpose, digest_of
 from fedjob_protocol.privacy.settings import secure_aggregation
+from fedjob_protocol.seeds import training_seed
 from fedjob_protocol.tables.preparation import Preparation
 
 Result = TypeVar("Result")
@@ -85,13 +86,25 @@ class SecureJob:
         job = config.job_uid, config.seed, config.model, config.newton, config.privacy
         return digest_of("context", *job, purpose, number, *task)
 
-    def terms(self) -> str | None:
-        """Return the digest that keeps a server from giving a site's peers known data; ``None`` without a rule."""
+    def seed(self, number: int, client: int) -> int:
+        """Return the seed of a client's training; for a site with a rule, that of its place in the rule's list.
+
+        The server assigns indices. With another one for one site, it would learn the difference of two of its updates.
+        """
+        if (rule := self.site.require.secure_aggregation) is not None:
+            client = list(rule.parties.values()).index(self.party.identity.public)
+        return training_seed(seed=self.config.seed, round_number=number, index=client)
+
+    def terms(self, wanted: tuple[str, ...] | None = None) -> str | None:
+        """Return the digest that keeps a server from giving a site's peers known data; ``None`` without a rule.
+
+        It covers the order of the features: the one that a task wants, or else the trainer's.
+        """
         if (rule := self.site.require.secure_aggregation) is None:
             return None
         data = self.config.data
         part = data.partition and data.partition.model_copy(update={"index": 0})
-        columns = [*map(hashed, self.order.model.names)] if self.order else None
+        columns = (wanted or [*map(hashed, self.order.model.names)]) if self.order else None
         asked = self.config.trainer, data.model_copy(update={"partition": part}), columns
         return digest_of("terms", sorted(rule.parties.values()), sorted(set(rule.allow)), *asked)
 
@@ -111,8 +124,10 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
         return None
     if (root := settings.state_dir) is None:
         raise RefusedError("secureAggregation: it needs a state folder; start the client with --state-dir")
-    # Not in the client's own folder: a server could get that deleted, by sending further jobs.
-    seals, own = root / "seals" / config.job_uid, root / config.job_uid / f"party-{config.index}"
+    if settings.server_urls and config.hosts is not None:  # its update would be in the sum once for each client
+        raise RefusedError("secureAggregation: a member is one client; the job must not set hosts")
+    # No job's uid leads to a folder of this form: a server can get those of jobs deleted, by sending further ones.
+    seals, own = root / "_seals" / f"job-{config.job_uid}", root / config.job_uid / f"party-{config.index}"
     if settings.server_urls:  # one list of seals, whatever index the server gives it
         identity, folder = site_identity(root), PartyFolder(seals, root / "party.update")
     else:

@@ -58,14 +58,14 @@ class Party:
         self._index, self._least, self._rule = index, least, rule
         self._session: Session | None = None
 
-    def ready(self, name: SumName, given: Input, terms: str | None = None) -> Ready:
+    def ready(self, name: SumName, given: Input) -> Ready:
         """Begin an attempt with fresh keys, unless it has begun with this input; return the signed statement."""
         session = self._session
         if session is None or session.name != name or session.input is not given:
             key = X25519PrivateKey.generate()
             ready = Ready(
                 context=given.context,
-                terms=terms,
+                terms=given.terms,
                 attempt=name.attempt,
                 party=self._index,
                 examples=dict(given.examples),

@@ -3,7 +3,7 @@
 import asyncio
 import base64
 import logging
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Collection, Coroutine
 from functools import partial
 from typing import Any
 
@@ -41,13 +41,15 @@ class SecureService:
         self._question: tuple[object, asyncio.Task[Input | TrainerFailed]] | None = None
         self._upload: tuple[object, asyncio.Task[None]] | None = None
 
-    def check(self, job_uid: str, clients: Iterable[int] = ()) -> None:
-        """Refuse a request for another job, or for clients of another party."""
+    def check(self, job_uid: str, clients: Collection[int] = ()) -> None:
+        """Refuse a request for another job, for clients of another party, or that would count a client twice."""
         own = self.job.config.job_uid
         if job_uid != own:
             raise Refusal(ErrorCode.WRONG_JOB, f"this party belongs to job {own}, not to {job_uid}")
         if foreign := [index for index in clients if index not in self.job.indices]:
             raise Refusal(ErrorCode.BAD_REQUEST, f"client {foreign[0]} does not belong to this party")
+        if len(set(clients)) < len(clients):
+            raise Refusal(ErrorCode.BAD_REQUEST, "a client is listed twice")
 
     def check_init(self) -> None:
         """Refuse to create an initial model after a training: a trainer might return its trained weights."""
@@ -55,7 +57,13 @@ class SecureService:
             raise Refusal(ErrorCode.FORBIDDEN, "this party has trained for a secure sum, and sends no plain model")
 
     async def survey(self, task: SecureSurveyTask, seconds: float) -> PartyView:
-        """Summarise the tables; the view is ready when that is done."""
+        """Summarise the tables; the view is ready when that is done.
+
+        Raises:
+            Refusal: ``forbidden``: the job has differential privacy, whose budget does not cover exact totals.
+        """
+        if self.job.config.privacy and self.job.config.privacy.differential:
+            raise Refusal(ErrorCode.FORBIDDEN, "this job has differential privacy, so no figures come from its tables")
         name = SumName(purpose=Purpose.SURVEY, round=0, attempt=task.attempt)
         return await self._answer(name, task.clients, partial(survey_input, self.job, task), seconds)
 
@@ -122,7 +130,7 @@ class SecureService:
             self._question = None  # the next attempt may succeed
             return self._refusal(name, self._kind(name), found.reason, found.message)
         async with self._steps:
-            ready = self.job.party.ready(name, found, self.job.terms())
+            ready = self.job.party.ready(name, found)
         return PartyView(sum=name, ready=ready, blank=found.blank)
 
     async def _step(self, name: SumName, kind: TaskKind, step: Callable[[], Session]) -> Session | PartyView:

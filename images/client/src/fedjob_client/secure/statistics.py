@@ -1,7 +1,6 @@
 """A party's inputs to the secure sums of a survey and of an evaluation."""
 
 import json
-from functools import partial
 
 from fedjob_client.errors import ColumnError
 from fedjob_client.secure.inputs import Input
@@ -11,6 +10,7 @@ from fedjob_client.tasks.evaluations import FETCH_SECONDS, evaluation_of
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.transfer import Transfer, TransferError
+from fedjob_protocol.client_api import EvaluationView
 from fedjob_protocol.privacy.masks import wide_bytes
 from fedjob_protocol.privacy.metric_sums import metric_figures, own_names
 from fedjob_protocol.privacy.party_api import SecureEvaluateTask, SecureSurveyTask
@@ -35,6 +35,7 @@ async def survey_input(job: SecureJob, task: SecureSurveyTask) -> Input | Traine
         return TrainerFailed(reason=Reason.TABLE_MISMATCH, message="the clients of this host differ in their label")
     return Input(
         context=job.context(Purpose.SURVEY, 0, blank),
+        terms=job.terms(),
         examples={client: figures["rows"] for client, figures in parts.items()},
         form="wide",
         data=wide_bytes(total.get(name, 0) for name in survey_layout(blank)),
@@ -55,15 +56,19 @@ async def evaluation_input(job: SecureJob, transfer: Transfer, task: SecureEvalu
         model = await transfer.load_with_retries(task.origin, seconds=FETCH_SECONDS)
     except TransferError as error:
         return TrainerFailed(reason=Reason.TRANSFER_FAILED, message=error.message)
-    work, what = partial(evaluation_of, site=job.site, model=model, task=task), f"evaluation of round {number}"
-    examples, parts, failures = {}, [], []
+
+    def work(loaded: Loaded) -> tuple[EvaluationView, str | None]:
+        return evaluation_of(loaded, site=job.site, model=model, task=task), job.terms()
+
+    examples, parts, failures, terms, what = {}, [], [], None, f"evaluation of round {number}"
     for client in task.clients:
-        view = await job.clients.call(
+        found = await job.clients.call(
             client, what, work, step=(number, 1), columns=task.columns, preparation=model.preparation
         )
-        if isinstance(view, TrainerFailed):
-            failures.append(view)
+        if isinstance(found, TrainerFailed):
+            failures.append(found)
         else:
+            view, terms = found
             examples[client] = 1 if view.examples is None else view.examples
             parts.append(metric_figures(view))
     if not parts:
@@ -71,6 +76,7 @@ async def evaluation_input(job: SecureJob, transfer: Transfer, task: SecureEvalu
     total = added(parts)
     return Input(
         context=job.context(Purpose.EVALUATION, number, task.base, task.batch_size, task.parameters),
+        terms=terms,
         examples=examples,
         form="metrics",
         data=json.dumps(total).encode(),

@@ -12,7 +12,7 @@ from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, trainer_backend
 from fedjob_client.secure.inputs import Input
 from fedjob_client.secure.job import SecureJob
-from fedjob_client.secure.updates import TooLargeError, UpdateSum
+from fedjob_client.secure.updates import TooLargeError, UpdateSum, fits
 from fedjob_client.site import check_epochs
 from fedjob_client.tasks.machine import Task, TrainerFailed, check_admission
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -123,7 +123,7 @@ class SecureTraining:
         target = posted.destination
         name = SumName(purpose=Purpose.UPDATE, round=task.round, attempt=target.attempt)
         async with self._steps:
-            ready = await asyncio.to_thread(self._job.party.ready, name, given, self._job.terms())
+            ready = await asyncio.to_thread(self._job.party.ready, name, given)
         report = ReadyReport(job_uid=posted.job_uid, term=target.term, boot_id=target.boot_id, ready=ready)
         await until_deadline(partial(self._transfer.report_ready, posted.ready_url, report), task.deadline)
 
@@ -131,9 +131,12 @@ class SecureTraining:
         """Make the input that of the task's clients; return those that have failed."""
         assert posted.sum_rule is not None
         is_newton, failures = self._job.config.newton, dict[int, TrainerFailed]()
-        kept = self._input or await asyncio.to_thread(self._job.party.folder.update, self._context)
+        terms = self._job.terms(posted.columns)
+        kept = self._input or await asyncio.to_thread(self._job.party.folder.update, self._context, terms)
         if kept is not None and not kept.examples.keys() <= posted.seeds.keys():
             kept = None  # a client cannot be taken out of a sum
+        if kept is not None and not await asyncio.to_thread(fits, kept, posted.sum_rule):
+            kept = None
         if kept is not None and kept is not self._input:
             kept = replace(kept, weights=None if is_newton else posted.sum_rule)
         self._input = kept
@@ -154,13 +157,14 @@ class SecureTraining:
         self, client: int, number: int, posted: SecureTrainTask, base: LoadedModel, total: UpdateSum
     ) -> TrainerFailed | None:
         began, progress = time.perf_counter(), self._progress
-        own = posted.model_copy(update={"config": posted.config.model_copy(update={"seed": posted.seeds[client]})})
+        seed = self._job.seed(number, client)
+        own = posted.model_copy(update={"config": posted.config.model_copy(update={"seed": seed})})
 
-        def work(job: Loaded) -> EncodedUpdate:
+        def work(job: Loaded) -> tuple[EncodedUpdate, str | None]:
             check_epochs(self._job.site, own.config.epochs)
             update = train_for(job, job.trainer, base, number, own, progress)
             self._recorder.trainings.labels(backend=trainer_backend(job.trainer)).inc()
-            return update
+            return update, self._job.terms()
 
         result = await self._job.clients.call(
             client,
@@ -175,7 +179,7 @@ class SecureTraining:
         if isinstance(result, TrainerFailed):
             return result
         try:
-            await asyncio.to_thread(total.add, client, result)
+            await asyncio.to_thread(total.add, client, *result)
         except TooLargeError as error:
             _log.error("round %d: the update of client %d is left out: %s", number, client, error)
             return TrainerFailed(reason=Reason.UPDATE_REFUSED, message=f"{ErrorCode.VALUE_OUT_OF_RANGE}: {error}")

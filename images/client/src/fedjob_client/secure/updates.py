@@ -9,7 +9,7 @@ from fedjob_client.secure.inputs import Input
 from fedjob_protocol.accumulator import Accumulator, NumpyKernels, largest_value
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, SumRule
 from fedjob_protocol.clipping import clipping, fold_scaled
-from fedjob_protocol.fixed_point import fitting
+from fedjob_protocol.fixed_point import SUM_LIMIT, fitting
 from fedjob_protocol.partial_sums import ROUNDING, SUM_TYPE
 from fedjob_protocol.privacy.masks import wide_bytes, wide_sum
 from fedjob_protocol.privacy.settings import most_spent
@@ -21,6 +21,15 @@ class TooLargeError(Exception):
     """An update does not fit into the sum. The message tells no value."""
 
 
+def fits(given: Input, rule: SumRule) -> bool:
+    """Return whether the input of an earlier attempt fits into a sum that may have more participants."""
+    if given.form != "array":
+        return True
+    values = np.frombuffer(given.data, dtype=SUM_TYPE)
+    largest = max(int(values.max(initial=0)), -int(values.min(initial=0)))
+    return largest <= len(given.examples) * (SUM_LIMIT // rule.participants)
+
+
 class UpdateSum:
     """The sum of some clients in one round, which continues an earlier input if there is one."""
 
@@ -28,11 +37,12 @@ class UpdateSum:
         self._context, self._rule, self._is_newton = context, rule, is_newton
         self._examples = dict(earlier.examples) if earlier else {}
         self._spending = earlier.spending if earlier else None
+        self._terms = earlier.terms if earlier else None
         self._data = earlier.data if earlier else b""
         self._accumulator: Accumulator | None = None
 
-    def add(self, client: int, update: EncodedUpdate) -> None:
-        """Add an update, whole or not at all.
+    def add(self, client: int, update: EncodedUpdate, terms: str | None = None) -> None:
+        """Add an update that was trained under a site's terms, whole or not at all.
 
         Raises:
             TooLargeError: Clamping it would change the model, and sending it alone would expose it.
@@ -40,7 +50,7 @@ class UpdateSum:
         if update.examples > MAX_EXAMPLES:
             raise TooLargeError(f"it claims more than {MAX_EXAMPLES} examples")
         (self._add_newton if self._is_newton else self._add_delta)(update)
-        self._examples[client] = update.examples
+        self._examples[client], self._terms = update.examples, terms
         self._spending = most_spent([self._spending, update.report.spending])
 
     def input(self) -> Input | None:
@@ -50,6 +60,7 @@ class UpdateSum:
         data = self._accumulator.sums.astype(SUM_TYPE, copy=False).tobytes() if self._accumulator else self._data
         return Input(
             context=self._context,
+            terms=self._terms,
             examples=dict(sorted(self._examples.items())),
             form="wide" if self._is_newton else "array",
             data=data,
