@@ -139,7 +139,7 @@ class JobWarning(Answer):
     """A way in which the result differs from what the manifest suggests."""
 
     reason: Text
-    """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise or TensorsMissing."""
+    """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing or BudgetRestarted."""
     round: RoundNumber
     """The first round with it."""
     message: Text

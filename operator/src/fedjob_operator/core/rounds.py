@@ -603,7 +603,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         weighting=_weighting(spec),
         max_weight=current.max_weight,
         strategy=StrategySettings(name=spec.strategy.name, parameters=dict(spec.strategy.parameters)),
-        expects_evaluation=is_due(spec, current.number),
+        expects_evaluation=is_due(spec, current.number) or budget.is_evaluated_as_last(context, current),
         max_model_bytes=spec.model.max_bytes,
         survey=pooled(context)[0] if is_init else None,
         has_hosts=has_hosts(spec),
