@@ -3365,7 +3365,7 @@ spec:
                       type: string
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples,
-                        Rounded, SecretNoise or TensorsMissing.
+                        Rounded, SecretNoise, TensorsMissing or BudgetRestarted.
                       maxLength: 1024
                       type: string
                     round:

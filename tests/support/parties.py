@@ -45,6 +45,7 @@ class Known:
     def __init__(self, context):
         self._site, self._data = context.state_folder.parents[1].name, context.data.name
         self.num_examples = examples_of(self._site)
+        self._features = context.load_data().train.x if context.data.path else None
 
     def init(self, seed):
         return MODEL
@@ -100,7 +101,7 @@ class Server:
     """Leads members through the steps of a round. Each step takes changes, by index, that break the protocol."""
 
     def __init__(self, api, members):
-        self.api, self.members = api, members
+        self.api, self.members, self.term = api, members, 1
         self._name, self._base, self._rule = {}, None, None
 
     async def join(self, **changes):
@@ -109,10 +110,10 @@ class Server:
 
     async def open(self, number=1, attempt=1, **changes):
         spec = {"clients": len(self.members), "attempt": attempt, "privacy": SECURE, "weighting": "Uniform"}
-        status, view, _ = await self.api.open(number, **spec | changes)
+        status, view, _ = await self.api.open(number, term=self.term, **spec | changes)
         assert status == 200, view
         self._name = {"purpose": "Update", "round": number, "attempt": attempt}
-        self._base, self._rule = await self.api.base(), view["sumRule"]
+        self._base, self._rule = await self.api.base(), view.get("sumRule")
 
     def task(self, index):
         number, root = self._name["round"], f"{self.api.url}/v1/rounds/{self._name['round']}"
@@ -159,7 +160,7 @@ class Server:
         return {index: answer["seed"] for index, answer in enumerate(answers)}
 
     async def unmask(self, seeds):
-        body = {"jobUid": JOB, "term": 1, "attempt": self._name["attempt"], "bootId": "boot", "seeds": seeds}
+        body = {"jobUid": JOB, **self._reference(), "seeds": seeds}
         status, answer, _ = await self.api.call("PUT", f"/v1/rounds/{self._name['round']}/seeds", json=body)
         assert status == 200, answer
         return await self.view("Committed", "Evaluated", "Abandoned")
@@ -172,19 +173,32 @@ class Server:
     def _destination(self, index):
         root = f"{self.api.url}/v1/rounds/{self._name['round']}"
         urls = {"uploadUrl": f"{root}/masked/{index}", "failureUrl": f"{root}/failures/"}
-        return {"term": 1, "attempt": self._name["attempt"], "bootId": "boot", "deadlineSeconds": 60, **urls}
+        return {**self._reference(), "deadlineSeconds": 60, **urls}
+
+    def _reference(self):
+        return {"term": self.term, "attempt": self._name["attempt"], "bootId": "boot"}
 
 
 @asynccontextmanager
-async def serving(folder, *, model=MODEL, allow=None):
-    """Yield a server with round 0 and three members, which demand secure sums if ``allow`` is a list."""
+async def serving(folder, *, model=MODEL, allow=None, tables=None):
+    """Yield a server with round 0 and three members, which demand secure sums if ``allow`` is a list.
+
+    ``tables`` has the text of each site's CSV file.
+    """
     keys = {name: site_identity(folder / name).public for name in SITES}
     require = {} if allow is None else {"secureAggregation": {"parties": keys, "allow": allow}}
-    site = Site.model_validate({"trainers": [TRAINER], "require": require})
+
+    def site(name):
+        data = {}
+        if tables:
+            (file := folder / name / "patients.csv").write_text(tables[name], encoding="utf-8")
+            data = {"patients": {"name": "csv", "path": str(file), "label": "y"}}
+        return Site.model_validate({"trainers": [TRAINER], "require": require, "data": data})
+
     async with running(folder / "aggregator") as api, open_session(None) as session, AsyncExitStack() as stack:
         stack.enter_context(mock.patch.dict(os.environ))
         members = [
-            Member(Settings(server_urls=(api.url,), state_dir=folder / name, site=site), session) for name in keys
+            Member(Settings(server_urls=(api.url,), state_dir=folder / name, site=site(name)), session) for name in keys
         ]
         for member in members:
             stack.push_async_callback(member.close)

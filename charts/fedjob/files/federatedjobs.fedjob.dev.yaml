@@ -2425,7 +2425,8 @@ spec:
                   type: object
                   properties:
                     reason:
-                      description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise or TensorsMissing.
+                      description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing or
+                        BudgetRestarted.
                       type: string
                       maxLength: 1024
                     round:

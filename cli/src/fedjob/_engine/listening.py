@@ -10,7 +10,7 @@ from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import ManifestError, UsageError
 from fedjob._observer import option
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import is_newton
+from fedjob_operator.api.resolve import has_tls, is_newton
 from fedjob_operator.api.spec import External
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.builtin import DATA_SETS
@@ -124,4 +124,11 @@ def open_listening(
         raise ManifestError([Problem(f"spec.clientGroups[{min(external)}].external", message)])
     if external:
         check_registration(address[0], [*external.values()], environment)
+    if has_tls(job.spec) and not environment.get(TLS_CERT_VARIABLE):
+        try:
+            check_reach(address[0], "", is_insecure=False)
+        except CannotListenError as error:
+            problem = f"spec.privacy demands TLS, but there is no certificate to listen on {address[0]} with"
+            remedy = f"give one with {option('--tls-cert')}, or listen on 127.0.0.1 behind a proxy that adds TLS"
+            raise UsageError(f"{problem}; {remedy}") from error
     return open_address(*address, option=option("--listen"), environment=environment)

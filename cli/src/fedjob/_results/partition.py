@@ -51,7 +51,10 @@ def count_examples(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
 def survey_request(job: FederatedJob) -> tuple[SurveyRequest, list[str]]:
     """Return the request for a job's data, and the groups with their own trainer, whose data are not known."""
     accepted = with_layout(job)
-    own = {group.name for group in job.spec.client_groups if group.trainer and not _is_divided(job, group)}
+    groups = job.spec.client_groups
+    own = {group.name for group in groups if group.trainer}
+    if len(own) == len(groups):  # then the manifest's data can only be meant for them
+        own = {group.name for group in groups if not _is_divided(job, group)}
     clients = []
     for entry in accepted.status.layout:
         for index in range(entry.first, entry.first + entry.count) if entry.group not in own else ():

@@ -22,7 +22,7 @@ from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.types import EvaluationMode, as_object, count_of
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import Acknowledgement, Weighting
-from fedjob_protocol.config import DataOverride
+from fedjob_protocol.config import DataOverride, Device
 from fedjob_protocol.group_data import effective_data, united_parameters
 from fedjob_protocol.privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit, differential
 from fedjob_protocol.tables.summary import TABLE
@@ -157,7 +157,12 @@ def _for_records(spec: FederatedJobSpec) -> Iterator[Problem]:
         remedy = "use mlp, or a TorchTrainer" if spec.model.name == "cnn" else "use unit Client, or secure sums alone"
         message = f"{spec.model.name} has no gradients per example, which differential privacy for records clips"
         yield Problem("spec.model.name", f"{message}; {remedy}")
+    if spec.model.exclude:
+        yield Problem("spec.model.exclude", "personal layers are not supported with unit Record; remove it")
     for index, group in enumerate(spec.client_groups):
+        if group.trainer is None and group.device is Device.GPU:
+            message = "built-in models train on the CPU with unit Record; use CPU, or a TorchTrainer"
+            yield Problem(f"spec.clientGroups[{index}].device", message)
         if group.trainer == _FLOWER:
             message = "a Flower app has its own training loop, so its examples cannot be clipped"
             yield Problem(f"spec.clientGroups[{index}].trainer", f"{message}; use unit Client, or a TorchTrainer")

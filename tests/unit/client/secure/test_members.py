@@ -10,6 +10,7 @@ from fedjob_client.local.personal import KEPT_JOBS
 from fedjob_client.secure.updates import TooLargeError, UpdateSum, fits
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from fedjob_protocol.builtin import STRATEGIES, implementation
+from fedjob_protocol.csv_columns import hashed
 from fedjob_protocol.fixed_point import SUM_LIMIT, fitting
 from fedjob_protocol.seeds import training_seed
 from fedjob_protocol.strategies.strategy import MeanStrategy
@@ -118,6 +119,39 @@ async def test_the_server_cannot_choose_the_seed_of_one_site(tmp_path):
         server.members.reverse()
         await server.join()
         assert (await server.commit(1))["digest"] == expected
+
+
+async def test_peers_must_have_trained_with_the_same_order_of_columns(tmp_path):
+    tables = {site: ("b,a,y" if site == "lake" else "a,b,y") + "\n1,2,0\n3,4,1" * 9 for site in SITES}
+    async with serving(tmp_path, allow=[], tables=tables) as server:
+        await server.open()
+        assert "lake have another rule" in (await server.mask((await server.train())["roster"], 0))["message"]
+        ordered, trainings = {2: {"columns": [hashed("a"), hashed("b")]}}, []
+        for attempt in (2, 3):
+            await server.members[2].restart()
+            await server.join()
+            await server.open(attempt=attempt)
+            await server.seeds((await server.train(ordered))["roster"])
+            task = server.task(2) | ordered[2]
+            trainings.append((await server.members[2].call("POST", "/v1/secure/rounds/1/train", task))["trainings"])
+        assert trainings == [1, 0]
+
+
+async def test_a_site_with_a_rule_keeps_no_personal_layers(tmp_path):
+    async with serving(tmp_path, allow=[]) as server:
+        answer = await server.members[0].join(0, model={"name": "own", "exclude": ["bias"]})
+    assert "remove model.exclude" in answer["detail"]
+
+
+async def test_a_new_operator_finishes_the_attempt_of_the_last(tmp_path):
+    async with serving(tmp_path) as server:
+        await server.open()
+        roster = (await server.train())["roster"]
+        seeds = await server.seeds(roster)
+        server.term = 2
+        await server.open()
+        assert await server.seeds(roster) == seeds
+        assert (await server.unmask(seeds))["record"]["attempt"] == 1
 
 
 async def test_the_server_cannot_count_one_site_many_times(tmp_path):

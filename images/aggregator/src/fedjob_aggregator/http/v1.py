@@ -290,7 +290,8 @@ async def _initial_model(model: InitialModel, request: Request) -> Response:
     if model.location.startswith(("http://", "https://")):
         from fedjob_aggregator.http.proxy import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
 
-        return Forwarded("GET", model.location, {} if model.token is None else {routes.TOKEN_HEADER: model.token})
+        headers = {} if model.token is None else {routes.TOKEN_HEADER: model.token}
+        return Forwarded("GET", model.location, headers, authority=model.authority)
     try:
         digest = await asyncio.to_thread(sha256_of, Path(model.location))
         return file_response(Path(model.location), request, model_headers(digest, 0))

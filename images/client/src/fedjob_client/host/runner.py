@@ -12,11 +12,11 @@ from fedjob_client.host.outbox import Outbox
 from fedjob_client.host.turns import Turns
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import TrainingProgress, initial, trainer_backend
+from fedjob_client.local.training import TrainingProgress, trainer_backend
 from fedjob_client.tasks.machine import Task, TrainerFailed, check_admission, pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded
-from fedjob_client.tasks.training import train_for
+from fedjob_client.tasks.training import initial_for, train_for
 from fedjob_client.tasks.transfer import Transfer, TransferError, until_deadline
 from fedjob_protocol.client_api import Destination, InitTask, TaskState, TaskView
 from fedjob_protocol.concurrency import cancel_all, wait_while
@@ -168,7 +168,7 @@ class HostRunner:
 
         def work(job: Loaded) -> EncodedUpdate:
             if isinstance(posted, InitTask):
-                return initial(job.trainer, base or job.model, posted)
+                return initial_for(job, job.trainer, base or job.model, posted)
             assert isinstance(posted, HostTask)
             assert base is not None
             config = posted.config.model_copy(update={"seed": posted.seeds[client]})

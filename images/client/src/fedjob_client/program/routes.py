@@ -183,6 +183,8 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     trainer, config = loaded.trainer, loaded.config
     order = loaded.context.column_order
     columns = {"columns": order.told(hides_names=loaded.context.disclosure is None)} if order else {}
+    if columns and config.privacy is not None:  # the reader's guesses tell about the cells
+        columns["columns"] = columns["columns"].model_copy(update={"notes": ()})
     if config.role is not Role.TRAINER:
         return columns
     found: dict[str, Any] = {"examples": announced_examples(trainer), "has_table": isinstance(trainer, TableTrainer)}

@@ -25,6 +25,7 @@ from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.runner import TaskRunner
 from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_client.tasks.training import admit
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol.client_api import ClientInfo, ModelOrigin, SurveyTask, SurveyView
 from fedjob_protocol.config import ClientConfig
@@ -158,6 +159,7 @@ class Service:
                 load_libraries()
             try:
                 loaded = await asyncio.to_thread(load_job, config, self.settings)
+                await asyncio.to_thread(admit, loaded, may_create_ledger=True)
             except ClientError as error:
                 _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
                 # The message may quote the client's files.

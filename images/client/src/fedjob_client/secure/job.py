@@ -118,7 +118,7 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
     """Return this process as a party; ``None`` if the job has no secure sums.
 
     Raises:
-        ClientError: It has no state folder, or not the key that its site has listed.
+        ClientError: It has no state folder, or not the key that its site has listed; or the job could expose it.
     """
     if (secure := secure_aggregation(config.privacy)) is None:
         return None
@@ -137,4 +137,7 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
     if rule is not None and identity.public not in rule.parties.values():
         found = "the site's own key is not among the parties"
         raise RefusedError(f"require.secureAggregation: {found}; add the output of `fedjob-client key` at every site")
+    if rule is not None and config.model.exclude:
+        found = "a server could spoil the personal layers of a site's peers, and so know their updates"
+        raise RefusedError(f"require.secureAggregation: {found}; remove model.exclude")
     return Party(config.index, identity, folder, secure.min_parties, rule)

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
+from fedjob_client.differential.records import proof_of
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, trainer_backend
@@ -178,6 +179,8 @@ class SecureTraining:
         self._recorder.training_seconds.observe(time.perf_counter() - began)
         if isinstance(result, TrainerFailed):
             return result
+        if proof := proof_of(result):
+            self._job.note("train", number, None, 0, proof)
         try:
             await asyncio.to_thread(total.add, client, *result)
         except TooLargeError as error:

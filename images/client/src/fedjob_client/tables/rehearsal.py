@@ -4,6 +4,7 @@ As a program, it reads a `Request` from standard input and prints a `Result`, or
 """
 
 import sys
+from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import redirect_stdout
 from typing import Final
@@ -17,10 +18,12 @@ from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.strategies.newton import Newton, as_vector
+from fedjob_protocol.sums import added
 from fedjob_protocol.tables.fit import Fit, FitState
 from fedjob_protocol.tables.pooling import next_question, pool
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
+from fedjob_protocol.tables.totals import pool_totals
 from fedjob_protocol.wire import Message
 
 MAX_STEPS: Final = 40
@@ -49,7 +52,12 @@ def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Prep
         named = enumerate(trainers.items())
         sites = [SurveyedSite(client=at, name=name, summary=each.summary(question)) for at, (name, each) in named]
         question, asked = next_question(sites), question
-    survey, preparation = pool(sites, next(iter(trainers.values())).model_name)
+    first = next(iter(trainers.values()))
+    survey, preparation = pool(sites, first.model_name)
+    if first.is_totalled and preparation is not None:
+        blanks, parts = zip(*(each.figures() for each in trainers.values()), strict=True)
+        totals, preparation = pool_totals(blanks[0], defaultdict(int, added(parts)), first.model_name)
+        survey = survey.model_copy(update={"errors": totals.errors})
     if preparation is not None:
         for trainer in trainers.values():
             trainer.prepare(preparation)

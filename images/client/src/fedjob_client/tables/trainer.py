@@ -103,6 +103,11 @@ class TableTrainer:
             self._answered = question, summarise(self.site, question, self.limits)
         return self._answered[1]
 
+    @property
+    def is_totalled(self) -> bool:
+        """True if the survey is a secure sum."""
+        return self._config.privacy is not None and self._config.privacy.differential is None
+
     def figures(self) -> tuple[SiteSummary, dict[str, int]]:
         """Return the blank summary, and this site's part in the secure sum that fills it."""
         blank = blank_summary(self.site, self._declared)
