@@ -108,7 +108,7 @@ def _add_up(context: Context, current: CurrentRound, intent: SurveyStatus) -> St
 
 def _basis(spec: FederatedJobSpec) -> Basis | None:
     privacy = client_privacy(spec)
-    return privacy and (Basis.MANIFEST if privacy.differential else Basis.TOTALS)
+    return None if privacy is None else Basis.MANIFEST if privacy.differential else Basis.TOTALS
 
 
 def _inputs(context: Context, intent: SurveyStatus) -> Inputs | Step:

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 import numpy as np
+from cryptography.hazmat.primitives.ciphers import CipherContext
 
 from fedjob_protocol.accumulator import Sums
 from fedjob_protocol.partial_sums import SUM_BYTES, SUM_TYPE
@@ -15,7 +16,7 @@ BLOCK_ELEMENTS: Final = 1 << 14
 
 def apply_masks(arrays: Iterable[Sums], masks: Masks) -> None:
     """Apply masks in place to arrays that follow one another."""
-    streams = [(np.add, keystream(key)) for key in masks.added]
+    streams: list[tuple[np.ufunc, CipherContext]] = [(np.add, keystream(key)) for key in masks.added]
     streams += [(np.subtract, keystream(key)) for key in masks.subtracted]
     zeros = memoryview(bytes(SUM_BYTES * BLOCK_ELEMENTS))
     buffer = bytearray(len(zeros) + 16)  # update_into wants room for one more block of the cipher

@@ -106,7 +106,8 @@ class SecureTraining:
         try:
             if earlier := self._running.get("training"):
                 await asyncio.wait([earlier])
-            training = self._running["training"] = asyncio.create_task(self._train_all(task, posted))
+            training = asyncio.create_task(self._train_all(task, posted))
+            self._running["training"] = training
             for client, failure in (await asyncio.shield(training)).items():
                 refused = failure.message if failure.reason is Reason.REFUSED_BY_SITE else None
                 self._job.note("newton" if self._job.config.newton else "train", task.round, refused, 0)
@@ -179,10 +180,11 @@ class SecureTraining:
         self._recorder.training_seconds.observe(time.perf_counter() - began)
         if isinstance(result, TrainerFailed):
             return result
-        if proof := proof_of(result):
+        update, terms = result
+        if proof := proof_of(update):
             self._job.note("train", number, None, 0, proof)
         try:
-            await asyncio.to_thread(total.add, client, *result)
+            await asyncio.to_thread(total.add, client, update, terms)
         except TooLargeError as error:
             _log.error("round %d: the update of client %d is left out: %s", number, client, error)
             return TrainerFailed(reason=Reason.UPDATE_REFUSED, message=f"{ErrorCode.VALUE_OUT_OF_RANGE}: {error}")
