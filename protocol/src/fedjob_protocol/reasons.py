@@ -444,7 +444,7 @@ class Reason(StrEnum):
     PRIVACY_BUDGET_TOO_SMALL = (
         "PrivacyBudgetTooSmall",
         "The first round would exceed the budget of differential privacy.",
-        "Raise `noiseMultiplier` or `maxEpsilon`; `fedjob validate` tells the noise that a budget needs.",
+        "Raise `noiseMultiplier`, as `fedjob validate` tells, or `maxEpsilon`. A site's own budget is up to that site.",
         _PERMANENT,
     )
     SEAL_BROKEN = (

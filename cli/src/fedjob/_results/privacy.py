@@ -16,7 +16,7 @@ class Privacy:
     """The protection of a job, from `Run.privacy`. The figures of a feature that it lacks are `None`."""
 
     tls: bool = False
-    """True if its pods use TLS. On one machine, programs talk over loopback without it."""
+    """True if its pods use TLS. False on one machine, whose programs talk over loopback."""
     min_parties: int | None = None
     """With secure sums: the fewest parties in a sum."""
     unit: str | None = None
@@ -43,7 +43,7 @@ def privacy_of(job: FederatedJob) -> Privacy:
     """Return the protection of a job, with the budget that it has spent so far."""
     given, spent = job.spec.privacy or settings.Privacy(), job.status.privacy
     sums = given.secure_aggregation
-    found = Privacy(tls=given.has_tls, min_parties=sums.min_parties if sums else None)
+    found = Privacy(tls=given.has_tls and not _is_local(job), min_parties=sums.min_parties if sums else None)
     if (noise := given.differential) is None:
         return found
     # A status without the figure, as under an older CRD, must not read as nothing spent.
@@ -80,14 +80,18 @@ def spending_text(found: Privacy) -> str:
     return f"{spent} at delta {found.delta:g} for each {found.unit.lower()}{end}"
 
 
-def features_text(found: Privacy, *, is_local: bool = False) -> str:
+def features_text(found: Privacy) -> str:
     """Name secure sums and TLS; empty without both."""
     sums = f"secure sums of at least {found.min_parties} parties" if found.min_parties else ""
-    tls = "loopback in place of TLS" if is_local else "TLS between pods"
-    return "; ".join(filter(None, (sums, tls if found.tls else "")))
+    return "; ".join(filter(None, (sums, "TLS between pods" if found.tls else "")))
 
 
 def privacy_line(job: FederatedJob) -> str:
     """Return the protection of a job in one line; empty if it has none."""
-    found, is_local = privacy_of(job), bool(job.status.layout) and job.status.images is None
-    return "; ".join(filter(None, (spending_text(found), features_text(found, is_local=is_local))))
+    found, wants_tls = privacy_of(job), job.spec.privacy is not None and job.spec.privacy.has_tls
+    loopback = "loopback in place of TLS" if wants_tls and not found.tls else ""
+    return "; ".join(filter(None, (spending_text(found), features_text(found), loopback)))
+
+
+def _is_local(job: FederatedJob) -> bool:
+    return bool(job.status.layout) and job.status.images is None

@@ -93,7 +93,7 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         is_read = any(own is None or (own.name is None and own.parameters is None) for own in readers)
         if spec.data.name not in DATA_SETS and all(group.external is not None for group in spec.client_groups):
             message = f'the evaluator has no data "{spec.data.name}", only the clients have; set spec.evaluation.modes'
-            yield Problem("spec.data.name", f"{message} to [Clients], or spec.evaluation.data")
+            yield Problem("spec.data.name", f"{message} to [Clients], or spec.evaluation.data; [] turns evaluation off")
         else:
             yield from _named("spec.data", spec.data.name, spec.data.parameters if is_read else {}, DATA_SETS)
     for path, own in overrides.items():

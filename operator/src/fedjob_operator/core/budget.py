@@ -70,9 +70,11 @@ def exhaustion(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Reas
     settings = settings_of(spec)
     if settings is None or status.privacy is None or not status.privacy.is_exhausted:
         return None
+    has_sites = settings.unit is PrivacyUnit.RECORD and any(group.external for group in spec.client_groups)
     return Reason.PRIVACY_BUDGET_SPENT, (
         f"epsilon is {rounded_up(status.privacy.epsilon)} after {status.rounds.committed} of {spec.rounds} rounds; "
         f"another could exceed the budget (maxEpsilon {settings.max_epsilon:g})"
+        + (", or the one that a site has set for its data" if has_sites else "")
     )
 
 

@@ -5,9 +5,12 @@ import math
 import numpy as np
 import pytest
 
+from fedjob_client.errors import SettingsError
 from fedjob_client.local.encoding import encode_update
 from fedjob_client.local.personal import KEPT_JOBS
+from fedjob_client.secure.job import check_own_key, site_identity
 from fedjob_client.secure.updates import TooLargeError, UpdateSum, fits
+from fedjob_client.site import Site
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from fedjob_protocol.builtin import STRATEGIES, implementation
 from fedjob_protocol.csv_columns import hashed
@@ -228,3 +231,14 @@ def test_the_largest_value_fits_and_the_next_does_not(sign):
     assert not fits(given, rule.model_copy(update={"participants": 5}))
     with pytest.raises(TooLargeError, match="tensor 'wide'"):
         input_of(np.nextafter(most, np.float32(math.inf)))
+
+
+def test_a_site_notices_a_state_folder_without_its_listed_key(tmp_path):
+    keys = {name: site_identity(tmp_path / name).public for name in ("north", "south", "lab")}
+    site = Site.model_validate({"require": {"secureAggregation": {"parties": keys}}})
+    site_identity(tmp_path / "other")
+    check_own_key(site, tmp_path / "north")
+    for folder, found in (("typo", "typo has no key"), ("other", "other has a key that is not among")):
+        with pytest.raises(SettingsError, match=found):
+            check_own_key(site, tmp_path / folder)
+    assert not (tmp_path / "typo").exists()

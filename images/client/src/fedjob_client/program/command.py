@@ -141,11 +141,14 @@ def check(
     """
     prepare_environment(os.environ)
     from fedjob_client.checks.member import disclosures  # noqa: PLC0415 - imports NumPy
+    from fedjob_client.secure.job import check_own_key  # noqa: PLC0415
 
     escape_unencodable_output()
     has_problem = False
     try:
         site = policy.read()
+        if site.require.secure_aggregation:
+            check_own_key(site, ledgers.folder())
         for group, decision in decisions(site, manifest):
             problem = decision if isinstance(decision, ClientError) else None
             if isinstance(decision, ClientConfig):
@@ -252,9 +255,11 @@ def _run(settings: Settings) -> NoReturn:
     from fedjob_client.cuda.choice import simple_backend  # noqa: PLC0415
     from fedjob_client.host.service import LoadedHost  # noqa: PLC0415
     from fedjob_client.program.service import load_job  # noqa: PLC0415
+    from fedjob_client.secure.job import check_own_key  # noqa: PLC0415
     from fedjob_client.tasks.training import admit  # noqa: PLC0415
 
     try:
+        check_own_key(settings.site, settings.state_dir)
         loaded = None
         if settings.config is None:
             simple_backend(settings.device)

@@ -198,7 +198,8 @@ class Service:
             refused = found.message if found.reason is Reason.REFUSED_BY_SITE else None
         else:
             view = SurveyView(question=task.question, summary=found)
-        self._note(job.config.job_name, "survey", None, refused, len(view.model_dump_json(by_alias=True)))
+        proof: Proof | None = {"only": "the number of rows, and settings"} if job.config.privacy else None
+        self._note(job.config.job_name, "survey", None, refused, len(view.model_dump_json(by_alias=True)), proof)
         return view
 
     async def keep_model(self, model: ModelOrigin) -> None:

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Protocol, TypeVar
 
 from fedjob_client.data.csv_order import ColumnOrder
-from fedjob_client.errors import RefusedError
-from fedjob_client.secure.folder import PartyFolder, kept_secret
+from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.secure.folder import KEY_FILE, PartyFolder, kept_secret
 from fedjob_client.secure.party import Party
 from fedjob_client.settings import Settings
 from fedjob_client.site import Note, Site
@@ -112,6 +112,17 @@ class SecureJob:
 def site_identity(state_dir: Path) -> IdentityKey:
     """Return the keys of the member with this state folder. Raises `SettingsError`."""
     return IdentityKey(kept_secret(state_dir))
+
+
+def check_own_key(site: Site, state_dir: Path | None) -> None:
+    """Raise `SettingsError` if a site demands secure sums, but its state folder has none of the listed keys."""
+    if (rule := site.require.secure_aggregation) is None:
+        return
+    has_key = state_dir is not None and (state_dir / KEY_FILE).exists()
+    if not (state_dir and has_key and site_identity(state_dir).public in rule.parties.values()):
+        found = f"the state folder {state_dir} has {'a key that is not among the parties' if has_key else 'no key'}"
+        remedy = "use the --state-dir that `fedjob-client key` was run with, and list that key at every site"
+        raise SettingsError(f"require.secureAggregation: {found}; {remedy}")
 
 
 def party_of(config: ClientConfig, settings: Settings) -> Party | None:

@@ -109,7 +109,9 @@ class SecureTraining:
             training = asyncio.create_task(self._train_all(task, posted))
             self._running["training"] = training
             for client, failure in (await asyncio.shield(training)).items():
-                refused = failure.message if failure.reason is Reason.REFUSED_BY_SITE else None
+                refused = (
+                    failure.message if failure.reason in (Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT) else None
+                )
                 self._job.note("newton" if self._job.config.newton else "train", task.round, refused, 0)
                 await self.report([client], failure, target)
             self._state = TaskState.FAILED if self._input is None else TaskState.UPLOADING
