@@ -1290,12 +1290,12 @@ spec:
                             maxLength: 253
                           x-kubernetes-list-type: atomic
                         mean:
-                          description: 'With differential privacy: a typical number, from public knowledge. It is subtracted,
-                            and fills gaps.'
+                          description: A typical number, from public knowledge; it is subtracted, and fills gaps. Required
+                            for numbers with differential privacy.
                           type: number
                         scale:
-                          description: 'With differential privacy: a typical deviation from the mean, by which the numbers
-                            are divided.'
+                          description: A typical deviation from the mean, by which the numbers are divided. Required together
+                            with mean.
                           type: number
                           maximum: 1000000000000000.0
                           minimum: 0

@@ -1351,8 +1351,9 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         mean:
-                          description: 'With differential privacy: a typical number,
-                            from public knowledge. It is subtracted, and fills gaps.'
+                          description: A typical number, from public knowledge; it
+                            is subtracted, and fills gaps. Required for numbers with
+                            differential privacy.
                           type: number
                         name:
                           description: Name in the files.
@@ -1360,8 +1361,8 @@ spec:
                           minLength: 1
                           type: string
                         scale:
-                          description: 'With differential privacy: a typical deviation
-                            from the mean, by which the numbers are divided.'
+                          description: A typical deviation from the mean, by which
+                            the numbers are divided. Required together with mean.
                           exclusiveMinimum: true
                           maximum: 1000000000000000
                           minimum: 0

@@ -55,7 +55,7 @@ def test_members_need_tokens_and_the_server_its_own_key(tmp_path: Path):
 
 def test_two_sites_join_as_documented(tmp_path: Path):
     join, check, serve, *_ = blocks(PAGE, "sh")
-    policy, _, job, _ = blocks(PAGE, "yaml")
+    policy, *_, job, _ = blocks(PAGE, "yaml")
     (tmp_path / "job.yaml").write_text(job, encoding="utf-8")
     port, token = str(free_port()), re.findall(r"FEDJOB_REGISTRATION_TOKEN=(\S+)", serve)[0]
     (address,) = re.findall(r"^fedjob run job.yaml --listen (\S+)$", serve, re.MULTILINE)

@@ -134,7 +134,7 @@ class VirtualThread(Executor):
 class SimulatedPeer:
     """A follower's connection to its leader. Reports pass through the network; files are read directly."""
 
-    def __init__(self, network: Network, url: str, _token: str | None) -> None:
+    def __init__(self, network: Network, url: str, _token: str | None, _authority: str | None) -> None:
         self._network, self._url = network, url
         self._answer: asyncio.Future[Holdings | str] | None = None
 

@@ -15,7 +15,7 @@ from fedjob._manifest.reading import load_manifest
 from tests.support.repository import pages
 
 NAMES = [*MEASUREMENTS, *discover()]
-OPTIONAL = {"pandas", "sklearn"}
+OPTIONAL = {"flwr", "pandas", "sklearn", "torch"}
 
 
 @pytest.fixture(autouse=True)

@@ -55,9 +55,10 @@ class DeclaredColumn(Message):
     categories: tuple[Cell, ...] | None = Field(default=None, min_length=2, max_length=1000)
     """Its values, as strings. Default: it has numbers."""
     mean: Number | None = None
-    """With differential privacy: a typical number, from public knowledge. It is subtracted, and fills gaps."""
+    """A typical number, from public knowledge; it is subtracted, and fills gaps. Required for numbers with differential
+    privacy."""
     scale: Annotated[Number, Field(gt=0, le=1e15)] | None = None
-    """With differential privacy: a typical deviation from the mean, by which the numbers are divided."""
+    """A typical deviation from the mean, by which the numbers are divided. Required together with mean."""
 
 
 class Privacy(Message):

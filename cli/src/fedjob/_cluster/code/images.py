@@ -14,17 +14,18 @@ from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_protocol.code_settings import FLOWER_PACKAGE
 
 _STOCK: Final = """
-    PIL aiohappyeyeballs aiohttp aiosignal annotated_doc annotated_types anyio attr attrs certifi charset_normalizer
-    click cyclopts docstring_parser fastapi fedjob_client fedjob_protocol filelock frozenlist h11 httptools idna
-    llvmlite markdown_it mdurl multidict numba numpy obstore opentelemetry packaging platformdirs pooch
-    prometheus_client propcache pyarrow pydantic pydantic_core pygments python_calamine pythonjsonlogger requests rich
-    rich_rst safetensors starlette tenacity threadpoolctl typing_extensions typing_inspection urllib3 uvicorn uvloop
-    xxhash yaml yarl
+    PIL aiohappyeyeballs aiohttp aiosignal annotated_doc annotated_types anyio attr attrs certifi cffi
+    charset_normalizer click cryptography cyclopts docstring_parser fastapi fedjob_client fedjob_protocol filelock
+    frozenlist h11 httptools idna llvmlite markdown_it mdurl multidict numba numpy obstore opentelemetry packaging
+    platformdirs pooch prometheus_client propcache pyarrow pycparser pydantic pydantic_core pygments python_calamine
+    pythonjsonlogger requests rich rich_rst safetensors starlette tenacity threadpoolctl typing_extensions
+    typing_inspection urllib3 uvicorn uvloop xxhash yaml yarl
 """
 """Modules of requirements/image-client.txt; a test compares them."""
-_TORCH: Final = (
-    "cuda fsspec functorch jinja2 markupsafe mpmath networkx numba_cuda nvidia setuptools sympy torch torchgen triton"
-)
+_TORCH: Final = """
+    cuda fsspec functorch jinja2 markupsafe mpmath networkx numba_cuda nvidia opacus opt_einsum scipy setuptools sympy
+    torch torchgen triton
+"""
 _ADAPTERS: Final = {"fedjob_client.torch": "torch", "safetensors.torch": "torch", FLOWER_PACKAGE: "flwr"}
 _PACKAGES: Final = {"sklearn": "scikit-learn", "skimage": "scikit-image", "cv2": "opencv-python-headless"}
 
