@@ -1382,15 +1382,15 @@ spec:
                         description: Largest norm of an example's gradient, or of
                           a client's update. Default 1.
                         maximum: 10000
-                        minimum: 1e-06
+                        minimum: 1.0e-06
                         type: number
                       delta:
-                        default: 1e-05
+                        default: 1.0e-05
                         description: Probability with which epsilon may be exceeded;
                           choose it well below one over the number of units. Default
                           0.00001.
                         maximum: 0.1
-                        minimum: 1e-30
+                        minimum: 1.0e-30
                         type: number
                       maxEpsilon:
                         description: 'The budget: the job completes before a round

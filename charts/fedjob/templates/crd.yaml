@@ -4,5 +4,6 @@
 {{- if .Values.crds.keep }}
 {{- $_ := set $crd.metadata "annotations" (dict "helm.sh/resource-policy" "keep") }}
 {{- end }}
-{{ toYaml $crd }}
+{{- /* Helm writes 1e-06, which PyYAML reads as a string. With a decimal point, every reader sees a number. */}}
+{{ regexReplaceAll `(?m)^( +\w+: -?\d)(e[-+]\d+)$` (toYaml $crd) "${1}.0${2}" }}
 {{- end }}
