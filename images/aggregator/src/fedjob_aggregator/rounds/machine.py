@@ -9,34 +9,118 @@ or `OfferSum` of the open attempt, once per client, and `Committed` advances by 
 A secure sum takes `OfferMasked` instead, once from each party of its roster, and commits only with all of them.
 """
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
-from datetime import datetime
-from enum import StrEnum
-from typing import Final, TypeAlias, assert_never
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Final, assert_never
 
+from fedjob_aggregator.rounds.admission import (
+    TaskReference,
+    admit,
+    admit_masked,
+    admit_sum,
+    check_job,
+    check_participant,
+    check_plain,
+    check_reference,
+    closed_refusal,
+    masking_parties,
+    reported_update,
+)
+from fedjob_aggregator.rounds.events import (
+    AddMasked,
+    AddSum,
+    Claim,
+    Command,
+    CommitFailed,
+    Committed,
+    DeadlinePassed,
+    Evaluate,
+    Event,
+    Fact,
+    Fold,
+    Folded,
+    KeepRecord,
+    MaskedAdded,
+    Offer,
+    Offered,
+    OfferMasked,
+    OfferReady,
+    OfferSum,
+    Open,
+    RecordClosed,
+    ReportFailure,
+    StartAttempt,
+    StartPhase,
+    StopUploads,
+    SumAdded,
+    SumsLost,
+    Unmask,
+    UploadRefused,
+    WriteCheckpoint,
+)
 from fedjob_aggregator.rounds.parties import Parties, announced
+from fedjob_aggregator.rounds.state import Attempt, CloseReason, LastRound, State, restored, weight
 from fedjob_protocol.aggregator_api import (
-    CheckpointInfo,
-    Contribution,
-    EvaluationReport,
     FailedClient,
-    FailureReport,
     ModelReference,
-    Participant,
     RefusedUpdate,
-    RoundRecord,
     RoundSpec,
     StorageProblem,
-    SumRule,
-    update_weight,
 )
-from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode, Refusal, backoff_seconds, quote
-from fedjob_protocol.privacy.secure_api import ReadyReport, Seeds
+from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode, Refusal, backoff_seconds
 from fedjob_protocol.privacy.settings import MAX_PARTIES, secure_aggregation
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import WITH_ROSTER, RoundEvent, RoundState, advance
 from fedjob_protocol.wire import MAX_MESSAGE
+
+__all__ = [
+    "FIRST_RETRY_SECONDS",
+    "KEPT_REFUSALS",
+    "LAST_RETRY_SECONDS",
+    "AddMasked",
+    "AddSum",
+    "Attempt",
+    "Claim",
+    "CloseReason",
+    "Command",
+    "CommitFailed",
+    "Committed",
+    "DeadlinePassed",
+    "Evaluate",
+    "Event",
+    "Fact",
+    "Fold",
+    "Folded",
+    "KeepRecord",
+    "LastRound",
+    "MaskedAdded",
+    "Offer",
+    "OfferMasked",
+    "OfferReady",
+    "OfferSum",
+    "Offered",
+    "Open",
+    "RecordClosed",
+    "ReportFailure",
+    "StartAttempt",
+    "StartPhase",
+    "State",
+    "Step",
+    "StopUploads",
+    "SumAdded",
+    "SumsLost",
+    "TaskReference",
+    "Unmask",
+    "UploadRefused",
+    "WriteCheckpoint",
+    "admit",
+    "admit_masked",
+    "admit_sum",
+    "check_base",
+    "restored",
+    "step",
+    "weight",
+]
 
 KEPT_REFUSALS: Final = 100
 """Refused uploads that an attempt remembers."""
@@ -45,524 +129,12 @@ LAST_RETRY_SECONDS: Final = 10.0
 """Delay before a failed checkpoint is written again: doubled from the first to the last."""
 
 
-# The state
-
-
-class CloseReason(StrEnum):
-    """Reason why a round accepts no further reports."""
-
-    CLIENTS_PER_ROUND = "ClientsPerRound"
-    ALL_REPORTED = "AllReported"
-    DEADLINE = "Deadline"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Attempt:
-    """One try at a round, until it is committed or replaced."""
-
-    round: int
-    spec: RoundSpec
-    participants: Mapping[int, Participant]
-    """By client index, like the mappings below."""
-    state: RoundState
-    started: float
-    """Monotonic seconds."""
-    started_at: datetime
-    folding: Mapping[int, Contribution] = field(default_factory=dict)
-    """Verified updates that the writer is adding to the sums."""
-    folded: Mapping[int, Contribution] = field(default_factory=dict)
-    """Updates in the sums."""
-    failed: Mapping[int, FailedClient] = field(default_factory=dict)
-    refused: tuple[RefusedUpdate, ...] = ()
-    """The last `KEPT_REFUSALS`."""
-    closing: CloseReason | None = None
-    """Reason why no more reports are accepted. Folds in progress finish before the round closes."""
-    storage: StorageProblem | None = None
-    sum_rule: SumRule | None = None
-    """Set if the attempt takes partial sums, or is a secure sum."""
-    parties: Parties | None = None
-    """Set if it is a secure sum. Then `folded` has the clients that are ready."""
-
-    @property
-    def deadline(self) -> float:
-        """Monotonic seconds."""
-        return self.started + self.spec.deadline_seconds
-
-    @property
-    def settled(self) -> set[int]:
-        """The participants that have reported or failed."""
-        return {*self.folding, *self.folded, *self.failed}
-
-    @property
-    def accepts(self) -> bool:
-        """True if further reports can count."""
-        is_full = len(self.folding) + len(self.folded) >= self.spec.clients_per_round
-        return self.state is RoundState.OPEN and self.closing is None and not is_full
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LastRound:
-    """The round that was committed last."""
-
-    record: RoundRecord
-    state: RoundState
-    """Committed or Evaluated."""
-
-    @property
-    def is_complete(self) -> bool:
-        """True if the record will not change any more."""
-        return self.state is RoundState.EVALUATED or not self.record.expects_evaluation
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class State:
-    """State of the machine."""
-
-    boot_id: str
-    """Identity of this run of the program."""
-    job_uid: str | None = None
-    term: int = 0
-    """The highest term seen."""
-    last: LastRound | None = None
-    best: ModelReference | None = None
-    """The best model, if one is kept; a round may start from it."""
-    current: Attempt | None = None
-
-    @property
-    def committed(self) -> int:
-        """The last committed round, or -1."""
-        return -1 if self.last is None else self.last.record.round
-
-
-# Requests. They may be refused, and then change nothing.
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Claim:
-    """An operator identifies its job and term; precedes its other requests."""
-
-    job_uid: str
-    term: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Open:
-    """``PUT /v1/rounds/{r}``."""
-
-    round: int
-    spec: RoundSpec
-    now: float
-    at: datetime
-    sum_rule: SumRule | None = None
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ReportFailure:
-    """``PUT /v1/rounds/{r}/failures/{client}``."""
-
-    round: int
-    client: int
-    report: FailureReport
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Evaluate:
-    """``PUT /v1/rounds/{r}/evaluation``."""
-
-    round: int
-    evaluation: EvaluationReport
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Offer:
-    """A verified update is ready to be folded."""
-
-    round: int
-    attempt: int
-    update: Contribution
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class OfferSum:
-    """A verified partial sum is ready to be added: all of its updates, or none."""
-
-    round: int
-    attempt: int
-    updates: tuple[Contribution, ...]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class OfferReady:
-    """``PUT /v1/rounds/{r}/ready/{party}``, with a valid signature."""
-
-    round: int
-    report: ReadyReport
-    now: float
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class OfferMasked:
-    """A party's masked input has arrived whole."""
-
-    round: int
-    attempt: int
-    party: int
-    digest: str
-    bytes: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Unmask:
-    """``PUT /v1/rounds/{r}/seeds``."""
-
-    round: int
-    seeds: Seeds
-
-
-# Facts. They are never refused, and ignored when they no longer matter.
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Folded:
-    """The writer folded an update."""
-
-    round: int
-    attempt: int
-    client: int
-    now: float
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SumAdded:
-    """The writer added a partial sum."""
-
-    round: int
-    attempt: int
-    clients: tuple[int, ...]
-    now: float
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MaskedAdded:
-    """The writer added a masked input."""
-
-    round: int
-    attempt: int
-    party: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SumsLost:
-    """The writer failed to start the sums or to fold an update, so the sums are unusable."""
-
-    round: int
-    attempt: int
-    message: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class UploadRefused:
-    """An upload to this attempt was refused."""
-
-    round: int
-    refused: RefusedUpdate
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DeadlinePassed:
-    """The deadline of an attempt has passed."""
-
-    round: int
-    attempt: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CommitFailed:
-    """The storage or the strategy failed."""
-
-    round: int
-    attempt: int
-    message: str
-    is_definitive: bool = False
-    """True if the strategy failed: it would fail again with the same updates."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Committed:
-    """The checkpoint and its record are durable."""
-
-    record: RoundRecord
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RecordClosed:
-    """The complete record of the last round is in the log."""
-
-    record: RoundRecord
-
-
-Fact: TypeAlias = Folded | SumAdded | MaskedAdded | SumsLost | UploadRefused | DeadlinePassed | CommitFailed
-Offered: TypeAlias = Offer | OfferSum | OfferMasked
-Event: TypeAlias = (
-    Claim | Open | ReportFailure | Evaluate | Offered | OfferReady | Unmask | Fact | Committed | RecordClosed
-)
-
-
-# Commands, performed in order.
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StartAttempt:
-    """Reset the sums and start the timer of the deadline."""
-
-    attempt: Attempt
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Fold:
-    """Add a verified update to the sums (in round 0: keep it as the initial model), then report `Folded`."""
-
-    round: int
-    attempt: int
-    client: int
-    weight: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AddSum:
-    """Add a verified partial sum to the sums, then report `SumAdded`."""
-
-    round: int
-    attempt: int
-    clients: tuple[int, ...]
-    weight: int
-    """Of all its updates."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AddMasked:
-    """Add a masked input to the sums, then report `MaskedAdded`."""
-
-    round: int
-    attempt: int
-    party: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StartPhase:
-    """Start the timer of the deadline anew."""
-
-    attempt: Attempt
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StopUploads:
-    """Refuse the uploads in progress with this detail."""
-
-    detail: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WriteCheckpoint:
-    """Write the checkpoint, then report `Committed` or `CommitFailed`."""
-
-    attempt: Attempt
-    after_seconds: float = 0.0
-    """Delay, after a failure of the storage."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class KeepRecord:
-    """Append the record to the round log and keep its checkpoint if it is the best, then report `RecordClosed`."""
-
-    record: RoundRecord
-
-
-Command: TypeAlias = StartAttempt | StartPhase | Fold | AddSum | AddMasked | StopUploads | WriteCheckpoint | KeepRecord
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
     """Result of an event."""
 
     state: State
     commands: tuple[Command, ...] = ()
-
-
-def restored(state: State, record: RoundRecord | None, *, is_closed: bool, best: CheckpointInfo | None = None) -> State:
-    """Return the machine's state after a start, from the last record; an attempt that was open is lost."""
-    last = None
-    if record is not None:
-        last = LastRound(record=record, state=RoundState.EVALUATED if is_closed else RoundState.COMMITTED)
-    kept = None if best is None else ModelReference(round=best.round, digest=best.digest)
-    return replace(state, last=last, best=kept, current=None)
-
-
-# Uploads
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TaskReference:
-    """The task that a client's request belongs to: one attempt in one run of the aggregator."""
-
-    job_uid: str
-    term: int
-    attempt: int
-    boot_id: str
-
-
-def admit(
-    state: State, round_number: int, client: int, reference: TaskReference, digest: str
-) -> Attempt | Contribution:
-    """Decide whether an upload may start.
-
-    Returns:
-        The attempt that it belongs to; or, if the same bytes arrived before, what is known of them.
-
-    Raises:
-        Refusal: ``wrong-job``, ``wrong-round``, ``stale-term``, ``wrong-boot``, ``stale-attempt``, ``round-conflict``,
-            ``not-a-participant``, ``already-reported`` or ``round-closed``.
-    """
-    _check_job(state, reference.job_uid)
-    if round_number <= state.committed:
-        return _committed_update(state, round_number, client, digest)
-    current = _check_reference(state, round_number, client, reference)
-    _check_plain(current)
-    update = _reported(current, client)
-    if update is not None:
-        if update.digest != digest:
-            raise Refusal(
-                ErrorCode.ALREADY_REPORTED, f"client {client} reported {update.digest} in this attempt, not {digest}"
-            )
-        return update
-    if client in current.failed:
-        raise Refusal(
-            ErrorCode.ALREADY_REPORTED,
-            f"client {client} counts as failed in this attempt: {current.failed[client].message}",
-        )
-    if not current.accepts:
-        raise _closed(current)
-    return current
-
-
-def admit_sum(state: State, round_number: int, reference: TaskReference) -> Attempt:
-    """Return the attempt that a partial sum belongs to, if its upload may start.
-
-    Raises:
-        Refusal: As `admit`; ``bad-request``: the attempt takes single updates only.
-    """
-    _check_job(state, reference.job_uid)
-    if round_number <= state.committed:
-        raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
-    current = _check_reference(state, round_number, None, reference)
-    _check_plain(current)
-    if current.sum_rule is None:
-        raise Refusal(ErrorCode.BAD_REQUEST, f"round {round_number} takes no partial sums; upload single updates")
-    if not current.accepts:
-        raise _closed(current)
-    return current
-
-
-def admit_masked(state: State, round_number: int, party: int, reference: TaskReference, digest: str) -> Attempt | None:
-    """Return the attempt that a masked input belongs to, if its upload may start; ``None`` if it has arrived before.
-
-    Raises:
-        Refusal: As `admit`.
-    """
-    _check_job(state, reference.job_uid)
-    if round_number <= state.committed:
-        raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
-    current = _check_reference(state, round_number, None, reference)
-    if current.parties is not None and current.parties.offered.get(party) == digest:
-        return None
-    _masking(current, party)
-    return current
-
-
-def _masking(current: Attempt, party: int) -> Parties:
-    """Return the parties if the attempt waits for the masked input of one."""
-    parties = current.parties
-    if parties is None or current.state is not RoundState.MASKING:
-        raise _closed(current)
-    if party not in parties.ready:
-        raise Refusal(ErrorCode.NOT_A_PARTICIPANT, f"party {party} is not in the roster of round {current.round}")
-    if party in parties.offered:
-        raise Refusal(ErrorCode.ALREADY_REPORTED, f"party {party} has sent another input in this attempt")
-    return parties
-
-
-def _check_plain(current: Attempt) -> None:
-    if current.parties is not None:
-        raise Refusal(ErrorCode.FORBIDDEN, f"round {current.round} is a secure sum, and takes masked inputs only")
-
-
-def _check_job(state: State, job_uid: str) -> None:
-    if state.job_uid != job_uid:
-        raise Refusal(ErrorCode.WRONG_JOB, f"this aggregator serves job {state.job_uid}, not {quote(job_uid)}")
-
-
-def _check_reference(
-    state: State, round_number: int, client: int | None, reference: TaskReference | FailureReport
-) -> Attempt:
-    """Return the current attempt if a client's request belongs to it."""
-    if reference.boot_id != state.boot_id:
-        raise Refusal(
-            ErrorCode.WRONG_BOOT,
-            f"the task is for boot {quote(reference.boot_id)} of the aggregator, this is {state.boot_id}; "
-            "wait for a new task",
-        )
-    current = state.current
-    if current is None or current.round != round_number:
-        detail = f"round {round_number} is not open; round {state.committed} is the last committed one"
-        raise Refusal(ErrorCode.WRONG_ROUND, detail)
-    spec = current.spec
-    if reference.term < state.term:
-        raise Refusal(ErrorCode.STALE_TERM, f"term {reference.term} is outdated: the current term is {state.term}")
-    if reference.attempt < spec.attempt:
-        raise Refusal(ErrorCode.STALE_ATTEMPT, f"attempt {reference.attempt} is over: attempt {spec.attempt} is open")
-    if reference.term > spec.term or reference.attempt > spec.attempt:
-        raise Refusal(
-            ErrorCode.ROUND_CONFLICT,
-            f"the task is of term {reference.term} and attempt {reference.attempt}, "
-            f"the round is open in term {spec.term} as attempt {spec.attempt}",
-        )
-    if client is not None:
-        _check_participant(current, client)
-    return current
-
-
-def _check_participant(current: Attempt, client: int) -> None:
-    if client not in current.participants:
-        raise Refusal(ErrorCode.NOT_A_PARTICIPANT, f"client {client} does not take part in round {current.round}")
-
-
-def _committed_update(state: State, round_number: int, client: int, digest: str) -> Contribution:
-    """Return an update of the last committed round to a client that did not receive the answer."""
-    assert state.last is not None
-    record = state.last.record
-    if round_number == record.round:
-        for contribution in record.contributors:
-            if (contribution.client, contribution.digest) == (client, digest):
-                return contribution
-    raise Refusal(ErrorCode.ROUND_CLOSED, f"round {round_number} is committed")
-
-
-def _reported(current: Attempt, client: int) -> Contribution | None:
-    return current.folding.get(client) or current.folded.get(client)
-
-
-def _closed(current: Attempt) -> Refusal:
-    return Refusal(
-        ErrorCode.ROUND_CLOSED, f"attempt {current.spec.attempt} of round {current.round} accepts no further updates"
-    )
-
-
-def weight(spec: RoundSpec, examples: int) -> int:
-    """Return the weight of an update in the sums."""
-    return update_weight(spec.weighting, spec.max_weight, examples)
-
-
-# The machine
 
 
 def step(state: State, event: Event) -> Step:  # noqa: C901, PLR0912 - one case per event
@@ -728,10 +300,10 @@ def _offered_to(state: State, event: Offered) -> Attempt:
 
 def _offer(state: State, event: Offer) -> Step:
     current, client = _offered_to(state, event), event.update.client
-    _check_plain(current)
+    check_plain(current)
     if not current.accepts or client in current.failed:
-        raise _closed(current)
-    if _reported(current, client) is not None:
+        raise closed_refusal(current)
+    if reported_update(current, client) is not None:
         raise Refusal(ErrorCode.ALREADY_REPORTED, f"client {client} reported in this attempt already")
     offered = replace(current, folding={**current.folding, client: event.update})
     added = weight(offered.spec, event.update.examples)
@@ -742,13 +314,13 @@ def _offer(state: State, event: Offer) -> Step:
 def _offer_sum(state: State, event: OfferSum) -> Step:
     """Take all updates of a partial sum; none if one of its clients is settled, since it cannot be taken out."""
     current, updates = _offered_to(state, event), {update.client: update for update in event.updates}
-    _check_plain(current)
+    check_plain(current)
     if not current.accepts:
-        raise _closed(current)
+        raise closed_refusal(current)
     if len(updates) < len(event.updates):
         raise Refusal(ErrorCode.BAD_REQUEST, "a client is in the partial sum twice")
     for client in updates:
-        _check_participant(current, client)
+        check_participant(current, client)
     if not current.settled.isdisjoint(updates):
         return Step(state=state)
     total = sum(weight(current.spec, update.examples) for update in event.updates)
@@ -759,13 +331,13 @@ def _offer_sum(state: State, event: OfferSum) -> Step:
 
 def _report_failure(state: State, event: ReportFailure) -> Step:
     report = event.report
-    _check_job(state, report.job_uid)
+    check_job(state, report.job_uid)
     if event.round <= state.committed:
         raise Refusal(ErrorCode.ROUND_CLOSED, f"round {event.round} is committed")
-    current = _check_reference(state, event.round, event.client, report)
+    current = check_reference(state, event.round, event.client, report)
     if current.state in WITH_ROSTER and event.client in current.folded:
         return _drop_out(state, _with_failed(current, [event.client], report.reason, report.message))
-    if not current.accepts or _reported(current, event.client) is not None or event.client in current.failed:
+    if not current.accepts or reported_update(current, event.client) is not None or event.client in current.failed:
         return Step(state=state)
     return _close_if_due(state, _with_failed(current, [event.client], report.reason, report.message))
 
@@ -775,21 +347,21 @@ def _report_failure(state: State, event: ReportFailure) -> Step:
 
 def _offer_ready(state: State, event: OfferReady) -> Step:
     report, ready = event.report, event.report.ready
-    _check_job(state, report.job_uid)
+    check_job(state, report.job_uid)
     if event.round <= state.committed:
         raise Refusal(ErrorCode.ROUND_CLOSED, f"round {event.round} is committed")
     reference = TaskReference(job_uid=report.job_uid, term=report.term, attempt=ready.attempt, boot_id=report.boot_id)
-    current = _check_reference(state, event.round, None, reference)
+    current = check_reference(state, event.round, None, reference)
     if (parties := current.parties) is None:
         raise Refusal(ErrorCode.BAD_REQUEST, f"round {event.round} is not a secure sum")
     if parties.ready.get(ready.party) == ready:
         return Step(state=state)
     for client in ready.examples:
-        _check_participant(current, client)
+        check_participant(current, client)
     if ready.party in parties.ready or not current.settled.isdisjoint(ready.examples):
         raise Refusal(ErrorCode.ALREADY_REPORTED, f"a client of party {ready.party} has reported or failed already")
     if not current.accepts or len(parties.ready) >= MAX_PARTIES:
-        raise _closed(current)
+        raise closed_refusal(current)
     folded = {**current.folded, **announced(ready, current.participants, event.now - current.started)}
     parties = replace(parties, ready={**parties.ready, ready.party: ready})
     return _close_if_due(state, replace(current, folded=folded, parties=parties))
@@ -809,7 +381,7 @@ def _next_phase(state: State, current: Attempt) -> Step:
 
 def _offer_masked(state: State, event: OfferMasked) -> Step:
     current = _offered_to(state, event)
-    parties = _masking(current, event.party)
+    parties = masking_parties(current, event.party)
     clients = parties.ready[event.party].examples
     upload = {"digest": event.digest, "bytes": event.bytes // len(clients)}
     folded = {**current.folded, **{client: current.folded[client].model_copy(update=upload) for client in clients}}
@@ -823,7 +395,7 @@ def _unmask(state: State, event: Unmask) -> Step:
     if event.round <= state.committed:
         return Step(state=state)
     reference = TaskReference(job_uid=given.job_uid, term=given.term, attempt=given.attempt, boot_id=given.boot_id)
-    current = _check_reference(state, event.round, None, reference)
+    current = check_reference(state, event.round, None, reference)
     if (parties := current.parties) is None or current.state in (RoundState.OPEN, RoundState.MASKING):
         raise Refusal(ErrorCode.ROUND_CONFLICT, f"round {event.round} does not wait for seeds")
     if current.state is not RoundState.UNMASKING:
@@ -898,7 +470,7 @@ def _with_refused(current: Attempt, refused: RefusedUpdate) -> Attempt:
     """Record a refused upload; mark its client as failed if sending the same bytes again would not help."""
     current = replace(current, refused=(*current.refused, refused)[-KEPT_REFUSALS:])
     client = refused.client
-    counts = client in current.participants and _reported(current, client) is None
+    counts = client in current.participants and reported_update(current, client) is None
     if not counts or refused.code not in INVALID_CONTENT:
         return current
     reason = Reason.NON_FINITE_UPDATE if refused.code == ErrorCode.NON_FINITE else Reason.UPDATE_REFUSED
