@@ -2,62 +2,25 @@
 
 import json
 import urllib.request
-import uuid
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 
 import pytest
 import yaml
 
 from tests.e2e.jobs import JOB_SECONDS, MANY_ROUNDS, is_complete, job_selector
+from tests.e2e.members import NETWORK, TOKEN, external_client, log, node_address
 from tests.support.kubectl import RESOURCE, Kubectl, command, committed, condition
 from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_ports
 from tests.support.waiting import wait_until
 
 EXAMPLE = ROOT / "examples" / "30-external.yaml"
-NETWORK = "kind"
-TOKEN = "an-agreed-word-of-some-length"
-
-
-@contextmanager
-def external_client(image: str, server: str, *options: str) -> Iterator[str]:
-    """Run a client outside the cluster and yield its container name."""
-    name = f"external-{uuid.uuid4().hex[:8]}"
-    words = ["--network", NETWORK, "--env", f"SERVER_URL={server}", "--env", f"FEDJOB_REGISTRATION_TOKEN={TOKEN}"]
-    words += ["--env", "FEDJOB_INSECURE=1"]  # without TLS
-    words += ["--read-only", "--tmpfs", "/tmp", "--tmpfs", "/home/fedjob"]
-    command("docker", "run", "--detach", "--name", name, *words, *options, image)
-    try:
-        yield name
-    finally:
-        command("docker", "rm", "--force", name)
-
-
-def log(container: str) -> str:
-    """Return a container's output."""
-    return command("sh", "-c", f"docker logs {container} 2>&1")
 
 
 @pytest.fixture
 def server(kubectl: Kubectl) -> str:
-    """Expose the aggregator of the job "external" on a node port."""
-    kubectl.apply(
-        {
-            "apiVersion": "v1",
-            "kind": "Service",
-            "metadata": {"name": "door"},
-            "spec": {
-                "type": "NodePort",
-                "selector": {"fedjob.dev/job": "external", "fedjob.dev/role": "aggregator"},
-                "ports": [{"port": 9000}],
-            },
-        }
-    )
-    port = kubectl.get("service", "door")["spec"]["ports"][0]["nodePort"]
-    (node, *_) = kubectl.list("nodes")
-    (address,) = (item["address"] for item in node["status"]["addresses"] if item["type"] == "InternalIP")
-    return f"http://{address}:{port}"
+    """Return the URL of the aggregator of the job "external"."""
+    return f"http://{node_address(kubectl, 'external')}"
 
 
 def test_two_external_clients_train_with_two_pods_then_disappear_and_one_returns(kubectl, loaded_images, server):

@@ -5,7 +5,7 @@ admits pods that join the group later. So the first pod after that starts a new 
 and a pod that is replaced while others run joins their group.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import lru_cache
@@ -94,7 +94,7 @@ def plan_pods(context: Context) -> PodPlan:
         aggregators=leaders,
         evaluator=inventory.get(EVALUATOR) if EVALUATOR in remaining else None,
         wanted=_in_order(tuple(state.clients for state in inventory.values())),
-        clients=_by_client(tuple((inventory[slot].clients, pod) for slot, pod in pods.items())),
+        clients=_ByClient([(inventory[slot].clients, pod) for slot, pod in pods.items()]),
         ready=clients_in(state for state in states if state.is_ready),
         lost=clients_in(inventory[slot] for slot in lost),
         disconnected=disconnected,
@@ -107,9 +107,26 @@ def _in_order(parts: tuple[Sequence[int], ...]) -> tuple[int, ...]:
     return tuple(chain.from_iterable(parts))
 
 
-@lru_cache(maxsize=8)  # pods change rarely, and a host may have 10,000 clients
-def _by_client(pods: tuple[tuple[Sequence[int], PodView], ...]) -> Mapping[int, PodView]:
-    return {index: pod for clients, pod in pods for index in clients}
+class _ByClient(Mapping[int, PodView]):
+    """The pod of each client. A host may have 10,000, which is too many to list in each pass."""
+
+    def __init__(self, pods: Sequence[tuple[Sequence[int], PodView]]) -> None:
+        self._pods = [pod for _, pod in pods]
+        self._positions = _positions(tuple(clients for clients, _ in pods))
+
+    def __getitem__(self, index: int) -> PodView:
+        return self._pods[self._positions[index]]
+
+    def __iter__(self) -> Iterator[int]:
+        return iter(self._positions)
+
+    def __len__(self) -> int:
+        return len(self._positions)
+
+
+@lru_cache(maxsize=8)  # holds no pods, since it outlives their job
+def _positions(parts: tuple[Sequence[int], ...]) -> Mapping[int, int]:
+    return {index: position for position, clients in enumerate(parts) for index in clients}
 
 
 def _plan_permanent(context: Context, inventory: Inventory) -> PodPlan:
