@@ -9,6 +9,8 @@ import yaml
 
 import fedjob
 from fedjob._cluster import client
+from fedjob_operator.api.privacy_rules import dropped_privacy
+from fedjob_operator.api.v1alpha1 import FederatedJob
 from tests.api.test_crd_every_field import SCHEMA, disagreements, field_paths, full, with_another, without
 from tests.api.test_crd_install import JOBS, definition, schema_of, without_rules
 from tests.api.test_crd_rules import contradicting_fields, refused_fields
@@ -48,6 +50,15 @@ def test_a_private_job_is_submitted_and_replaced(api_server, namespace, tmp_path
     where = {"kubeconfig": api_server.kubeconfig(tmp_path / "config", namespace=namespace)}
     job.submit(**where)
     assert job.submit(replace=True, **where).privacy() == fedjob.Privacy(tls=True, min_parties=3)
+
+
+def test_the_operator_can_tell_that_a_protection_was_applied_without_a_value(api_server, namespace, tmp_path):
+    given = document(privacy={"tls": True, "secureAggregation": None}, managedBy="example.com/nobody")
+    (file := tmp_path / "job.json").write_text(json.dumps(given), encoding="utf-8")
+    stored = json.loads(api_server.kubectl("apply", "-n", namespace, "-f", file, "-o", "json").stdout)
+    assert stored["spec"]["privacy"] == {"tls": True}
+    (problem,) = dropped_privacy(FederatedJob.from_document(stored))
+    assert "secureAggregation: has no value" in str(problem)
 
 
 @pytest.fixture(scope="module")

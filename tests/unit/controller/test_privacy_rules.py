@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+import fedjob
 from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
 from fedjob_operator.api.rules import local_problems, spec_problems, unsupported_on_cluster
 from fedjob_operator.api.status import KeptVolume
@@ -11,7 +12,7 @@ from fedjob_operator.api.volumes import VOUCHED_ANNOTATION, VolumeRecord, mismat
 from fedjob_operator.core.actions import CreatePod
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import CLUSTER, a_job, of_type, seen, settled
-from tests.unit.controller.api_samples import job
+from tests.unit.controller.api_samples import document, job
 
 SUMS = {"secureAggregation": {}}
 RECORDS = {"differential": {"unit": "Record", "noiseMultiplier": 1, "maxEpsilon": 4}}
@@ -173,6 +174,18 @@ def test_a_job_whose_privacy_was_dropped_is_refused_also_after_its_start():
         refused, decision = settled(pruned, seen().checked(), platform=CLUSTER)
         assert (refused.status.reason, of_type(decision, CreatePod)) == (Reason.INVALID_SPEC, [])
         assert "the cluster dropped it" in refused.status.message
+
+
+@pytest.mark.parametrize("name", ["secureAggregation", "differential"])
+def test_a_protection_without_a_value_is_refused(name):
+    given = {"tls": True, name: None}
+    with pytest.raises(fedjob.ManifestError, match=rf"spec\.privacy\.{name}: has no value"):
+        fedjob.Job.from_dict(document(privacy=given))
+    pruned = a_job().having(privacy={"tls": True}).annotated(LAST_APPLIED_ANNOTATION, applied(privacy=given))
+    for builder, words in ((pruned, f"{name}: has no value"), (a_job().having(privacy={}), "turns nothing on")):
+        refused, decision = settled(builder, seen().checked(), platform=CLUSTER)
+        assert (refused.status.reason, of_type(decision, CreatePod)) == (Reason.INVALID_SPEC, [])
+        assert words in refused.status.message
 
 
 @pytest.mark.parametrize(

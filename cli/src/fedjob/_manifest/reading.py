@@ -11,6 +11,7 @@ from pydantic import BaseModel, JsonValue, ValidationError
 
 from fedjob._errors import ManifestError
 from fedjob._manifest.overrides import apply_overrides
+from fedjob_operator.api.privacy_rules import valueless_privacy
 from fedjob_operator.api.problems import Problem, field_model, field_names, problems_of, show
 from fedjob_operator.api.resolve import layout
 from fedjob_operator.api.rules import spec_problems
@@ -61,6 +62,8 @@ def check_document(document: dict[str, JsonValue], overrides: Sequence[str] = ()
     """
     document = apply_overrides(document, overrides)
     document.pop("status", None)
+    if problems := valueless_privacy(document):
+        raise ManifestError(problems)
     try:
         job = FederatedJob.from_document(_without_nulls(FederatedJob, document))
     except ValidationError as error:

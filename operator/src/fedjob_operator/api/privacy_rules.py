@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from fedjob_operator.api.problems import Problem, show
@@ -30,6 +31,11 @@ from fedjob_protocol.tables.summary import TABLE
 LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _FLOWER: Final = "fedjob_client.flower:App"
 _COLUMNS: Final = "spec.privacy.columns"
+_EXAMPLES: Final = {
+    "tls": "true",
+    "secureAggregation": "{}",
+    "differential": "its unit, noiseMultiplier and maxEpsilon",
+}
 _EITHER: Final = "secure sums or differential privacy"
 
 
@@ -68,18 +74,36 @@ def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -
     yield from dict.fromkeys(_tables(spec, privacy))
 
 
-def dropped_privacy(job: FederatedJob) -> Iterator[Problem]:
-    """Yield a problem if the applied manifest has ``spec.privacy`` and the job has not: an older CRD prunes it."""
-    text = job.metadata.annotations.get(LAST_APPLIED_ANNOTATION, "")
-    if job.spec.privacy is not None or '"privacy"' not in text:
-        return
-    try:
-        applied = as_object(as_object(json.loads(text)).get("spec")).get("privacy")
-    except (ValueError, RecursionError):
-        return
-    if any(value is not None for value in as_object(applied).values()):
+def valueless_privacy(document: Any) -> list[Problem]:
+    """Return a problem for each protection that a manifest names without a value, which the API server would drop."""
+    privacy = _privacy_of(document)
+    return [
+        Problem(f"spec.privacy.{name}", f"has no value, which would turn it off; write {example}, or remove the line")
+        for name, example in _EXAMPLES.items()
+        if name in privacy and privacy[name] is None
+    ]
+
+
+def dropped_privacy(job: FederatedJob) -> list[Problem]:
+    """Return a problem if the API server has pruned a protection: it had no value, or an older CRD does not know it."""
+    text, applied = job.metadata.annotations.get(LAST_APPLIED_ANNOTATION, ""), None
+    if '"privacy"' in text:
+        with suppress(ValueError, RecursionError):
+            applied = json.loads(text)
+    if job.spec.privacy is None and any(value is not None for value in _privacy_of(applied).values()):
         message = "is in the applied manifest, but the cluster dropped it, as an older CRD does"
-        yield Problem("spec.privacy", f"{message}; upgrade the chart with its CRD, delete the job, and apply it again")
+        return [
+            Problem("spec.privacy", f"{message}; upgrade the chart with its CRD, delete the job, and apply it again")
+        ]
+    problems = valueless_privacy(applied)
+    if not problems and job.spec.privacy == Privacy():
+        message = "turns nothing on, perhaps since a field had no value; write `secureAggregation: {}`, or remove it"
+        return [Problem("spec.privacy", message)]
+    return problems
+
+
+def _privacy_of(document: Any) -> Mapping[str, Any]:
+    return as_object(as_object(as_object(document).get("spec")).get("privacy"))
 
 
 # Parties

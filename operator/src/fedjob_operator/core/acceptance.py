@@ -151,7 +151,7 @@ def _spec_problems(context: Context) -> list[Problem]:
 
 
 def _dropped(context: Context) -> list[Problem]:
-    return list(dropped_privacy(context.job)) if context.platform.has_containers else []
+    return dropped_privacy(context.job) if context.platform.has_containers else []
 
 
 def _layout_problems(job: FederatedJob) -> list[Problem]:

@@ -59,6 +59,17 @@ def test_a_repeated_key_is_an_error(offer, text):
         offer("", text)
 
 
+def test_a_demand_without_a_value_is_an_error(offer):
+    with pytest.raises(SettingsError, match=r"require\.secureAggregation: .*has no value"):
+        offer("", "require:\n  secureAggregation:")
+
+
+def test_an_empty_policy_is_pointed_out(tmp_path, caplog):
+    (file := tmp_path / "site.yaml").write_text("# nothing\n", encoding="utf-8")
+    assert read_site(file).data == {}
+    assert "demands no privacy" in caplog.text
+
+
 def test_a_no_break_space_is_named(offer):
     with pytest.raises(SettingsError, match="line 4 has a no-break space"):
         offer("", "statistics:\n  minRows:\xa020\n  minCell: 5")

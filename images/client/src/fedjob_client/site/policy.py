@@ -92,6 +92,13 @@ class Required(Message):
     record_privacy: Mapping[str, RecordRule] = Field(default={})
     """By the name of a data set."""
 
+    @field_validator("secure_aggregation", mode="before")
+    @classmethod
+    def _has_value(cls, rule: Any) -> Any:
+        if rule is None:
+            raise ValueError("has no value, which would demand nothing; list the parties below it, or remove the line")
+        return rule
+
 
 class Site(Message):
     """A site's policy, from its file and the client's command line."""

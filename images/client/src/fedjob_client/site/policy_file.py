@@ -55,6 +55,8 @@ def read_site(file: Path) -> Site:
         raise SettingsError(f"{file}: {describe(error, SiteFile)}") from None
     except ValueError as error:  # also PyYAML's, for a date that does not exist
         raise SettingsError(f"{file} cannot be read: {str(error).removeprefix('cannot be read: ')}") from error
+    if not document:
+        _log.warning("%s is empty: it offers no data and demands no privacy", file)
     unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in MODELS]
     if unknown:
         raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(MODELS)}")
