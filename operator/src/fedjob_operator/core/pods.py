@@ -12,6 +12,8 @@ from functools import lru_cache
 from itertools import chain
 from typing import Final
 
+from typing_extensions import override
+
 from fedjob_operator.api.resolve import has_on_demand_pods, min_clients
 from fedjob_operator.api.types import LateJoiners
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -114,12 +116,15 @@ class _ByClient(Mapping[int, PodView]):
         self._pods = [pod for _, pod in pods]
         self._positions = _positions(tuple(clients for clients, _ in pods))
 
+    @override
     def __getitem__(self, index: int) -> PodView:
         return self._pods[self._positions[index]]
 
+    @override
     def __iter__(self) -> Iterator[int]:
         return iter(self._positions)
 
+    @override
     def __len__(self) -> int:
         return len(self._positions)
 
