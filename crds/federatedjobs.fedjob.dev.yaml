@@ -1187,6 +1187,7 @@ spec:
                     description: 'Encrypt the traffic between pods. Default: true with secureAggregation or differential,
                       otherwise false.'
                     type: boolean
+                    nullable: true
                   secureAggregation:
                     description: 'Secure sums of updates, metrics and statistics. Default: the aggregator sees each update.'
                     type: object
@@ -1203,6 +1204,7 @@ spec:
                       message: cannot be changed
                       reason: FieldValueForbidden
                       fieldPath: .minParties
+                    nullable: true
                   differential:
                     description: 'Differential privacy. Default: none.'
                     type: object
@@ -1264,6 +1266,7 @@ spec:
                       message: cannot be changed
                       reason: FieldValueForbidden
                       fieldPath: .maxEpsilon
+                    nullable: true
                   columns:
                     description: 'For the data set `table` with secureAggregation or differential: the model''s inputs, since
                       no site tells its columns. Default: none.'

@@ -1376,6 +1376,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   differential:
                     description: 'Differential privacy. Default: none.'
+                    nullable: true
                     properties:
                       clipNorm:
                         default: 1
@@ -1442,6 +1443,7 @@ spec:
                   secureAggregation:
                     description: 'Secure sums of updates, metrics and statistics.
                       Default: the aggregator sees each update.'
+                    nullable: true
                     properties:
                       minParties:
                         default: 3
@@ -1460,6 +1462,7 @@ spec:
                   tls:
                     description: 'Encrypt the traffic between pods. Default: true
                       with secureAggregation or differential, otherwise false.'
+                    nullable: true
                     type: boolean
                 type: object
                 x-kubernetes-validations:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
+from fedjob_operator.api.privacy_rules import PROTECTIONS
 from generator.cel import Validation
 from generator.cel_changes import fixed_fields, fixed_unless_suspended
 from generator.cel_rules import RULES
@@ -17,6 +18,8 @@ Schema: TypeAlias = Mapping[str, Any]
 
 LIST_KEYS: Final[Mapping[str, str]] = MappingProxyType({"clientGroups": "name", "conditions": "type"})
 """Lists whose items are keyed by a field. Other lists are replaced as a whole."""
+_NULLABLE: Final = frozenset(f"spec.privacy.{name}" for name in PROTECTIONS)
+"""Fields whose null is stored, so that the operator can refuse it. Dropping it would turn a protection off."""
 _KEPT: Final = (
     "type",
     "format",
@@ -77,6 +80,8 @@ class Structural:
         if "items" in plain:
             shape["items"] = self._value(plain["items"], f"{path}[0]", is_written_by_people=is_written_by_people)
             shape |= _list_type(path)
+        if path in _NULLABLE:
+            shape["nullable"] = True
         default = plain.get("default")
         if is_written_by_people and default is not None:
             shape["default"] = _default(default)

@@ -52,13 +52,14 @@ def test_a_private_job_is_submitted_and_replaced(api_server, namespace, tmp_path
     assert job.submit(replace=True, **where).privacy() == fedjob.Privacy(tls=True, min_parties=3)
 
 
-def test_the_operator_can_tell_that_a_protection_was_applied_without_a_value(api_server, namespace, tmp_path):
-    given = document(privacy={"tls": True, "secureAggregation": None}, managedBy="example.com/nobody")
+@pytest.mark.parametrize("verb", ["apply", "create", "apply --server-side"])
+@pytest.mark.parametrize(("other", "name"), [({"tls": True}, "secureAggregation"), (SUMS, "differential")])
+def test_the_operator_can_tell_that_a_protection_has_no_value(api_server, namespace, tmp_path, verb, other, name):
+    given = document(privacy={**other, name: None}, managedBy="example.com/nobody")
     (file := tmp_path / "job.json").write_text(json.dumps(given), encoding="utf-8")
-    stored = json.loads(api_server.kubectl("apply", "-n", namespace, "-f", file, "-o", "json").stdout)
-    assert stored["spec"]["privacy"] == {"tls": True}
+    stored = json.loads(api_server.kubectl(*verb.split(), "-n", namespace, "-f", file, "-o", "json").stdout)
     (problem,) = dropped_privacy(FederatedJob.from_document(stored))
-    assert "secureAggregation: has no value" in str(problem)
+    assert f"{name}: has no value" in str(problem)
 
 
 @pytest.fixture(scope="module")

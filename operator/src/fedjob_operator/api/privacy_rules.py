@@ -31,11 +31,12 @@ from fedjob_protocol.tables.summary import TABLE
 LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _FLOWER: Final = "fedjob_client.flower:App"
 _COLUMNS: Final = "spec.privacy.columns"
-_EXAMPLES: Final = {
+PROTECTIONS: Final = {
     "tls": "true",
     "secureAggregation": "{}",
     "differential": "its unit, noiseMultiplier and maxEpsilon",
 }
+"""The fields of `spec.privacy` that turn something on, each with a hint at its value."""
 _EITHER: Final = "secure sums or differential privacy"
 
 
@@ -75,17 +76,17 @@ def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -
 
 
 def valueless_privacy(document: Any) -> list[Problem]:
-    """Return a problem for each protection that a manifest names without a value, which the API server would drop."""
+    """Return a problem for each protection that a manifest names without a value."""
     privacy = _privacy_of(document)
     return [
         Problem(f"spec.privacy.{name}", f"has no value, which would turn it off; write {example}, or remove the line")
-        for name, example in _EXAMPLES.items()
+        for name, example in PROTECTIONS.items()
         if name in privacy and privacy[name] is None
     ]
 
 
 def dropped_privacy(job: FederatedJob) -> list[Problem]:
-    """Return a problem if the API server has pruned a protection: it had no value, or an older CRD does not know it."""
+    """Return a problem if a protection is lost on a cluster: it has no value, or an older CRD does not know it."""
     text, applied = job.metadata.annotations.get(LAST_APPLIED_ANNOTATION, ""), None
     if '"privacy"' in text:
         with suppress(ValueError, RecursionError):
@@ -95,7 +96,9 @@ def dropped_privacy(job: FederatedJob) -> list[Problem]:
         return [
             Problem("spec.privacy", f"{message}; upgrade the chart with its CRD, delete the job, and apply it again")
         ]
-    problems = valueless_privacy(applied)
+    # The CRD keeps such a null, but `kubectl apply` removes it before it sends the job.
+    stored = job.spec.privacy.model_dump(by_alias=True, exclude_unset=True) if job.spec.privacy else None
+    problems = valueless_privacy({"spec": {"privacy": stored}}) or valueless_privacy(applied)
     if not problems and job.spec.privacy == Privacy():
         message = "turns nothing on, perhaps since a field had no value; write `secureAggregation: {}`, or remove it"
         return [Problem("spec.privacy", message)]
