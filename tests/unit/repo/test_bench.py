@@ -52,12 +52,17 @@ def test_an_unknown_name_is_refused():
         main(["speed"])
 
 
-def test_the_documentation_names_only_listed_benchmarks():
+def test_the_documentation_names_only_listed_benchmarks(capsys):
     text = "\n".join(page.read_text(encoding="utf-8") for page in pages())
-    commands = "\n".join(re.findall(r"-m bench\b[^`\n]*", text))
-    named = set(re.findall(r"(?:-m bench|--only) ([a-z][\w-]*)", commands))
+    commands = re.findall(r"-m bench\b(?: ([a-z][\w-]*))?([^`\n]*)", text)
+    named = {name for name, _ in commands if name}
     assert named
     assert named <= set(NAMES)
+    for name, arguments in commands:
+        if parts := set(re.findall(r"--only ([a-z][\w-]*)", arguments)):
+            with pytest.raises(SystemExit, match=r"^0$"):
+                main([*name.split(), "--help"])
+            assert parts <= set(re.findall(r"--only \{(.*?)\}", capsys.readouterr().out)[0].split(","))
     assert re.findall(r"python bench/\S+", text) == []
 
 
