@@ -313,13 +313,13 @@ def test_breaking_any_ordering_rule_fails_a_schedule(rules, message):
 
 @pytest.mark.slow
 def test_a_client_that_follows_a_lower_term_is_detected(monkeypatch):
-    real = task_machine._check_admission
+    real = task_machine.check_admission
 
     def lenient(task, new):
         if new.posted.destination.term >= task.posted.destination.term:
             real(task, new)
 
-    monkeypatch.setattr(task_machine, "_check_admission", lenient)
+    monkeypatch.setattr(task_machine, "check_admission", lenient)
     error = first_failure()
     assert error is not None
     assert re.search(r"client \d: a task of term \d+ had an effect after", str(error))
