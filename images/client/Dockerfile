@@ -30,9 +30,10 @@ RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation
 
 # All but our programs and their version, so that layers of libraries above it outlast a change of either.
 FROM ${BASE} AS runtime
+# A new Docker volume at /state takes the owner and mode of this folder; without it, only root could write there.
 RUN echo 'fedjob:x:10001:10001:FederatedJob:/home/fedjob:/usr/sbin/nologin' >> /etc/passwd \
     && echo 'fedjob:x:10001:' >> /etc/group \
-    && mkdir -p /home/fedjob /opt/trainer && chown 10001:10001 /home/fedjob
+    && mkdir -p /home/fedjob /opt/trainer /state && chown 10001:10001 /home/fedjob /state && chmod 700 /state
 COPY --from=packages /opt/fedjob /opt/fedjob
 # COPY a custom trainer to /opt/trainer and install its dependencies with pip, which targets the client's environment.
 # NVIDIA_* makes the container runtime mount the driver's compute libraries if a GPU is requested.

@@ -21,7 +21,7 @@ def external_client(image: str, server: str, *options: str) -> Iterator[str]:
     try:
         yield name
     finally:
-        command("docker", "rm", "--force", name)
+        command("docker", "rm", "--force", "--volumes", name)
 
 
 def log(container: str) -> str:
