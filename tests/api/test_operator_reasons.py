@@ -100,13 +100,14 @@ def test_the_default_job_runs_in_a_namespace_with_a_limit_range(cluster, home):
 
 def test_a_client_that_is_evicted_is_replaced(cluster, home, folder):
     hold(folder, 1)
-    template = steered_template(folder) | {"metadata": {"annotations": {"kubelet.test/start-delay": "1.5"}}}
-    cluster.submit(home, a_steered_job("j", folder, group={"template": template}))
+    job = cluster.submit(home, a_steered_job("j", folder, group={"template": steered_template(folder)}))
     cluster.until_committed(home, "j", 0)
 
     cluster.evict((home, "j-client-0-0"), "The node was low on resource: memory.")
 
-    cluster.until_reason(home, "j", "Evicted")
+    # The reason lasts only until the next pod exists.
+    version = job["metadata"]["resourceVersion"]
+    wait_until(lambda: "Evicted" in [each.get("reason") for each in cluster.statuses_since(home, version)], "Evicted")
     release(folder, 1)
     cluster.until_phase(home, "j", "Complete")
     assert "j-client-0-1" in str(cluster.events(home)) or cluster.status(home, "j")["clients"]["lost"] == 0

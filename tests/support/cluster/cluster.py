@@ -79,6 +79,12 @@ class Cluster:
         status: Document = self.job(namespace, name).get("status", {})
         return status
 
+    def statuses_since(self, namespace: str, version: str) -> list[Document]:
+        """Return each status in a namespace after a resource version, also those too brief for polling."""
+        address = f"{path('federatedjobs', namespace)}?watch=1&resourceVersion={version}&timeoutSeconds=1"
+        lines = self.server.kubectl("get", "--raw", address).stdout.splitlines()
+        return [json.loads(line)["object"].get("status", {}) for line in lines]
+
     def change(self, namespace: str, name: str, **spec: Any) -> Document:
         """Merge something into a job's spec."""
         return self.api.patch("federatedjobs", namespace, name, {"spec": spec})
