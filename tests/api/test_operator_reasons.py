@@ -99,16 +99,17 @@ def test_the_default_job_runs_in_a_namespace_with_a_limit_range(cluster, home):
 
 
 def test_a_client_that_is_evicted_is_replaced(cluster, home, folder):
-    hold(folder, 1)
+    # Not in round 1: its start annotates the job, and a status that conflicts with that is never written.
+    hold(folder, 2)
     job = cluster.submit(home, a_steered_job("j", folder, group={"template": steered_template(folder)}))
-    cluster.until_committed(home, "j", 0)
+    cluster.until_committed(home, "j", 1)
 
     cluster.evict((home, "j-client-0-0"), "The node was low on resource: memory.")
 
     # The reason lasts only until the next pod exists.
     version = job["metadata"]["resourceVersion"]
     wait_until(lambda: "Evicted" in [each.get("reason") for each in cluster.statuses_since(home, version)], "Evicted")
-    release(folder, 1)
+    release(folder, 2)
     cluster.until_phase(home, "j", "Complete")
     assert "j-client-0-1" in str(cluster.events(home)) or cluster.status(home, "j")["clients"]["lost"] == 0
 
