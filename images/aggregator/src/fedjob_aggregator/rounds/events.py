@@ -1,4 +1,4 @@
-"""The events that the machine of rounds takes, and the commands that it answers with."""
+"""Events for the round state machine, and the commands that it returns."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -101,7 +101,7 @@ class Unmask:
     seeds: Seeds
 
 
-# Facts. They are never refused, and ignored when they no longer matter.
+# Facts. They are never refused; stale ones are ignored.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""What the aggregator knows of its rounds: the last committed one, and the attempt at the next."""
+"""The state of the rounds: the last committed round and the current attempt."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
