@@ -1,9 +1,14 @@
 """A release's job, and its scripts, on an API server with today's CRD and operator."""
 
+import json
+import shutil
+
 import pytest
 
+from fedjob_protocol.tensors import sha256_of
+from tests.api.test_restore import as_restored, continuing
 from tests.released.recording.on_api_server import use_a_cluster
-from tests.released.releases import RELEASES
+from tests.released.releases import RELEASES, SINCE_0_2
 from tests.released.surface import broken, keys
 
 
@@ -16,3 +21,32 @@ def own_keys(outputs):
 def test_the_keys_of_the_commands_for_clusters_are_kept(release, cluster, home, call, tmp_path):
     today = use_a_cluster(cluster, home, call, tmp_path)
     assert broken(own_keys(release.read("cluster.json")["outputs"]), own_keys(today["outputs"])) == []
+
+
+@pytest.fixture(params=SINCE_0_2, ids=str)
+def kept(request, cluster, home):
+    """The objects of a release's job. Its claim, with its content, and its code are in the test's namespace."""
+    text = (request.param.folder / "claim/objects.json").read_text()
+    objects = json.loads(text.replace(json.loads(text)["job"]["metadata"]["namespace"], home))
+    claim = cluster.api.create(
+        "persistentvolumeclaims",
+        home,
+        as_restored({"apiVersion": "v1", "kind": "PersistentVolumeClaim", **objects["claim"]}),
+    )
+    shutil.copytree(request.param.folder / "claim/volume", cluster.folder / "node/volumes" / claim["metadata"]["uid"])
+    cluster.api.create(
+        "configmaps", home, objects["code"] | {"metadata": {"name": objects["code"]["metadata"]["name"]}}
+    )
+    return objects
+
+
+def test_the_model_of_a_kept_claim_is_pulled(kept, call, tmp_path):
+    done = call("model", "pull", f"pvc/{kept['claim']['metadata']['name']}", "--file=model")
+    assert done.returncode == 0, done.stderr
+    assert sha256_of(tmp_path / "model") == kept["job"]["status"]["model"]["digest"]
+
+
+def test_a_job_continues_a_kept_claim_with_the_submitted_code(kept, cluster, home):
+    cluster.submit(home, continuing(as_restored(kept["job"]), "longer", kept["claim"]["metadata"]["name"], rounds=4))
+    status = cluster.until_phase(home, "longer", "Complete", "Failed")
+    assert (status["volume"]["round"], status["model"]["digest"]) == (2, kept["after4Rounds"]["digest"])

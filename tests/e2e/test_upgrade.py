@@ -5,7 +5,7 @@ import pytest
 from fedjob_protocol.tensors import sha256_of
 from tests.e2e.installation import Installation, images, load
 from tests.e2e.jobs import JOB_SECONDS, LONG_TRAINING, MANY_ROUNDS, digits, is_complete, job_selector
-from tests.released.releases import RELEASES
+from tests.released.releases import RELEASES, SINCE_0_2
 from tests.support.kubectl import RESOURCE, command, committed
 from tests.support.runs import FEDJOB
 
@@ -26,6 +26,8 @@ def test_an_upgrade_loses_neither_a_running_nor_a_finished_job(release, cluster,
     for image in images(tag).values():
         load(cluster, image)
     spec = {"clients": 2, "strategy": {"name": "FedAdam"}, "training": LONG_TRAINING}
+    if release in SINCE_0_2:  # its pods have certificates and keys of the release
+        spec |= {"clients": 3, "privacy": {"secureAggregation": {}}}
     installation.uninstall()
     try:
         Installation(images=images(tag), chart=release.checkout() / "charts/fedjob").install()
@@ -38,7 +40,9 @@ def test_an_upgrade_loses_neither_a_running_nor_a_finished_job(release, cluster,
     installation.kubectl("rollout", "status", "deployment/fedjob-operator")
     two_more_rounds()
 
-    # Today's operator now has to start the release's images itself.
+    # Today's operator now has to start the release's images itself: first beside its running pods, then all.
+    kubectl("delete", "pod", "running-client-0-0")
+    two_more_rounds()
     kubectl.patch(RESOURCE, "running", {"spec": {"suspend": True}})
     status = kubectl.wait_for_job("running", lambda status: status["phase"] == "Suspended", "Suspended", JOB_SECONDS)
     assert status["images"]["client"] == images(tag)["client"]

@@ -28,7 +28,10 @@ def manifests(checkout):
 
 
 def run_example(release, name, folder, *, python=sys.executable, python_path="", settings=()):
-    """Return the digest of an example. Those that need published data get two rounds on generated files."""
+    """Return the digest of an example, or with secret noise its rounds and epsilon.
+
+    Those that need published data get two rounds on generated files.
+    """
     shutil.copytree(release.checkout() / "examples", folder)
     file, options = folder / name, [f"--set={setting}" for setting in settings]
     spec = yaml.safe_load(file.read_bytes())["spec"]
@@ -51,7 +54,10 @@ def run_example(release, name, folder, *, python=sys.executable, python_path="",
             words = ("-m", "fedjob", "run", each, "-o", "json", *options)
             done = fedjob(*words, cwd=folder, program=str(python), timeout=600, **path)
             assert done.returncode == 0, done.stderr
-    return json.loads(done.stdout.splitlines()[-1])["status"]["model"]["digest"]
+    status = json.loads(done.stdout.splitlines()[-1])["status"]
+    if "differential" in spec.get("privacy", {}):
+        return f"{status['rounds']['committed']} rounds, epsilon {status['privacy']['epsilon']:.4f}"
+    return status["model"]["digest"]
 
 
 def assert_released_digest(release, name, folder):

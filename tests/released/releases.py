@@ -38,9 +38,9 @@ class Release:
         """Return a recorded JSON file."""
         return json.loads((self.folder / name).read_bytes())
 
-    def restore(self, target: Path) -> Path:
+    def restore(self, target: Path, part: str = "stored") -> Path:
         """Copy the stored data, as if the release had written them in the target."""
-        shutil.copytree(self.folder / "stored", target)
+        shutil.copytree(self.folder / part, target)
         replace_folder(target, PLACEHOLDER, str(target))
         return target
 
@@ -71,6 +71,8 @@ class Release:
 
 
 RELEASES = [Release(file.parent.name) for file in sorted(HERE.glob("*/commit"))]
+SINCE_0_2 = RELEASES[1:]
+"""The releases with the Python API, studies, hosts, privacy, submitted code and records on claims."""
 
 
 def replace_folder(root: Path, old: str, new: str) -> None:

@@ -4,12 +4,14 @@ import subprocess
 import tempfile
 import urllib.error
 import urllib.request
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from tests.support.runs import Folder, environment
+from tests.support.runs import Folder, environment, fedjob
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import wait_until
+
+SITES = ("north", "south", "lake")
 
 
 @contextmanager
@@ -37,6 +39,31 @@ def train_session(folder, number, *, server, member):
         wait_until(lambda: session.document() or _is_accepted(url), lambda: f"a session\n{said()}")
         wait_until(lambda: f"session {number} has finished" in said(), lambda: f"its end\n{said()}\n{logged()}")
     return session.document()["status"]
+
+
+def at_site(programs, folder, *words):
+    """Run a command of the client in a site's folder; return its output."""
+    done = fedjob(*words, "--state-dir=state", cwd=folder, program=str(programs / "fedjob-client"))
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def run_with_sites(folder, file, name, *, server, members):
+    """Run a job with the recorded sites, each from its programs; return its folder."""
+    address, tokens = f"127.0.0.1:{free_port()}", folder / "tokens"
+    options = ("--site=site.yaml", "--state-dir=state", "--port=0", f"--server-url=http://{address}")
+    tokens.mkdir(exist_ok=True)
+    words = (server / "fedjob", "run", file, "--dir", name, "--listen", address)
+    with ExitStack() as stack:
+        for site in SITES:
+            (tokens / site).write_text(f"token-of-{site}")
+        process, said = stack.enter_context(started(*words, cwd=folder, FEDJOB_MEMBER_TOKENS=str(tokens)))
+        for site, programs in zip(SITES, members, strict=True):
+            token = {"FEDJOB_REGISTRATION_TOKEN": f"token-of-{site}"}
+            stack.enter_context(started(programs / "fedjob-client", *options, cwd=folder / site, **token))
+        wait_until(lambda: process.poll() is not None, said)
+        assert process.returncode == 0, said()
+    return Folder(folder / name)
 
 
 def _is_accepted(url):

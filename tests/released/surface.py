@@ -37,7 +37,15 @@ PUBLIC = {
 }
 """Public names by module; ``None``: all that the module defines."""
 ADAPTERS = {"fedjob_client.torch": None, "fedjob_client.flower": ["App"]}
-PROGRAMS = ("fedjob_aggregator", "fedjob_client", "fedjob_client check", "fedjob_operator")
+PROGRAMS = (
+    "fedjob_aggregator",
+    "fedjob_client",
+    "fedjob_client check",
+    "fedjob_client key",
+    "fedjob_client ledger create",
+    "fedjob_client ledger show",
+    "fedjob_operator",
+)
 NEEDS = " needs "
 """Marks what a caller must give. Such a line may disappear, but not appear for something that existed."""
 

@@ -5,12 +5,16 @@ import os
 import shutil
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from tests.released.examples import manifests, run_example
 from tests.released.modules import defined_names
 from tests.released.outputs import output_keys
+from tests.released.recording.clients import write_clients
+from tests.released.recording.sites import write_sites
 from tests.released.recording.stored import write_stored
+from tests.released.recording.studies import write_studies
 from tests.released.releases import HERE, Release
 from tests.support.kubectl import command
 from tests.support.repository import ROOT
@@ -18,8 +22,8 @@ from tests.support.repository import ROOT
 ADAPTERS = ROOT / ".venv-adapters/bin/python"
 
 
-def stored(release, path):
-    write_stored(release.programs(), path)
+def written_by(write, release, path):
+    write(release.programs(), path)
 
 
 def surface(release, path):
@@ -46,8 +50,8 @@ def examples(release, path):
     path.write_text(json.dumps(digests, indent=1) + "\n")
 
 
-def cluster(release, path):
-    test = shutil.copy(HERE / "recording/on_api_server.py", release.checkout() / "tests/api/test_record.py")
+def on_api_server(file, release, path):
+    test = shutil.copy(HERE / "recording" / file, release.checkout() / "tests/api/test_record.py")
     variables = os.environ | {"RECORD_TO": str(path), "FEDJOB_REQUIRE_CLUSTER": "1"}
     command(
         release.programs(".dev") / "python", "-m", "pytest", test, cwd=release.checkout(), env=variables, seconds=600
@@ -55,13 +59,17 @@ def cluster(release, path):
 
 
 PARTS = {
-    "stored": stored,
+    "stored": partial(written_by, write_stored),
+    "studies": partial(written_by, write_studies),
+    "clients": partial(written_by, write_clients),
+    "sites": partial(written_by, write_sites),
     "surface.txt": surface,
     "modules.txt": modules,
     "outputs.txt": outputs,
     "adapters.txt": adapters,
     "examples.json": examples,
-    "cluster.json": cluster,
+    "cluster.json": partial(on_api_server, "on_api_server.py"),
+    "claim": partial(on_api_server, "kept_claim.py"),
 }
 
 

@@ -1,13 +1,11 @@
 """Let a release write each kind of stored data."""
 
 import json
-import shutil
-from pathlib import Path
 
 import psutil
 import yaml
 
-from tests.released.releases import PLACEHOLDER, replace_folder
+from tests.released.recording.folders import add_program, finish
 from tests.released.serving import started, train_session
 from tests.support.runs import Folder, assert_gone, fedjob, manifest
 from tests.support.waiting import wait_until
@@ -75,18 +73,14 @@ def write_stored(programs, folder):
         }
         for name, options in PREDICT.items()
     }
-    (folder / "expected.json").write_text(json.dumps({"undisturbed": undisturbed, "runs": runs}, indent=1) + "\n")
-    for name in ("runs", "run", "logs", "__pycache__"):  # tokens and paths of this machine
-        for path in list(folder.rglob(name)):
-            shutil.rmtree(path)
-    replace_folder(folder, str(folder), PLACEHOLDER)
+    finish(folder, {"undisturbed": undisturbed, "runs": runs})
 
 
 def _write_inputs(folder):
     (folder / "site").mkdir(parents=True)
     for name, spec in SPECS.items():
         (folder / f"{name}.yaml").write_text(yaml.safe_dump(manifest(name, **spec)))
-    shutil.copy(Path(__file__).with_name("centroids.py"), folder)
+    add_program(folder, "centroids.py")
     (folder / "site/site.yaml").write_text(yaml.safe_dump(POLICY))
     rows = [f"{number % 7 - 3},{number % 5 - 2},{int(number % 7 + number % 5 > 5)}\n" for number in range(40)]
     (folder / "site/patients.csv").write_text("age,marker,outcome\n" + "".join(rows))

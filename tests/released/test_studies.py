@@ -1,0 +1,39 @@
+"""A release's studies open whole, and its script for the Python API gives the same results."""
+
+import json
+import runpy
+import sys
+
+import pytest
+
+from tests.released.outputs import STUDY_COMMANDS, command_keys
+from tests.released.releases import SINCE_0_2, kept
+from tests.released.surface import broken
+from tests.support.runs import PROGRAMS
+
+pytestmark = pytest.mark.parametrize("release", SINCE_0_2, ids=str)
+
+
+def roughly(value):
+    """Allow for the last bits of another CPU."""
+    if isinstance(value, dict):
+        return {name: roughly(each) for name, each in value.items()}
+    if isinstance(value, list):
+        return [*map(roughly, value)]
+    return pytest.approx(value, rel=1e-5) if isinstance(value, float) else value
+
+
+@pytest.mark.parametrize(
+    "name", ["logistic", "cox", "masked", "logistic-interrupted", "masked-sealed", "cox-anew", "masked-anew"]
+)
+def test_the_script_prints_the_released_results(release, name, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(release.restore(tmp_path / "studies", "studies"))
+    monkeypatch.setattr(sys, "argv", ["analysis.py", name])
+    runpy.run_path("analysis.py")
+    expected = release.read("studies/expected.json")["results"][name.split("-")[0]]
+    assert kept(json.loads(capsys.readouterr().out), expected) == roughly(expected)
+
+
+def test_the_keys_of_json_output_are_kept(release, tmp_path):
+    today = command_keys(PROGRAMS, release.restore(tmp_path / "studies", "studies"), STUDY_COMMANDS)
+    assert broken(release.read("studies/expected.json")["keys"], today) == []
