@@ -7,7 +7,6 @@ averaged over the two systems). Both are averaged over all evaluated rounds, and
 
 import argparse
 import json
-import os
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -18,7 +17,7 @@ from typing import Final, NamedTuple
 from bench.harness.machine import Others, describe, require_linux
 from bench.harness.report import Check, Row
 from bench.simulation.experiment import Experiment, Outcome
-from bench.simulation.systems import Fedjob, Pfl, System, add_options, install_pfl, positive, versions
+from bench.simulation.systems import Fedjob, System, add_options, install_pfl, pfl_configurations, positive, versions
 
 DEBIAN_FOLDER: Final = Path("/usr/share/datasets/fashion-mnist")
 FILES: Final = [f"{part}-{kind}-ubyte.gz" for part in ("train", "t10k") for kind in ("images-idx3", "labels-idx1")]
@@ -180,11 +179,10 @@ def _options() -> argparse.Namespace:
 
 
 def _warmed_up(fedjob: Fedjob, python: Path, experiment: Experiment) -> list[System]:
-    """Fill the caches with short runs; return fedjob, and pfl with its fastest number of threads."""
+    """Fill the caches with short runs; return fedjob, and pfl in its fastest configuration."""
     short = replace(experiment, rounds=min(experiment.rounds, 6), partition="IID")
     fedjob.run(replace(short, rounds=1))
-    candidates = [Pfl(python=python, threads=threads) for threads in sorted({1, 2, len(os.sched_getaffinity(0))})]
-    return [fedjob, min(candidates, key=lambda pfl: median(pfl.run(short).gaps))]
+    return [fedjob, min(pfl_configurations(python), key=lambda pfl: median(pfl.run(short).gaps))]
 
 
 def _curve(runs: Sequence[Outcome]) -> list[Point]:

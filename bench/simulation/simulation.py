@@ -6,7 +6,6 @@ own, which are not timed.
 """
 
 import argparse
-import os
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -16,7 +15,7 @@ from typing import Final
 from bench.harness.machine import Others, describe, require_linux, wait_until_idle
 from bench.harness.report import Check, Row, Section, write_json
 from bench.simulation.experiment import Experiment, Outcome
-from bench.simulation.systems import Fedjob, Pfl, System, add_options, install_pfl, positive, versions
+from bench.simulation.systems import Fedjob, System, add_options, install_pfl, pfl_configurations, positive, versions
 
 ROUGHLY: Final = 1.25
 """Largest ratio that counts as the same."""
@@ -77,28 +76,22 @@ def alternate(contenders: Mapping[str, tuple[System, Experiment]], options: argp
 def pytorch(fedjob: Fedjob, options: argparse.Namespace) -> Section:
     """Compare 1,000 small PyTorch clients with pfl-research."""
     experiment = Experiment(work="small", clients=1000, per_round=50, rounds=8 if options.quick else 30)
-    python, cores = install_pfl(options.environment), len(os.sched_getaffinity(0))
-    threaded = [Pfl(python=python, threads=threads) for threads in sorted({1, 2, cores})]
-    systems: list[System] = [fedjob, *threaded]
-    if fedjob.hosts > 1 and not options.quick:
-        systems.append(Pfl(python=python, processes=min(fedjob.hosts, cores)))
+    systems: list[System] = [fedjob, *pfl_configurations(install_pfl(options.environment))]
     ours, *theirs = alternate({system.name: (system, experiment) for system in systems}, options)
-    best = min(theirs[: len(threaded)], key=lambda series: series.per_round().median)
+    best = min(theirs, key=lambda series: series.per_round().median)
+    earliest = min(theirs, key=lambda series: series.start().median)
+    smallest = min(theirs, key=lambda series: series.memory().median)
     quantities = (Series.per_round, Series.accuracy, Series.start, Series.memory)
     lost = best.accuracy().median - ours.accuracy().median
     return Section(
         name="pytorch",
-        title=f"1,000 PyTorch clients, 50 per round; pfl's best number of threads: {best.name}",
+        title=f"1,000 PyTorch clients, 50 per round; pfl's fastest configuration: {best.name}",
         rows=tuple(quantity(series) for quantity in quantities for series in (ours, *theirs)),
         checks=(
             _ratio(f"per round, of {best.name}", Series.per_round, ours, best, 1.0),
             Check(name="accuracy below pfl's, in points", value=lost, unit="", goal=2.0),
-            _ratio("end of round 1, of pfl's", Series.start, ours, best, 1.5),
-            _ratio("memory, of pfl's", Series.memory, ours, best, 2.0),
-            *(
-                _ratio(f"per round, of {each.name}", Series.per_round, ours, each, 1.0)
-                for each in theirs[len(threaded) :]
-            ),
+            _ratio("end of round 1, of pfl's best", Series.start, ours, earliest, 1.5),
+            _ratio("memory, of pfl's best", Series.memory, ours, smallest, 2.0),
         ),
     )
 

@@ -115,6 +115,13 @@ class Pfl:
         )
 
 
+def pfl_configurations(python: Path) -> list[Pfl]:
+    """Return the ways in which pfl-research can use this machine: threads, or a process per core."""
+    cores = len(os.sched_getaffinity(0))
+    threaded = [Pfl(python=python, threads=threads) for threads in sorted({1, 2, cores})]
+    return [*threaded, Pfl(python=python, processes=cores)] if cores > 1 else threaded
+
+
 def manifest(experiment: Experiment, hosts: int) -> dict[str, Any]:
     """Return the job of an experiment, with its clients divided among the hosts."""
     group: dict[str, Any] = {
