@@ -88,10 +88,8 @@ test: $(VENV)/.dev ## Set everything up and run the quick tests; needs no cluste
 	$(PYTEST) -m "not slow" tests/unit tests/integration tests/released tests/portable $(ARGS)
 	@$(MAKE) --no-print-directory test-simulator ARGS=
 
-test-all: ## Run every suite, also after one has failed; ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
-	@failed=; for suite in $(SUITES); do \
-	  $(MAKE) --no-print-directory $$suite QUICK= || failed="$$failed $$suite"; done; \
-	  test -z "$$failed" || { echo "failed:$$failed"; exit 1; }
+test-all: $(VENV)/.dev ## Run every suite that has not passed at this commit (AGAIN=1: those too); ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
+	@$(BIN)/python -m tests.suites $(if $(AGAIN),--again) $(SUITES)
 
 test-install: $(VENV)/.dev ## Install the wheel in an empty environment and run a job (all ways to install: QUICK=)
 	$(BIN)/python -m pytest $(QUICK) tests/install $(ARGS)

@@ -1,10 +1,20 @@
 """Shared test configuration. No test depends on the speed of the machine."""
 
+import json
+import os
+from collections.abc import Iterator
+from contextlib import closing, nullcontext
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from fedjob_protocol.system import HAS_FORK_SERVER
+from tests.suites import COUNTS_VARIABLE
+from tests.support.forks.starts import Launcher, forking
+
+COLD_SUITES = ("install", "portable", "e2e")
+"""These test programs as users start them."""
 ANY_MACHINE = "any machine"
 
 settings.register_profile(ANY_MACHINE, settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -12,7 +22,8 @@ settings.load_profile(ANY_MACHINE)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the options shared by all fault suites."""
+    """Add the options of several suites."""
+    parser.addoption("--cold", action="store_true", help="start every program in a new interpreter")
     help_ = "write counts of fault runs by class as JSON"
     group = parser.getgroup("faults")
     group.addoption("--faults-report", type=Path, metavar="PATH", help=help_)
@@ -26,3 +37,27 @@ def pytest_configure(config: pytest.Config) -> None:
         from tests.faults.report import Collector  # noqa: PLC0415 - needs the programs, which few tests do
 
         config.pluginmanager.register(Collector(path), "faults-report")
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """Pass the counts to the table of `make test-all`."""
+    if (path := os.environ.get(COUNTS_VARIABLE)) and not hasattr(config, "workerinput"):
+        counts = {name: len(terminalreporter.getreports(name)) for name in ("passed", "failed", "skipped")}
+        counts["failed"] += len(terminalreporter.getreports("error"))
+        with Path(path).open("a") as file:
+            print(json.dumps(counts), file=file)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _launcher(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Fork our programs, also those that fixtures start."""
+    is_wanted = HAS_FORK_SERVER and not request.config.getoption("--cold")
+    with closing(Launcher()) as launcher, forking(launcher if is_wanted else None):
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _cold_starts(request: pytest.FixtureRequest) -> Iterator[None]:
+    is_cold = request.node.get_closest_marker("cold") or request.path.parent.name in COLD_SUITES
+    with forking(None) if is_cold else nullcontext():
+        yield

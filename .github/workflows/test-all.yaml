@@ -11,10 +11,16 @@ permissions: {}
 
 jobs:
   test-all:
+    name: ${{ matrix.suite }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 120
     permissions:
       contents: read
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [test, test-slow, test-install, test-stores, test-adapters, test-compile, test-references, test-api,
+                test-platforms, test-chart, e2e, test-faults, e2e-faults]
     env:
       PYTHON: python3.11
       # Fail if a tool is missing, instead of skipping the tests.
@@ -28,4 +34,4 @@ jobs:
         with:
           python-version: "3.11"
       - uses: ./.github/actions/cluster-tools
-      - run: make test-all
+      - run: make test-all SUITES=${{ matrix.suite }}

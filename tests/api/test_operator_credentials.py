@@ -3,10 +3,12 @@
 import base64
 
 import psutil
+import pytest
 
 from tests.support.cluster.jobs import a_steered_job, hold, release
 
 
+@pytest.mark.cold
 def test_the_environment_of_each_pod_holds_its_own_credentials_and_no_others(cluster, home, folder):
     hold(folder, 1)
     cluster.submit(home, a_steered_job("j", folder, clients=3))

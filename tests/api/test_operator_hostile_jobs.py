@@ -44,6 +44,7 @@ def test_a_job_nested_thousands_of_levels_deep_harms_only_itself(cluster, operat
     assert "restarting them" not in operator.log()
 
 
+@pytest.mark.cold
 def test_jobs_of_a_megabyte_each_take_little_memory(cluster, operators, namespace):
     template = {"spec": {"x": "a" * 1_000_000}}
     for number in range(16):

@@ -1,8 +1,8 @@
-"""Fixtures for fault runs: the program launcher, baseline and checked runs, and subset selection."""
+"""Fixtures for fault runs: baseline and checked runs, and subset selection."""
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,9 +12,7 @@ import pytest
 from fedjob_protocol.aggregator_api import RoundRecord
 from tests.faults.allowances import ALLOWANCES
 from tests.faults.oracles import violations
-from tests.faults.report import count
-from tests.support.background import Background
-from tests.support.faults.forks import Forks
+from tests.faults.report import count, require_fault
 from tests.support.faults.local import Job, Outcome, run
 from tests.support.faults.points import Fault
 
@@ -45,24 +43,14 @@ def _sample(name: str, group: list[pytest.Item]) -> list[pytest.Item]:
 
 
 @pytest.fixture(scope="session")
-def programs() -> Iterator[Forks]:
-    """The program launcher."""
-    background = Background()
-    forks = Forks(background)
-    yield forks
-    forks.close()
-    background.close()
-
-
-@pytest.fixture(scope="session")
-def undisturbed(programs: Forks, tmp_path_factory: pytest.TempPathFactory) -> Undisturbed:
+def undisturbed(tmp_path_factory: pytest.TempPathFactory) -> Undisturbed:
     """A job's run without faults; each job is run once."""
     outcomes: dict[str, Outcome] = {}
 
     def outcome_of(job: Job) -> Outcome:
         name = repr(job)
         if name not in outcomes:
-            outcomes[name] = run(programs, tmp_path_factory.mktemp("undisturbed") / "baseline", job)
+            outcomes[name] = run(tmp_path_factory.mktemp("undisturbed") / "baseline", job)
             assert outcomes[name].exit == 0, outcomes[name].output
         return outcomes[name]
 
@@ -70,9 +58,7 @@ def undisturbed(programs: Forks, tmp_path_factory: pytest.TempPathFactory) -> Un
 
 
 @pytest.fixture
-def disturbed(
-    programs: Forks, undisturbed: Undisturbed, tmp_path: Path, request: pytest.FixtureRequest
-) -> Callable[..., Outcome]:
+def disturbed(undisturbed: Undisturbed, tmp_path: Path, request: pytest.FixtureRequest) -> Callable[..., Outcome]:
     """Run a job with faults, check it against all oracles, and record it."""
 
     def outcome_of(
@@ -81,17 +67,23 @@ def disturbed(
         *faults: Fault,
         baseline: Job | None = None,
         log: Callable[[], tuple[RoundRecord, ...]] | None = None,
+        may_miss: bool = False,
         **how: Any,
     ) -> Outcome:
-        """Run a job like `run`. ``baseline`` is the baseline job; ``log`` supplies the log if a fault damaged it."""
+        """Run a job like `run`. ``baseline`` is the baseline job; ``log`` supplies the log if a fault damaged it.
+
+        With ``may_miss``, timing decides whether the run gets to the fault; if it does not, the test is skipped.
+        """
         allowance = ALLOWANCES[fault_class]
-        outcome = run(programs, tmp_path, job, *faults, **how)
+        outcome = run(tmp_path, job, *faults, **how)
         assert outcome.exit == (0 if allowance.end is None else 1), outcome.output
         before, after = undisturbed(baseline or job).evidence, outcome.evidence
         after = replace(after, rounds=log()) if log else after
         problems = violations(before, after, allowance)
-        count(request.node, fault_class, before, after, problems, happened=bool(outcome.happened or how))
+        happened = bool(outcome.happened if faults else how)
+        count(request.node, fault_class, before, after, problems, happened=happened)
         assert not problems, "\n".join([*problems, outcome.output])
+        require_fault(happened, may_miss=may_miss)
         return outcome
 
     return outcome_of

@@ -56,6 +56,12 @@ def count(
     test.user_properties.append(as_property(run))
 
 
+def require_fault(happened: bool, *, may_miss: bool) -> None:
+    """End a test whose fault never happened: skip it if timing decides on that, and fail it otherwise."""
+    if not happened:
+        (pytest.skip if may_miss else pytest.fail)("not reached: the job ended before the call that gets the fault")
+
+
 class Collector:
     """A pytest plugin that collects fault runs from all workers.
 

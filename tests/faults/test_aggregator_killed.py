@@ -60,9 +60,8 @@ def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
     disturbed, undisturbed, job, point, when, nth
 ):
     fault = Fault(program="aggregator", point=point, when=when, nth=nth)
-    outcome = disturbed("aggregator killed", JOBS[job], fault)
     calls = undisturbed(JOBS[job]).count(point, program="aggregator")
-    assert outcome.happened or nth > calls or point == "answer", "the aggregator was not killed"
+    disturbed("aggregator killed", JOBS[job], fault, may_miss=nth > calls or point == "answer")
 
 
 @pytest.mark.parametrize("job", STEPS)

@@ -38,8 +38,7 @@ def test_a_job_whose_operator_is_killed_is_resumed_as_if_nothing_had_happened(
     disturbed, undisturbed, job, point, when, nth
 ):
     fault = Fault(program="fedjob", point=point, when=when, nth=nth)
-    outcome = disturbed("operator killed", JOBS[job], fault)
-    assert outcome.happened or nth > CERTAIN * undisturbed(JOBS[job]).count(point)
+    disturbed("operator killed", JOBS[job], fault, may_miss=nth > CERTAIN * undisturbed(JOBS[job]).count(point))
 
 
 @pytest.mark.parametrize("job", [ALL_OF_THREE.name, THREE_OF_SIX.name])

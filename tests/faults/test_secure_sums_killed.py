@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from tests.faults.evidence import lines_of
+from tests.faults.report import require_fault
 from tests.support.cohorts import COLUMNS, cohorts, study
 from tests.support.faults.local import Job, LiveJob, job
 from tests.support.faults.points import Fault
@@ -64,11 +65,12 @@ class Ended:
     output: str
 
 
-def ended(programs, root, what, *faults, **how):
-    live = LiveJob(programs, root, what, faults, **how)
+def ended(root, what, *faults, **how):
+    live = LiveJob(root, what, faults, **how)
     try:
         code, seals = live.finish(), defaultdict(set)
-        assert live.happened() == len(faults) or faults[0].nth > CERTAIN, live.output
+        assert code == 0, live.output
+        require_fault(live.happened() == len(faults), may_miss=any(fault.nth > CERTAIN for fault in faults))
         for call in live.calls():
             if call["point"] == "seal":
                 seals[call["sum"]].add(call["seal"])
@@ -84,7 +86,7 @@ def results(run):
 
 
 @pytest.fixture(scope="module")
-def jobs(programs, tmp_path_factory):
+def jobs(tmp_path_factory):
     """By name: the secure job, and the results of the plain one."""
     folder = tmp_path_factory.mktemp("plain")
     plain = Job(
@@ -92,8 +94,7 @@ def jobs(programs, tmp_path_factory):
     )
     pairs = ((ROUNDS, SECURE), (plain, SECURE | {"columns": COLUMNS}))
     return {
-        each.name: (each.having(privacy=privacy), results(ended(programs, folder / each.name, each)))
-        for each, privacy in pairs
+        each.name: (each.having(privacy=privacy), results(ended(folder / each.name, each))) for each, privacy in pairs
     }
 
 
@@ -102,11 +103,9 @@ def jobs(programs, tmp_path_factory):
     ("name", "program", "point", "nth"),
     [(name, *place, nth) for name in CALLS for place, count in CALLS[name].items() for nth in range(1, count + 1)],
 )
-def test_a_job_ends_with_the_plain_results_and_one_seal_for_each_sum(
-    programs, jobs, tmp_path, name, program, point, when, nth
-):
+def test_a_job_ends_with_the_plain_results_and_one_seal_for_each_sum(jobs, tmp_path, name, program, point, when, nth):
     secure, expected = jobs[name]
-    run = ended(programs, tmp_path, secure, Fault(program=program, point=point, when=when, nth=nth))
+    run = ended(tmp_path, secure, Fault(program=program, point=point, when=when, nth=nth))
     assert run.exit == 0, run.output
     assert [(record.digest, record.metrics, record.evaluation_problem) for record in run.records] == expected
     assert {len(seals) for seals in run.seals.values()} == {1}
@@ -121,13 +120,13 @@ def fickle(root):
 
 
 @pytest.mark.parametrize(("point", "when"), [("upload masked", "before"), ("reveal", "before"), ("reveal", "after")])
-def test_a_party_that_drops_out_costs_an_attempt_and_no_training(programs, tmp_path, point, when):
-    run = ended(programs, tmp_path, fickle(tmp_path), Fault(program="client-1", point=point, when=when))
+def test_a_party_that_drops_out_costs_an_attempt_and_no_training(tmp_path, point, when):
+    run = ended(tmp_path, fickle(tmp_path), Fault(program="client-1", point=point, when=when))
     assert run.exit == 0, run.output
     assert (run.records[1].attempt, run.trainings) == (2, {(0, 1): 1, (1, 1): 1, (2, 1): 1})
 
 
-def test_a_sealed_input_that_cannot_be_reproduced_ends_the_job(programs, tmp_path):
+def test_a_sealed_input_that_cannot_be_reproduced_ends_the_job(tmp_path):
     def lose_update(live):
         live.stop()
         live.until_gone()
@@ -135,7 +134,7 @@ def test_a_sealed_input_that_cannot_be_reproduced_ends_the_job(programs, tmp_pat
         shutil.rmtree(folder)
 
     fault = Fault(program="aggregator", point="seeds", action="stop")
-    live = LiveJob(programs, tmp_path, fickle(tmp_path), (fault,), lose_update)
+    live = LiveJob(tmp_path, fickle(tmp_path), (fault,), lose_update)
     try:
         live.until(live.happened, "the seeds are at the aggregator")
         live.kill()

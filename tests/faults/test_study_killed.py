@@ -17,8 +17,8 @@ CALLS = {
 }
 
 
-def results(programs, root, job, *faults):
-    live = LiveJob(programs, root, job, faults)
+def results(root, job, *faults):
+    live = LiveJob(root, job, faults)
     try:
         assert live.finish() == 0, live.output
         assert live.happened() == len(faults)
@@ -28,28 +28,26 @@ def results(programs, root, job, *faults):
 
 
 @pytest.fixture(scope="module")
-def baseline(programs, tmp_path_factory):
+def baseline(tmp_path_factory):
     folder, south = tmp_path_factory.mktemp("study"), cohort(1)
     south["ward"] = ["west"] * 3 + ["east", "main", "main"] * 49  # a rare value, so that a second question follows
     job = Job(name="study", spec=study(folder, {"north": cohort(0), "south": south})["spec"])
-    return job, results(programs, folder / "baseline", job)
+    return job, results(folder / "baseline", job)
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize(
     ("program", "point", "nth"), [(*place, nth) for place, count in CALLS.items() for nth in range(1, count + 1)]
 )
-def test_a_study_ends_with_the_same_survey_estimates_and_digest(
-    programs, baseline, tmp_path, program, point, when, nth
-):
+def test_a_study_ends_with_the_same_survey_estimates_and_digest(baseline, tmp_path, program, point, when, nth):
     job, expected = baseline
-    assert results(programs, tmp_path, job, Fault(program=program, point=point, when=when, nth=nth)) == expected
+    assert results(tmp_path, job, Fault(program=program, point=point, when=when, nth=nth)) == expected
 
 
-def test_a_table_that_changes_during_the_fit_gives_no_estimates(programs, tmp_path):
+def test_a_table_that_changes_during_the_fit_gives_no_estimates(tmp_path):
     job = Job(name="study", spec=study(tmp_path, {"north": cohort(0)})["spec"])
     fault = Fault(program="fedjob", point="call", when="after", nth=14)
-    live = LiveJob(programs, tmp_path, job, (fault,), lambda _: write_table(tmp_path / "north.csv", cohort(0, 200)))
+    live = LiveJob(tmp_path, job, (fault,), lambda _: write_table(tmp_path / "north.csv", cohort(0, 200)))
     try:
         assert live.finish() == 1, live.output
     finally:

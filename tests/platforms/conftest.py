@@ -16,7 +16,7 @@ pytest_runtest_makereport = api.pytest_runtest_makereport
 @pytest.fixture(scope="session")
 def cluster(api_server: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """The API server with a fake node, which has more GPUs than any queue."""
-    cluster = Cluster(api_server, tmp_path_factory.mktemp("node"), forks=True, node=GatedKubelet)
+    cluster = Cluster(api_server, tmp_path_factory.mktemp("node"), node=GatedKubelet)
     cluster.set_gpus(64)
     yield cluster
     cluster.close()

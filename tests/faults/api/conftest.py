@@ -8,7 +8,7 @@ from tests.faults.allowances import ALLOWANCES
 from tests.faults.api.campaign import UNDISTURBED, Campaign, Case
 from tests.faults.api.stage import Stage
 from tests.faults.oracles import violations
-from tests.faults.report import count
+from tests.faults.report import count, require_fault
 from tests.support.cluster.apiserver import find_assets
 from tests.support.repository import ROOT
 
@@ -54,5 +54,6 @@ def judge(campaign: Campaign, request: pytest.FixtureRequest) -> Callable[[Case]
         count(request.node, case.fault_class, before, outcome.evidence, found, happened=not outcome.missed, where="api")
         assert outcome.happened, "the fault was not triggered"
         assert not found, "\n".join([*found, *outcome.happened])
+        require_fault(not outcome.missed, may_miss=True)
 
     return ask

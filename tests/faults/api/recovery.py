@@ -12,7 +12,7 @@ import random
 import sys
 import tempfile
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +22,7 @@ from tests.faults.api.run import ALL, Run
 from tests.faults.api.stage import Stage
 from tests.faults.recovery import Endless, Goals, measure_and_report
 from tests.support.cluster.apiserver import ASSETS_VARIABLE
+from tests.support.forks.starts import Launcher, forking
 
 WHERE: Final = "on an API server, "
 OPERATOR: Final = f"{WHERE}operator killed, from its start to its first write or call"
@@ -42,7 +43,7 @@ class Measured(Endless):
 
     def __init__(self, run: Run, moments: random.Random) -> None:
         self._run = run
-        run.start_operator(is_copy=False)
+        run.start_operator()
         run.submit(rounds=100_000)
         run.until_committed(1)
         super().__init__(volume_of(run) / ROUND_LOG_NAME, moments)
@@ -55,7 +56,8 @@ class Measured(Endless):
     def operator(self) -> tuple[float, float]:
         """Kill and restart the operator. Return the seconds to its first request and to the next round."""
         rounds = self.moment()
-        self._run.restart_operator()
+        with forking(None):
+            self._run.restart_operator()
         began, _ = self._run.restarts[-1]
         again = self._until_more(rounds, began)
         first = self._run.seconds_to_act()
@@ -79,6 +81,7 @@ def measure(times: int, seed: int) -> dict[str, list[float]]:
     moments = random.Random(seed)
     found: dict[str, list[float]] = {name: [] for name in GOALS}
     with tempfile.TemporaryDirectory(prefix="fedjob-recovery-") as folder, ExitStack() as whole:
+        whole.enter_context(forking(whole.enter_context(closing(Launcher()))))
         stage = whole.enter_context(Stage.open(Path(folder), Path(os.environ[ASSETS_VARIABLE])))
         for number in range(times):
             with ExitStack() as stack:

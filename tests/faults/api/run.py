@@ -123,20 +123,18 @@ class Run:
         """The first operator."""
         return self.operators[0]
 
-    def start_operator(self, *, beside: OperatorProcess | None = None, is_copy: bool = True) -> OperatorProcess:
+    def start_operator(self, *, beside: OperatorProcess | None = None) -> OperatorProcess:
         """Start an operator of this namespace, with a proxy of its own.
 
         Args:
             beside: An operator to share the Lease and key with. By default it has its own, like a separate release.
-            is_copy: Whether to fork it from a preloaded process instead of starting it normally.
         """
         proxy = self._stack.enter_context(self.cluster.proxy())
         self.proxies.append(proxy)
         proxy.before = lambda call: self._intercept(call, "before")
         proxy.after = lambda call: self._intercept(call, "after")
-        forks = self.cluster.forks if is_copy else None
         operators = Operators(self.cluster, self.folder)
-        operator = operators.start(self.namespace, proxy=proxy, beside=beside, reach=self._reach, forks=forks)
+        operator = operators.start(self.namespace, proxy=proxy, beside=beside, reach=self._reach)
         self.operators.append(operator)
         self._stack.callback(operator.kill)
         return operator

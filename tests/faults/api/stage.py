@@ -91,7 +91,7 @@ class Stage:
         ):
             server.apply(ROOT / "crds")
             server.start_controllers()
-            cluster = Cluster(server, folder, forks=True)
+            cluster = Cluster(server, folder)
             try:
                 yield cls(cluster=cluster, recorder=Recorder(cluster), folder=folder, hands=hands)
             finally:

@@ -11,9 +11,7 @@ from tests.support.background import Background
 from tests.support.cluster.access import Api, ApiError, path
 from tests.support.cluster.apiserver import ApiServer
 from tests.support.cluster.kubelet import Kubelet, Pod
-from tests.support.cluster.programs import forked, start
 from tests.support.cluster.proxy import Proxy
-from tests.support.faults.forks import Forks
 from tests.support.kubectl import committed, condition
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
@@ -31,26 +29,21 @@ class Cluster:
     Args:
         server: The API server.
         folder: Folder for the node's pods and volumes.
-        forks: Whether to fork programs from a process that has already imported them.
         node: The fake node.
     """
 
-    def __init__(self, server: ApiServer, folder: Path, *, forks: bool = False, node: type[Kubelet] = Kubelet) -> None:
+    def __init__(self, server: ApiServer, folder: Path, *, node: type[Kubelet] = Kubelet) -> None:
         self.server = server
         self.folder = folder
         self.access = server.access
         self.api = Api(self.access)
         self.background = Background()
-        self.forks = Forks(self.background) if forks else None
-        launch = forked(self.forks.server) if self.forks else start
-        self._kubelet = node(self.access, folder / "node", launch=launch)
+        self._kubelet = node(self.access, folder / "node")
         self.background.run(self._kubelet.start())
 
     def close(self) -> None:
         """Stop the node and all programs on it."""
         self.background.run(self._kubelet.stop())
-        if self.forks:
-            self.forks.close()
         self.background.close()
         self.api.close()
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from tests.support.faults.forks import Copy
+from tests.support.forks.starts import is_forked
 
 STOP_SECONDS = 10.0
 """Grace period between SIGTERM and SIGKILL."""
@@ -28,7 +28,7 @@ os.execv(sys.argv[2], sys.argv[2:])
 class Daemon:
     """One running server."""
 
-    process: subprocess.Popen[bytes] | Copy
+    process: subprocess.Popen[bytes]
     log: Path
     """The log file."""
 
@@ -41,8 +41,8 @@ class Daemon:
             log: Log file to append to. Its folder is the working directory.
             environment: Its environment; ``None`` is this process's.
         """
-        is_linux = sys.platform == "linux"
-        before = [sys.executable, "-I", "-S", "-c", _DIE_WITH_PARENT, str(os.getpid())] if is_linux else []
+        needs_wrapper = sys.platform == "linux" and not is_forked([*map(str, command)])
+        before = [sys.executable, "-I", "-S", "-c", _DIE_WITH_PARENT, str(os.getpid())] if needs_wrapper else []
         with log.open("ab") as file:
             process = subprocess.Popen(
                 [*before, *map(str, command)],

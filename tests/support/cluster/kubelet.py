@@ -17,7 +17,6 @@ import aiohttp
 
 from tests.support.cluster.access import MERGE, Access, path
 from tests.support.cluster.pod import Addresses, PodLife, Removed
-from tests.support.cluster.programs import Launch, start
 
 log = logging.getLogger(__name__)
 
@@ -40,15 +39,12 @@ class Kubelet:
     Args:
         access: Credentials with full permissions.
         folder: Folder for pods and volumes.
-        launch: Starts the programs of containers.
     """
 
-    def __init__(self, access: Access, folder: Path, *, launch: Launch = start) -> None:
+    def __init__(self, access: Access, folder: Path) -> None:
         self.folder = folder
-        self.numba_cache = folder / "numba"
         self.addresses = Addresses()
         self.gpus = 0
-        self.launch = launch
         self.errors: list[BaseException] = []
         """Internal errors, which indicate a bug in this file or in the API server's setup."""
         self._access = access
@@ -59,7 +55,7 @@ class Kubelet:
 
     async def start(self) -> None:
         """Create the node and start accepting pods."""
-        self.numba_cache.mkdir(parents=True, exist_ok=True)
+        self.folder.mkdir(parents=True, exist_ok=True)
         self._session = self._access.session(headers=self._access.headers)
         await self.call(
             "POST", path("nodes"), {"kind": "Node", "apiVersion": "v1", "metadata": {"name": NODE}}, fine=409

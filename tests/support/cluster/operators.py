@@ -18,7 +18,6 @@ from tests.support.cluster.access import Access
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.daemons import Daemon
 from tests.support.cluster.proxy import Proxy
-from tests.support.faults.forks import Forks
 from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_ports
 from tests.support.waiting import wait_until
@@ -48,7 +47,6 @@ class OperatorProcess:
         namespaces: Namespaces to watch; empty means all.
         variables: Further environment variables.
         arguments: Interpreter arguments.
-        forks: Forks it from a preloaded process, in which case it gets no arguments.
     """
 
     def __init__(
@@ -60,7 +58,6 @@ class OperatorProcess:
         namespaces: Sequence[str] = (),
         variables: Mapping[str, str] | None = None,
         arguments: Sequence[str] = MODULE,
-        forks: Forks | None = None,
     ) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self.own_namespace = own_namespace
@@ -69,7 +66,6 @@ class OperatorProcess:
         self._namespaces = namespaces
         self._variables = variables or {}
         self._arguments = arguments
-        self._forks = forks
         self._program: Daemon | None = None
         self._ports = (0, 0)
         self._starts = 0
@@ -83,11 +79,7 @@ class OperatorProcess:
             self.until_ready()
 
     def _launch(self, log: Path) -> Daemon:
-        environment = self._environment()
-        if self._forks is None:
-            return Daemon.start([sys.executable, *self._arguments], log, environment=environment)
-        started = self._forks.start("fedjob_operator", [], environment=environment, folder=self._folder, output=log)
-        return Daemon(process=started, log=log)
+        return Daemon.start([sys.executable, *self._arguments], log, environment=self._environment())
 
     def _environment(self) -> dict[str, str]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("FEDJOB_")}
@@ -210,7 +202,6 @@ class Operators:
         access: Access | None = None,
         own_namespace: str | None = None,
         reach: str = "direct",
-        forks: Forks | None = None,
     ) -> OperatorProcess:
         """Start an operator.
 
@@ -221,7 +212,6 @@ class Operators:
             access: Credentials; the administrator's by default.
             own_namespace: Namespace of its Lease and key; created if omitted.
             reach: Route to pods: ``direct``, or ``api-proxy``, which uses the proxy.
-            forks: Forks it from a preloaded process.
         """
         number = next(_NUMBERS)
         own = own_namespace or (beside.own_namespace if beside else None)
@@ -235,7 +225,6 @@ class Operators:
             self._folder / f"operator-{number}",
             namespaces=namespaces,
             variables={"FEDJOB_OPERATOR_REACH": reach},
-            forks=forks,
         )
         self._operators.append(operator)
         operator.start()

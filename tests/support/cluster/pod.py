@@ -31,6 +31,7 @@ from tests.support.cluster.programs import (
     environment,
     exit_code,
     secret_names,
+    start,
     termination_message,
 )
 
@@ -275,7 +276,6 @@ class PodLife:
         return Sandbox(
             folder=folder,
             address=address,
-            numba_cache=self._node.numba_cache,
             mounts={mount["mountPath"]: volumes[mount["name"]] for mount in mounts if mount["name"] in volumes},
         )
 
@@ -295,7 +295,7 @@ class PodLife:
         """Run the program until it exits, and return whether to restart it."""
         sandbox = self._sandbox
         assert sandbox is not None
-        self._process = await self._node.launch(container, await self._environment(container, sandbox), sandbox)
+        self._process = await start(container, await self._environment(container, sandbox), sandbox)
         began = now()
         self._status.state = {"running": {"startedAt": began}}
         self._status.phase = "Running"

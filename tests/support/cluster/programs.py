@@ -5,14 +5,12 @@ import base64
 import os
 import subprocess
 import sys
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 
-from fedjob_protocol.forkserver import Forked, ForkServer, Invocation
 from tests.support.expansion import expand
 
 Document = dict[str, Any]
@@ -26,7 +24,7 @@ LOG_TAIL_BYTES = 2048
 """Length of the log tail used when a program leaves no termination message."""
 
 
-Process = asyncio.subprocess.Process | Forked
+Process = asyncio.subprocess.Process
 
 
 class MissingReferenceError(Exception):
@@ -41,8 +39,6 @@ class Sandbox:
     """The pod's folder."""
     address: str
     """Its own loopback address."""
-    numba_cache: Path
-    """Shared by all programs, so that kernels are compiled once."""
     mounts: dict[str, Path] = field(default_factory=dict)
     """Claim folders by mount path. Paths on other volumes are not remapped."""
 
@@ -81,6 +77,7 @@ def environment(container: Document, secrets: dict[str, Document], sandbox: Sand
     for item in container.get("env", []):
         declared[item["name"]] = expand(item["value"], declared) if "value" in item else _value(item, secrets)
     values |= {name: sandbox.localised(value) for name, value in declared.items()}
+    values.pop("NUMBA_CACHE_DIR", None)  # all programs share the kernels that are compiled beside the source
     home = sandbox.folder / "home"
     home.mkdir(exist_ok=True)
     return values | {
@@ -88,7 +85,6 @@ def environment(container: Document, secrets: dict[str, Document], sandbox: Sand
         "FEDJOB_TERMINATION_LOG": str(sandbox.termination_log),
         "FEDJOB_LIFELINE": "stdin",
         "HOME": str(home),
-        "NUMBA_CACHE_DIR": str(sandbox.numba_cache),
         "PYTHONUNBUFFERED": "1",
     }
 
@@ -112,10 +108,6 @@ def _value(item: Document, secrets: dict[str, Document]) -> str:
     return base64.b64decode(data).decode()
 
 
-Launch = Callable[[Document, dict[str, str], Sandbox], Awaitable[Process]]
-"""Starts a container's program, given its environment and `Sandbox`."""
-
-
 async def start(container: Document, variables: dict[str, str], sandbox: Sandbox) -> Process:
     """Start a container's program. It never outlives this process."""
     sandbox.termination_log.write_bytes(b"")
@@ -136,25 +128,6 @@ def _options(container: Document) -> list[str]:
     """Return the options in the command of one of our programs."""
     program, *options = container.get("command") or [""]
     return options if program == f"fedjob-{container['name']}" else []
-
-
-def forked(server: ForkServer) -> Launch:
-    """Fork programs from a preloaded process."""
-
-    async def start_fork(container: Document, variables: dict[str, str], sandbox: Sandbox) -> Process:
-        sandbox.termination_log.write_bytes(b"")
-        name = container["name"]
-        invocation = Invocation(
-            name=name,
-            module=MODULES[name],
-            arguments=_options(container),
-            environment=variables,
-            folder=str(sandbox.folder),
-        )
-        with sandbox.log.open("ab") as log:
-            return await server.start(invocation, log)
-
-    return start_fork
 
 
 def exit_code(code: int) -> int:

@@ -18,9 +18,8 @@ from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, checkpoint_name, stat
 from fedjob_protocol.config import ONE_THREAD
 from fedjob_protocol.credentials import pod_environment
 from tests.faults.evidence import NEVER, Evidence, StatusSeen, interrupted, lines_of, logged_rounds, printed_weights
-from tests.support.faults.forks import Copy, Forks
 from tests.support.faults.points import Fault, environment_of
-from tests.support.runs import Folder, environment, is_gone, manifest, write_manifest
+from tests.support.runs import FEDJOB, Folder, environment, is_gone, manifest, write_manifest
 from tests.support.waiting import wait_until
 
 TRAINER: Final = "steady:Steady"
@@ -108,7 +107,6 @@ class LiveJob:
     """A job that is being run, resumed as often as `fedjob run` is killed.
 
     Args:
-        programs: Launcher for `fedjob run`.
         root: Folder of the test.
         what: The job.
         faults: Faults to inject.
@@ -117,7 +115,6 @@ class LiveJob:
 
     def __init__(
         self,
-        programs: Forks,
         root: Path,
         what: Job,
         faults: tuple[Fault, ...] = (),
@@ -125,9 +122,8 @@ class LiveJob:
     ) -> None:
         self.root = root
         self.folder = Folder(root / "run")
-        self._programs = programs
         self._file = prepare(root, what)
-        self._environment = environment(**ONE_THREAD, **environment_of(faults, root))
+        self._environment = environment(PYTHONUNBUFFERED="1", **ONE_THREAD, **environment_of(faults, root))
         self._faults = faults
         self._between = between
         self._process = self._start()
@@ -186,16 +182,21 @@ class LiveJob:
         for process in self.living():
             with suppress(psutil.NoSuchProcess):
                 process.kill()
+        self._process.kill()
+        self._process.wait()
 
-    def _start(self) -> Copy:
+    def _start(self) -> subprocess.Popen[bytes]:
         resume = ["--resume"] if (self.root / "run" / "job.json").exists() else []
-        return self._programs.start(
-            "fedjob",
-            ["run", str(self._file), "--dir", str(self.root / "run"), *resume],
-            environment=self._environment,
-            folder=self.root,
-            output=self.root / "output",
-        )
+        with (self.root / "output").open("ab") as output:
+            return subprocess.Popen(
+                [FEDJOB, "run", self._file, "--dir", self.root / "run", *resume],
+                env=self._environment,
+                cwd=self.root,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -221,7 +222,6 @@ class Outcome:
 
 
 def run(
-    programs: Forks,
     root: Path,
     what: Job,
     *faults: Fault,
@@ -231,14 +231,13 @@ def run(
     """Run a job to completion.
 
     Args:
-        programs: Launcher for `fedjob run`.
         root: Folder of the test.
         what: The job.
         faults: Faults to inject into the programs.
         meanwhile: Hook that disturbs the programs from outside while the job runs.
         between: Hook applied to the folder before the job is resumed.
     """
-    live = LiveJob(programs, root, what, faults, between)
+    live = LiveJob(root, what, faults, between)
     try:
         meanwhile(live)
         code = live.finish()

@@ -11,17 +11,13 @@ import importlib
 import inspect
 import json
 import os
-import runpy
 import secrets
 import signal
-import socket
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import asdict, dataclass
-from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, Final
 
 from fedjob_protocol import forkserver
@@ -159,14 +155,10 @@ JOB_KEY_BYTES: Final = 32
 
 
 def _prepare_operator(notes: Notes) -> None:
-    """Patch the operator to fork its programs and to log tokens, status versions and program exits."""
+    """Patch the operator to log tokens, status versions and program exits."""
     from fedjob_operator.adapters.local import JobFile  # noqa: PLC0415 - of the operator only
 
-    control, process = _fork_server()
     make, create, settle = secrets.token_urlsafe, JobFile.create, forkserver.Forked.settle
-
-    def prepare(server: forkserver.ForkServer) -> None:
-        server._control, server._process = control, process
 
     def noted_end(program: forkserver.Forked, code: int) -> None:
         if program.returncode is None:
@@ -188,7 +180,6 @@ def _prepare_operator(notes: Notes) -> None:
 
     secrets.token_urlsafe = noted_token
     JobFile.create = noted_status
-    forkserver.ForkServer.prepare = prepare
     forkserver.Forked.settle = noted_end
 
 
@@ -204,20 +195,6 @@ def _note_seals(notes: Notes) -> None:
         return session
 
     Party.reveal = noted
-
-
-def _fork_server() -> tuple[socket.socket, Any]:
-    """Fork a launcher for programs before this process is patched."""
-    control, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    pid = os.fork()
-    if pid == 0:
-        os.dup2(theirs.fileno(), 0)
-        os.closerange(3, os.sysconf("SC_OPEN_MAX"))
-        runpy.run_module = partial(runpy.run_module, by_test=False)
-        forkserver.main()
-        os._exit(0)
-    theirs.close()
-    return control, SimpleNamespace(kill=partial(os.kill, pid, signal.SIGKILL), wait=partial(os.waitpid, pid, 0))
 
 
 def _program(module: str, environment: Mapping[str, str]) -> tuple[str, str]:
