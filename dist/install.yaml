@@ -6,8 +6,8 @@ kind: Namespace
 metadata:
   name: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -22,8 +22,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -49,8 +49,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -69,8 +69,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/part-of: fedjob
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: fedjob-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: fedjob-0.3.0
   name: federatedjobs.fedjob.dev
 spec:
   group: fedjob.dev
@@ -3429,8 +3429,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3473,8 +3473,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-admin
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3494,8 +3494,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-edit
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3515,8 +3515,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-view
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3536,8 +3536,8 @@ kind: ClusterRoleBinding
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3556,8 +3556,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3585,8 +3585,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3604,8 +3604,8 @@ metadata:
   name: fedjob-operator-metrics
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3626,8 +3626,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3643,8 +3643,8 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: fedjob-0.2.0
-        app.kubernetes.io/version: "0.2.0"
+        helm.sh/chart: fedjob-0.3.0
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/part-of: fedjob
         app.kubernetes.io/name: fedjob-operator
@@ -3662,10 +3662,10 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: fedjob.invalid/operator:0.2.0
+        image: fedjob.invalid/operator:0.3.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.2.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.2.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.2.0\"},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.3.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.3.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.3.0\"},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:
@@ -3724,8 +3724,8 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -3775,8 +3775,8 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.2.0
-    app.kubernetes.io/version: "0.2.0"
+    helm.sh/chart: fedjob-0.3.0
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
