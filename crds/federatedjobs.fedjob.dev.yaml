@@ -2428,8 +2428,8 @@ spec:
                   type: object
                   properties:
                     reason:
-                      description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing or
-                        BudgetRestarted.
+                      description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
+                        UpdateNotDelivered or EvaluationNotDelivered.
                       type: string
                       maxLength: 1024
                     round:

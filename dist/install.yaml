@@ -13,6 +13,7 @@ metadata:
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/instance: fedjob
     pod-security.kubernetes.io/enforce: restricted
+
 ---
 # Source: fedjob/templates/networkpolicy.yaml
 # The operator accepts probes from any address, and requests for metrics from the monitoring namespace.
@@ -41,6 +42,7 @@ spec:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
+
 ---
 # Source: fedjob/templates/serviceaccount.yaml
 apiVersion: v1
@@ -57,6 +59,7 @@ metadata:
     app.kubernetes.io/instance: fedjob
 # Mounted into the operator's pod by its own spec, and into no other.
 automountServiceAccountToken: false
+
 ---
 # Source: fedjob/templates/crd.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -3369,7 +3372,8 @@ spec:
                       type: string
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples,
-                        Rounded, SecretNoise, TensorsMissing or BudgetRestarted.
+                        Rounded, SecretNoise, TensorsMissing, BudgetRestarted, UpdateNotDelivered
+                        or EvaluationNotDelivered.
                       maxLength: 1024
                       type: string
                     round:
@@ -3422,6 +3426,7 @@ spec:
     storage: true
     subresources:
       status: {}
+
 ---
 # Source: fedjob/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3529,6 +3534,7 @@ rules:
 - apiGroups: [fedjob.dev]
   resources: [federatedjobs/status]
   verbs: [get]
+
 ---
 # Source: fedjob/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3547,6 +3553,7 @@ subjects:
 - kind: ServiceAccount
   name: fedjob-operator
   namespace: fedjob-system
+
 ---
 # Source: fedjob/templates/rbac.yaml
 # In the operator's namespace: the Lease, and the Secret with the key for the credentials of jobs.
@@ -3618,6 +3625,7 @@ spec:
     app.kubernetes.io/instance: fedjob
   ports:
   - {name: metrics, port: 9090, targetPort: metrics, protocol: TCP}
+
 ---
 # Source: fedjob/templates/deployment.yaml
 apiVersion: apps/v1
@@ -3712,6 +3720,7 @@ spec:
         emptyDir: {sizeLimit: 64Mi}
       - name: home
         emptyDir: {sizeLimit: 64Mi}
+
 ---
 # Source: fedjob/templates/userroles.yaml
 # Users who may view, edit or administer a namespace may do the same with its FederatedJobs. Users who can create one can run

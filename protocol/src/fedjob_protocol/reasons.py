@@ -379,8 +379,11 @@ class Reason(StrEnum):
     )
     TRANSFER_FAILED = (
         "TransferFailed",
-        "A client could not download the model or upload its update before the deadline.",
-        "Check the client's log and the network, and raise `deadlineSeconds`.",
+        "A client gave up a download or an upload; the message has the cause.",
+        (
+            "Check the network, and the log and limits of any proxy at the address in the message. If the transfer is "
+            "only slow, raise `deadlineSeconds`."
+        ),
     )
     NON_FINITE_METRIC = (
         "NonFiniteMetric",

@@ -113,6 +113,20 @@ def test_a_trainer_that_raises_is_called_again_later_in_the_same_round():
     assert "client 3: TrainerError: ConnectionError: reset by peer" in job.status.message
 
 
+def test_a_transfer_that_is_given_up_shows_with_its_remedy_in_every_state_of_the_round():
+    failed = [failure(3, Reason.TRANSFER_FAILED, message="PUT /up answers with status 413")]
+    paused, decision = settled(in_round(), abandoned(1, failed=failed), platform=Platform())
+    for job in (
+        settled(in_round(), ALL_READY.round(1, failed=failed))[0],
+        paused,
+        settled(in_round(failed_attempts=2), abandoned(3, failed=failed))[0],
+    ):
+        assert job.status.phase is not Phase.FAILED
+        assert "TransferFailed: PUT /up answers with status 413. Raise the limit" in job.status.message
+    job, _ = settled(paused, abandoned(1, failed=failed), now=decision.wake_at, platform=Platform())
+    assert (job.status.current_round.attempt, job.status.current_round.resample) == (2, 1)
+
+
 def test_an_exception_after_other_failures_does_not_end_the_job():
     job, _ = settled(in_round(failed_attempts=2), abandoned(attempt=3, failed=[failure(3)]))
     assert job.status.phase is Phase.RUNNING

@@ -8,6 +8,7 @@ from typing import Final
 
 from fedjob_operator.api.types import as_object, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._transfers import REMEDIES
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.reasons import ACTIONABLE, Reason
 
@@ -24,7 +25,8 @@ _CONSEQUENCES: Final = frozenset(
     }
 )
 """Reasons whose message may name the reason of a pod."""
-_CAUSE: Final = re.compile(rf": ({'|'.join(sorted({*ACTIONABLE, Reason.WAITING_FOR_CONTAINER}))}): ")
+_OF_PODS: Final = ACTIONABLE | {Reason.WAITING_FOR_CONTAINER, Reason.TRANSFER_FAILED}
+_CAUSE: Final = re.compile(rf": ({'|'.join(sorted(_OF_PODS))}): ")
 _REFUSALS: Final = {
     r'serviceaccount "(\S+)" not found': (
         "Create the ServiceAccount {0}, or correct `template.spec.serviceAccountName`."
@@ -62,6 +64,7 @@ _CRASH: Final = {
 }
 _SPECIFIC: Final[dict[str, dict[str, str]]] = {
     Reason.CRASHED: _CRASH,
+    Reason.TRANSFER_FAILED: {re.escape(words): text for words, text in REMEDIES.items()},
     Reason.QUORUM_LOST: _CRASH,
     Reason.WAITING_FOR_CLIENTS: _HOST_CRASH,
     Reason.VOLUME_UNAVAILABLE: {

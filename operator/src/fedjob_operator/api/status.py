@@ -139,7 +139,8 @@ class JobWarning(Answer):
     """A way in which the result differs from what the manifest suggests."""
 
     reason: Text
-    """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing or BudgetRestarted."""
+    """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
+    UpdateNotDelivered or EvaluationNotDelivered."""
     round: RoundNumber
     """The first round with it."""
     message: Text

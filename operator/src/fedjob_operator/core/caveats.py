@@ -8,11 +8,13 @@ from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator.api.types import ObjectiveMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._transfers import given_up, with_remedy
 from fedjob_operator.core.clients import client_title
 from fedjob_protocol.aggregator_api import Notice, RoundRecord, Verdict
 from fedjob_protocol.client_api import non_finite_metrics
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.metric_names import is_loss
+from fedjob_protocol.reasons import Reason
 from fedjob_protocol.wire import MAX_MESSAGE, MAX_METRIC_NAME
 
 MAX_NAMED: Final = 3
@@ -53,6 +55,10 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
             yield "MetricWeightLimited", f"in the mean of the metrics, {text}"
     if record.round and (empty := [item.client for item in record.contributors if not item.examples]):
         yield "NoExamples", f"no training examples at {named(empty)}, so the weight is 0; check the data and batchSize"
+    if transfers := given_up(job, record.failed):
+        yield "UpdateNotDelivered", f"round {record.round} lacks the update of {transfers}"
+    if f": {Reason.TRANSFER_FAILED}: " in (problem := record.evaluation_problem or ""):
+        yield "EvaluationNotDelivered", with_remedy(f"the evaluation of round {record.round} is incomplete: {problem}")
     for notice, message in MESSAGES.items():
         clients = [item.client for item in record.contributors if notice in (item.notices or ())]
         if clients and (notice is not Notice.ROUNDED or takes_mean(job.spec.strategy)):

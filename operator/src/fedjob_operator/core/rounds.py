@@ -27,6 +27,7 @@ from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core import budget
+from fedjob_operator.core._transfers import given_up
 from fedjob_operator.core.actions import OpenRound, ReportFailure, SendSeeds, StartTask, WatchRound, task_key
 from fedjob_operator.core.adoption import adopted, missing_objective
 from fedjob_operator.core.clients import (
@@ -250,7 +251,7 @@ def _survey(context: Context, current: CurrentRound) -> Step | None:
 
 
 def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step:
-    named = view.failed
+    named = [failure for failure in view.failed if failure.reason != Reason.TRANSFER_FAILED]
     lost = next((failure for failure in named if failure.reason == Reason.STRATEGY_FAILED), None)
     if lost and is_secure(context.spec):  # its sum has been read
         return failed(context, context.status, Reason.SEAL_BROKEN, f"round {current.number}: {lost.message}")
@@ -261,7 +262,8 @@ def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step
     failures = (
         f"{client_title(context.job, failure.client)}: {failure.reason}: {failure.message}" for failure in named[:3]
     )
-    step = _after_failure(context, current, "; ".join(failures), view=view)
+    why = "; ".join(filter(None, [given_up(context.job, view.failed), *failures]))
+    step = _after_failure(context, current, why, view=view)
     following = step.status.current_round
     if following is None or following.attempt == current.attempt:
         return step
@@ -375,7 +377,9 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
             message += (
                 f"; {len(view.reported)} reported, waiting for {_listed(context.job, pending, current.started_at)}"
             )
-        status = progressing(context, status, Reason.ROUND_IN_PROGRESS, message)
+        transfers = given_up(context.job, view.failed)
+        reason = Reason.TRANSFER_FAILED if transfers else Reason.ROUND_IN_PROGRESS
+        status = progressing(context, status, reason, f"{message}; {transfers}" if transfers else message)
     step = Step(status=status)
     if is_open:
         pods = context.pods
@@ -505,6 +509,10 @@ def _after_failure(context: Context, current: CurrentRound, why: str, *, view: R
     if raised and current.repeats + 1 < policy.max_attempts:
         return _retry_after_pause(context, current, count, raised, message)
     if count < policy.max_attempts:
+        if given_up(context.job, failures):  # the next attempt may take until its deadline, so show the cause first
+            waiting = _pause(context, context.platform.retry_pause(0), Reason.TRANSFER_FAILED, message)
+            if waiting.wake_at is not None:
+                return waiting
         return _retry_with_others(context, status, current, count)
     permanent = permanent_reason(failures, participants=len(current.selected), needed=needed)
     may_recover = context.spec.objective is not None and context.seen.direction is None

@@ -96,7 +96,9 @@ def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refu
 
 def described(context: Context, refused: Refused) -> str:
     """Return a refusal in a message."""
-    return f"{shortened([client_title(context.job, client) for client in refused.clients], 3)}: {refused.message}"
+    names = shortened([client_title(context.job, client) for client in refused.clients], 3)
+    reason = f"{refused.reason}: " if refused.reason is Reason.TRANSFER_FAILED else ""  # it selects the remedy
+    return f"{names}: {reason}{refused.message}"
 
 
 def _too_few(context: Context, found: Inputs) -> Refused | None:

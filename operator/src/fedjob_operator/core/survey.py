@@ -38,6 +38,8 @@ MAX_SURVEY_BYTES: Final = MAX_JSON_BODY_BYTES // 2
 MAX_MEMBER_BYTES: Final = MAX_REQUEST_CHARACTERS - 4096
 MAX_SHOWN: Final = 40
 """Notes, and warnings, in the status."""
+_OWN_REASONS: Final = PERMANENT | {Reason.TRANSFER_FAILED}
+"""Reasons of a client that become the job's."""
 
 
 def intended_survey(context: Context) -> SurveyStatus | None:
@@ -91,7 +93,7 @@ def _add_up(context: Context, current: CurrentRound, intent: SurveyStatus) -> St
     if isinstance(found, Step):
         return found
     for refused in found.refusals:
-        reason = refused.reason if refused.reason in PERMANENT else Reason.DATA_ERROR
+        reason = refused.reason if refused.reason in _OWN_REASONS else Reason.DATA_ERROR
         return failed(context, status, reason, f"{_named(context, refused.clients)}: {refused.message}")
     if found.pending:
         return _ask(context, current, intent, list(found.pending), found.calls)
@@ -194,7 +196,7 @@ def _failure(context: Context, intent: SurveyStatus, views: Mapping[int, SurveyV
         return Reason.TABLE_MISMATCH, f"{_named(context, others)}: {message}"
     for index, view in views.items():
         if view.summary is None:
-            reason = Reason(view.reason) if view.reason in PERMANENT else Reason.DATA_ERROR
+            reason = Reason(view.reason) if view.reason in _OWN_REASONS else Reason.DATA_ERROR
             return reason, f"{site_name(context.job, index)}: {view.message}"
     return None
 
