@@ -91,7 +91,8 @@ def create_host_app(settings: Settings, loaded: LoadedHost, recorder: MetricsRec
 
 
 def _session(settings: Settings) -> aiohttp.ClientSession:
-    return open_session(settings.aggregator_token, settings.server_ca, tls=settings.tls)
+    has_https = any(url.startswith("https://") for url in settings.server_urls)
+    return open_session(settings.aggregator_token, settings.server_ca, tls=settings.tls, has_https=has_https)
 
 
 def _end_with(member: asyncio.Task[None]) -> None:

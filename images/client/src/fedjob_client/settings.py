@@ -18,6 +18,7 @@ from pydantic import ValidationError
 from fedjob_client.data.parameters import describe, first_error
 from fedjob_client.errors import SettingsError
 from fedjob_client.site import NO_SITE, Site
+from fedjob_client.site._authority import server_context
 from fedjob_client.site.proxies import Proxy
 from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, ConfigWithCode
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
@@ -97,7 +98,7 @@ class Settings(ServerSettings):
             raise SettingsError(first_error(problem.errors())) from None
         if self.server_ca is not None:
             try:
-                ssl.create_default_context(cafile=self.server_ca)
+                server_context(self.server_ca)
             except OSError as error:
                 raise SettingsError(f"--server-ca {self.server_ca}: has no usable certificate: {error}") from error
         if self.site != NO_SITE and not self.server_urls:

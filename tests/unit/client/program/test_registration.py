@@ -100,7 +100,9 @@ async def test_slow_requests_neither_fill_the_memory_nor_stop_the_polls(outside,
         await may_end.wait()
 
     member = asyncio.create_task(
-        Membership(SimpleNamespace(transfer=server, settings=outside, boot_id="boot"), slow).run()
+        Membership(
+            SimpleNamespace(transfer=server, settings=outside, boot_id="boot", describer=lambda _: lambda _: None), slow
+        ).run()
     )
     async with asyncio.timeout(20):
         received = [len((await server.polls.get()).received) for _ in range(20)]

@@ -162,7 +162,7 @@ def test_transfers_are_retried_with_backoff_until_the_deadline_and_counted():
     pauses, now = [], 0.0
     while run.task.state is TaskState.UPLOADING:
         run.lost(now)
-        if run.begun:
+        if run.begun is TaskState.UPLOADING:
             pauses.append(run.pause)
             now += pauses[-1]
     assert pauses[0] <= 0.05
@@ -171,7 +171,8 @@ def test_transfers_are_retried_with_backoff_until_the_deadline_and_counted():
     assert run.task.transfers_repeated == len(pauses) > 15
     assert run.task.reason is Reason.TRANSFER_FAILED
     assert "could not be delivered before the deadline" in run.task.message
-    assert run.begun is None
+    assert run.begun is TaskState.FAILED, "the cause is reported"
+    assert now < 98, "while the round is open"
 
 
 def test_an_upload_after_the_deadline_is_tried_once():
@@ -194,9 +195,10 @@ def test_a_missing_model_is_reported():
         ("truncated digest-mismatch unavailable storage-full", TaskState.UPLOADING, None),
         ("round-closed stale-attempt wrong-boot not-a-participant", None, Reason.UPDATE_REFUSED),
         ("wrong-shape", TaskState.FAILED, Reason.UPDATE_REFUSED),
+        ("length-required not-found forbidden bad-request", TaskState.FAILED, Reason.TRANSFER_FAILED),
         ("non-finite", TaskState.FAILED, Reason.NON_FINITE_UPDATE),
     ],
-    ids=["sent again", "not wanted any more", "wrong in itself", "not finite"],
+    ids=["sent again", "not wanted any more", "wrong in itself", "still awaited", "not finite"],
 )
 def test_rejection_handling_depends_on_the_code(codes, then, reason):
     for code in map(ErrorCode, codes.split()):

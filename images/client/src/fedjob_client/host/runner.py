@@ -13,6 +13,7 @@ from fedjob_client.host.turns import Turns
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, trainer_backend
+from fedjob_client.tasks._giving_up import ATTEMPT_IS_OVER, upload_failure
 from fedjob_client.tasks.machine import Task, TrainerFailed, check_admission, pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded
@@ -33,6 +34,7 @@ UPLOAD_SHARE: Final = 5
 """With a large model, a sum waits this many times as long as the last upload took."""
 WARNING_SECONDS: Final = 1.0
 """Time before the deadline at which the host names the client that holds it up; at most a tenth of the deadline."""
+_UNFETCHED: Final = "the model could not be fetched before the deadline"
 
 
 _log = logging.getLogger(__name__)
@@ -59,6 +61,8 @@ class HostRunner:
         self._running: dict[str, asyncio.Task[None]] = {}
         self._sum_seconds = SUM_SECONDS
         self._trainings = 0
+        self._download_problem: str | None = None
+        """Set while the clients wait for the base model."""
 
     def post(self, round_number: int, posted: HostTask | InitTask) -> TaskView:
         """Start a task, or accept a new destination for the current one.
@@ -130,10 +134,11 @@ class HostRunner:
             await wait_while(lambda: not outbox.missing or outbox.is_full, self._changed, None)
             assert self._task is not None
             if base is None and self._task.posted.origin is not None:
+                self._download_problem = _UNFETCHED
                 if (base := await self._fetch()) is not None:
                     tensors = TensorSchema.of_arrays(base.params)
                 continue
-            client = next(iter(outbox.missing))
+            client, self._download_problem = next(iter(outbox.missing)), None
             result = await self._train(client, self._task, base)
             try:
                 outbox.add(client, result, tensors)
@@ -152,6 +157,7 @@ class HostRunner:
             try:
                 return await self._transfer.load(task.posted.origin, seconds=task.deadline - _now())
             except TransferError as error:
+                self._download_problem = f"{_UNFETCHED}; last error: {error.message}"
                 if not error.retryable and task is self._task:
                     failure = TrainerFailed(reason=Reason.TRANSFER_FAILED, message=error.message)
                     for client in list(self._outbox.missing):
@@ -202,12 +208,28 @@ class HostRunner:
                 with_sum = not outbox.missing or _now() >= due
                 await self._send_all(task, with_sum=with_sum)
                 due = min(_now() + self._sum_seconds, last_call) if with_sum else due
-            if outbox.missing:
+            if outbox.missing and self._download_problem:
+                await self._give_up(task, TransferError(self._download_problem, retryable=False))
+            elif outbox.missing:
                 await self._name_straggler(task, count)
             else:
                 _log.info("round %d: all clients have reported after %.2f s", task.round, _now() - began)
         except TransferError as error:
             _log.warning("round %d: the results cannot be delivered: %s", task.round, error.message)
+            if error.code not in ATTEMPT_IS_OVER:
+                await self._give_up(task, error)
+
+    async def _give_up(self, task: Task, error: TransferError) -> None:
+        """Report every client whose result is not delivered. The results are kept for another attempt."""
+        outbox, (reason, message) = self._outbox, upload_failure(error.code, error.message)
+        summed = [client for each in (outbox.sealed, outbox.open) if each for client in each.entries]
+        try:
+            for client in [*outbox.singles, *summed, *outbox.missing]:
+                own = outbox.singles.get(client)
+                failure = own if isinstance(own, TrainerFailed) else TrainerFailed(reason=reason, message=message)
+                await self._send_single(task, client, failure)
+        except TransferError as refusal:
+            _log.warning("round %d: the aggregator does not take the report: %s", task.round, refusal.message)
 
     async def _send_all(self, task: Task, *, with_sum: bool) -> None:
         outbox = self._outbox
@@ -220,7 +242,7 @@ class HostRunner:
             send = partial(self._transfer.upload_sum, task.posted.destination, task.posted.sum_url, sealed.encoded())
             began = _now()
             try:
-                outbox.sum_answered(frozenset((await until_deadline(send, task.deadline)).settled))
+                outbox.sum_answered(frozenset((await until_deadline(send, task.gives_up_at)).settled))
                 self._recorder.tasks.labels(outcome=TaskState.REPORTED.value).inc(len(sealed.entries))
             except TransferError as error:
                 if error.code not in INVALID_CONTENT:
@@ -241,7 +263,7 @@ class HostRunner:
             )
         else:
             try:
-                await until_deadline(partial(self._transfer.upload, target, result), task.deadline)
+                await until_deadline(partial(self._transfer.upload, target, result), task.gives_up_at)
                 state = TaskState.REPORTED
             except TransferError as error:
                 if error.code != ErrorCode.ALREADY_REPORTED and error.code not in INVALID_CONTENT:

@@ -18,10 +18,12 @@ from starlette.types import ASGIApp, Message
 from tenacity import AsyncRetrying, retry_if_exception
 
 from fedjob_client.data.parameters import first_error
+from fedjob_client.program._answers import undelivered
 from fedjob_client.program.service import Service
+from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.tasks.machine import pause_seconds
 from fedjob_client.tasks.transfer import TransferError
-from fedjob_protocol.errors import ErrorCode
+from fedjob_protocol.errors import ErrorCode, quote
 from fedjob_protocol.process import EXIT_FATAL, exit_now
 from fedjob_protocol.registration import (
     MAX_REQUEST_CHARACTERS,
@@ -185,21 +187,35 @@ class Membership:
     ) -> Reply:
         """Send a message to the server, and return its answer; raise `TransferError`."""
         body, url = message.model_dump_json(by_alias=True, exclude_none=True), self._transfer.server_url + path
-        raw = await self._transfer.send_json(method, url, body, headers, seconds=seconds, most=MAX_POLL_BYTES)
+        raw = await self._transfer.send_json(
+            method, url, body, headers, seconds=seconds, most=MAX_POLL_BYTES, about=None
+        )
         try:
             return kind.model_validate_json(raw)
         except ValidationError as error:
             raise TransferError(f"invalid answer: {first_error(error.errors())}", retryable=True) from error
 
     async def _answer(self, request: MemberRequest) -> None:
-        """Call the API, and send its answer. If that fails, the operator repeats the request."""
+        """Call the API, and send its answer. If that fails for good, send the cause; else the operator asks again."""
+        describe = self._service.describer(request)
         status, raw = await call(self._api, request)
         answer = MemberAnswer(boot_id=self._service.boot_id, status=status, body=raw.decode())
+        error = await self._deliver(request, answer, describe(answer))
+        if error is not None and not error.retryable and error.code in (None, ErrorCode.TOO_LARGE):
+            _log.warning("the answer to %s %s cannot be delivered: %s", request.method, quote(request.path), error)
+            answer = undelivered(answer, error.message)
+            await self._deliver(request, answer, describe(answer))
+
+    async def _deliver(self, request: MemberRequest, answer: MemberAnswer, about: Outgoing) -> TransferError | None:
+        """Send an answer once; return the error, if any."""
         url = self._transfer.server_url + ANSWER_PATH.format(request=request.id)
+        body = answer.model_dump_json(by_alias=True)
         try:
-            await self._transfer.send_json("PUT", url, answer.model_dump_json(by_alias=True), seconds=TRY_SECONDS)
+            await self._transfer.send_json("PUT", url, body, seconds=TRY_SECONDS, about=about)
         except TransferError as error:
             _log.debug("the answer to %s %s was not accepted: %s", request.method, request.path, error)
+            return error
+        return None
 
     def _log_changes(self, answer: PollAnswer) -> None:
         if (answer.round, answer.connected) != self._round:

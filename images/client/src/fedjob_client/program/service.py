@@ -3,21 +3,26 @@
 import asyncio
 import logging
 import uuid
+from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
 import aiohttp
 
 from fedjob_client.data.reading.reader import load_libraries
-from fedjob_client.errors import ClientError, RefusedError, public_message
+from fedjob_client.errors import ClientError, public_message
 from fedjob_client.local.personal import forget_old_jobs
 from fedjob_client.local.training import announced_examples
+from fedjob_client.program._answers import described
+from fedjob_client.program._auditor import Auditor
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.secure.job import OneClient, SecureJob, party_of
 from fedjob_client.secure.party import Party
 from fedjob_client.secure.service import SecureService
 from fedjob_client.settings import Settings
-from fedjob_client.site import AuditLog, Entry, TaskKind, permitted
+from fedjob_client.site import TaskKind, permitted
+from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.site.audit import Proof
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.evaluations import Evaluations
@@ -30,8 +35,7 @@ from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol.client_api import ClientInfo, ModelOrigin, SurveyTask, SurveyView
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.process import utc_now
-from fedjob_protocol.reasons import Reason
+from fedjob_protocol.registration import MemberAnswer, MemberRequest
 from fedjob_protocol.tables.summary import TABLE
 from fedjob_protocol.wire import MAX_MESSAGE
 
@@ -70,11 +74,13 @@ class Service:
         self._taking = asyncio.Lock()
         self.worker = Worker(hides_details=self._hides_errors)
         folder = settings.state_dir if self.is_outside else None
-        self._audit_log = AuditLog(folder / AUDIT_FILE if folder else None)
+        self._auditor = Auditor(folder / AUDIT_FILE if folder else None)
+        self._refusal: tuple[str, str] | None = None
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
             self.transfer.max_model_bytes = self.settings.site.limits.max_model_bytes
             self.transfer.proxies = settings.proxies or {}
+            self.transfer.audit_with(self._auditor.write, requires_tls=settings.tls is not None)
         self.loaded: Loaded | None = None
         self.last_info: ClientInfo | None = None
         """The last answer of ``/v1/info``, which stays valid while a new trainer is created."""
@@ -99,41 +105,36 @@ class Service:
         self.loaded = loaded
         self.transfer.job_uid = loaded.config.job_uid
         self.transfer.model = loaded.model
-        note = partial(self._note, loaded.config.job_name)
-        self.tasks = TaskRunner(loaded, self.worker, self.transfer, self.recorder, self.settings.site, note)
-        self.evaluations = Evaluations(loaded, self.worker, self.transfer, self.recorder, self.settings.site, note)
+        if self.is_outside:
+            self._auditor.begin(asked, loaded)
+        self.tasks = TaskRunner(loaded, self.worker, self.transfer, self.recorder, self.settings.site)
+        self.evaluations = Evaluations(loaded, self.worker, self.transfer, self.recorder, self.settings.site)
         self.secure = None
         if party is not None:
             order, clients = loaded.context.column_order, OneClient(loaded, self.worker)
-            job = SecureJob(config=asked, party=party, clients=clients, site=self.settings.site, note=note, order=order)
+            job = SecureJob(
+                config=asked, party=party, clients=clients, site=self.settings.site, note=self._note, order=order
+            )
             self.secure = SecureService(job, self.transfer, self.recorder)
 
     def _note(
-        self,
-        job: str,
-        task: TaskKind,
-        round_number: int | None,
-        refused: str | None = None,
-        sent_bytes: int = 0,
-        privacy: Proof | None = None,
-    ) -> bool:
-        """Write a line about a job or a task to the site's audit log; return whether it is new."""
-        if not self.is_outside:
-            return True
-        now = utc_now()
-        server = self.transfer.server_url
-        return self._audit_log.add(
-            Entry(
-                at=now,
-                server=server,
-                job=job,
-                task=task,
-                round=round_number,
-                refused=refused,
-                sent_bytes=sent_bytes,
-                privacy=privacy,
-            )
-        )
+        self, task: TaskKind, number: int | None, refused: str | None, sent: int, privacy: Proof | None = None
+    ) -> None:
+        """Write a line that belongs to no message, such as the spending of a budget; raise `TransferError`."""
+        if self.is_outside:
+            about = Outgoing(task=task, round=number, refused=refused, sent_bytes=sent, privacy=privacy)
+            self._auditor.write(about, self.transfer.server_url)
+
+    def describer(self, request: MemberRequest) -> Callable[[MemberAnswer], Outgoing]:
+        """Return a function that describes answers to a request. It names this job, even after the next began."""
+        job, secure, subject = self.loaded.config if self.loaded else None, self.secure, self._auditor.subject
+
+        def describe(answer: MemberAnswer) -> Outgoing:
+            about = described(request, answer, job, secure.proofs if secure else {})
+            own = self._auditor.subject() if about.task == "join" else subject()
+            return replace(about, subject=about.subject or own)
+
+        return describe
 
     async def take_job(self, config: ClientConfig) -> None:
         """Assign a job to an external client. Repeated requests are idempotent.
@@ -149,7 +150,8 @@ class Service:
             party = party_of(config, self.settings)
         except ClientError as error:
             why = str(error)[:MAX_REFUSAL]
-            if self._note(config.job_name, "join", None, why):  # the operator asks every few seconds
+            if self._refusal != (config.job_uid, why):  # the operator asks every few seconds
+                self._refusal = config.job_uid, why
                 _log.error("job %s is refused: %s: %s", config.job_name, error.reason, why)
             raise Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}") from error
         async with self._taking:
@@ -164,14 +166,9 @@ class Service:
                 _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
                 # The message may quote the client's files.
                 why = (public_message(error) or "the client's log has the details")[:MAX_REFUSAL]
-                if isinstance(error, RefusedError):
-                    self._note(config.job_name, "join", None, why)
                 raise Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}") from error
-            await self.close()
-            if self.settings.state_dir is not None:
-                await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
+            await self._end_job()
             self._begin(loaded, asked, party)
-        self._note(config.job_name, "join", None)
         examples = announced_examples(loaded.trainer)
         _log.info(
             "job %s: this is %s, client %d, with model %s, data %s, %s training examples",
@@ -183,24 +180,28 @@ class Service:
             "an unknown number of" if examples is None else examples,
         )
 
+    async def _end_job(self) -> None:
+        """End the current job. It takes no task meanwhile, whose result the audit log would give to the next job."""
+        secure, self.secure, self.loaded = self.secure, None, None
+        if secure is not None:
+            await secure.close()
+        await self.close()
+        if self.settings.state_dir is not None:
+            await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
+
     async def survey(self, job: Loaded, task: SurveyTask) -> SurveyView:
         """Answer the survey of tables.
 
         Raises:
             Refusal: ``not-found``: this client has no table.
         """
-        trainer, refused = job.trainer, None
+        trainer = job.trainer
         if not isinstance(trainer, TableTrainer):
             raise Refusal(ErrorCode.NOT_FOUND, "this client has no table")
         found = await self.worker.call_trainer(partial(trainer.summary, task.question), "the survey")
         if isinstance(found, TrainerFailed):
-            view = SurveyView(question=task.question, reason=found.reason, message=found.message[:MAX_MESSAGE])
-            refused = found.message if found.reason is Reason.REFUSED_BY_SITE else None
-        else:
-            view = SurveyView(question=task.question, summary=found)
-        proof: Proof | None = {"only": "the number of rows, and settings"} if job.config.privacy else None
-        self._note(job.config.job_name, "survey", None, refused, len(view.model_dump_json(by_alias=True)), proof)
-        return view
+            return SurveyView(question=task.question, reason=found.reason, message=found.message[:MAX_MESSAGE])
+        return SurveyView(question=task.question, summary=found)
 
     async def keep_model(self, model: ModelOrigin) -> None:
         """Fetch the final model of a member's job, for predictions."""

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import logging
 from collections.abc import Callable, Collection, Coroutine
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -13,14 +14,15 @@ from fedjob_client.secure.job import SecureJob
 from fedjob_client.secure.party import Session
 from fedjob_client.secure.statistics import evaluation_input, survey_input
 from fedjob_client.secure.training import SecureTraining
-from fedjob_client.site import TaskKind
+from fedjob_client.site._outgoing import STATISTICS, training_in
 from fedjob_client.site.audit import Proof
+from fedjob_client.tasks._giving_up import last_moment
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.transfer import Transfer, TransferError, until_deadline
+from fedjob_client.tasks.transfer import Transfer, until_deadline
 from fedjob_protocol.client_api import Destination, TaskState
 from fedjob_protocol.concurrency import cancel_all
-from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode, Refusal
+from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask, SecureEvaluateTask, SecureSurveyTask
 from fedjob_protocol.privacy.secure_api import Purpose, SumName, seal_of
 from fedjob_protocol.reasons import Reason
@@ -40,6 +42,8 @@ class SecureService:
         self.training = SecureTraining(job, transfer, recorder, self._steps)
         self._question: tuple[object, asyncio.Task[Input | TrainerFailed]] | None = None
         self._upload: tuple[object, asyncio.Task[None]] | None = None
+        self.proofs: dict[str, Proof] = {}
+        """For the audit log: the protection of the last masked answer or seed, by the public key of its attempt."""
 
     def check(self, job_uid: str, clients: Collection[int] = ()) -> None:
         """Refuse a request for another job, for clients of another party, or that would count a client twice."""
@@ -79,15 +83,13 @@ class SecureService:
         Raises:
             Refusal: ``not-found``: this process has not begun the attempt.
         """
-        session = await self._step(
-            task.sum, self._kind(task.sum), partial(self.job.party.accept, task.sum, task.roster)
-        )
+        session = await self._step(task.sum, partial(self.job.party.accept, task.sum, task.roster))
         if isinstance(session, PartyView):
             return session
         view = PartyView(sum=task.sum, ready=session.ready, blank=session.input.blank, is_masked=True)
         if task.destination is None:
             masked = await asyncio.to_thread(session.masked)
-            self._note_sent(session, len(masked))
+            self.proofs = {session.ready.key: _proof(session)}
             return view.model_copy(update={"masked": base64.b64encode(masked).decode()})
         wanted = task.sum, task.destination.term, session.ready.key
         if self._upload is None or self._upload[0] != wanted:
@@ -102,10 +104,10 @@ class SecureService:
         Raises:
             Refusal: ``not-found``: this process has not begun the attempt.
         """
-        session = await self._step(task.sum, "reveal", partial(self.job.party.reveal, task.sum, task.seal))
+        session = await self._step(task.sum, partial(self.job.party.reveal, task.sum, task.seal))
         if isinstance(session, PartyView):
             return session
-        self.job.note("reveal", task.sum.round, None, len(session.seed), _proof(session))
+        self.proofs = {session.ready.key: _proof(session)}
         return PartyView(sum=task.sum, ready=session.ready, is_masked=True, seed=session.seed.hex())
 
     async def close(self) -> None:
@@ -128,53 +130,37 @@ class SecureService:
             return PartyView(sum=name)
         if isinstance(found := running.result(), TrainerFailed):
             self._question = None  # the next attempt may succeed
-            return self._refusal(name, self._kind(name), found.reason, found.message)
+            return self._refusal(name, found.reason, found.message)
         async with self._steps:
             ready = self.job.party.ready(name, found)
         return PartyView(sum=name, ready=ready, blank=found.blank)
 
-    async def _step(self, name: SumName, kind: TaskKind, step: Callable[[], Session]) -> Session | PartyView:
+    async def _step(self, name: SumName, step: Callable[[], Session]) -> Session | PartyView:
         """Return the session after a step of the party, or the view with its refusal."""
         try:
             async with self._steps:
                 return await asyncio.to_thread(step)
         except ClientError as error:
-            return self._refusal(name, kind, error.reason, str(error))
+            return self._refusal(name, error.reason, str(error))
         except OSError as error:
             _log.error("round %d: the state folder cannot be used: %s", name.round, error)
             detail = f"the party's state folder cannot be used: {error.strerror}; free some space there"
             raise Refusal(ErrorCode.STORAGE_FULL, detail) from error
 
-    def _refusal(self, name: SumName, kind: TaskKind, reason: Reason, message: str) -> PartyView:
+    def _refusal(self, name: SumName, reason: Reason, message: str) -> PartyView:
         _log.error("round %d: %s: %s", name.round, reason, message)
-        self.job.note(kind, name.round, message if reason in (Reason.REFUSED_BY_SITE, Reason.SEAL_BROKEN) else None, 0)
         return PartyView(sum=name, reason=reason, message=message[:MAX_MESSAGE])
 
     async def _send(self, session: Session, target: Destination) -> None:
-        deadline = asyncio.get_running_loop().time() + target.deadline_seconds
+        deadline = last_moment(asyncio.get_running_loop().time() + target.deadline_seconds, target)
+        about = replace(training_in(self.job.config, session.name.round), privacy=_proof(session))
+        about = replace(about, task=STATISTICS.get(session.name.purpose, about.task))
         try:
             masked = await asyncio.to_thread(session.masked)
-            self._note_sent(session, len(masked))  # first: a server may keep what it refuses
-            try:
-                await until_deadline(partial(self._transfer.upload_masked, target, masked), deadline)
-                self._recorder.tasks.labels(outcome=TaskState.REPORTED.value).inc(len(session.input.examples))
-            except TransferError as error:
-                if error.code not in INVALID_CONTENT:
-                    raise
-                failure = TrainerFailed(reason=Reason.UPDATE_REFUSED, message=f"{error.code}: {error.message}")
-                await self.training.report(session.input.examples, failure, target)
-        except TransferError as error:
-            _log.warning("round %d: the masked input cannot be delivered: %s", session.name.round, error.message)
-        except Exception:  # noqa: BLE001 - logged; the phase's deadline ends the attempt
-            _log.exception("round %d: masking failed", session.name.round)
-
-    def _kind(self, name: SumName) -> TaskKind:
-        if name.purpose is Purpose.UPDATE:
-            return "newton" if self.job.config.newton else "train"
-        return "survey" if name.purpose is Purpose.SURVEY else "evaluate"
-
-    def _note_sent(self, session: Session, size: int) -> None:
-        self.job.note(self._kind(session.name), session.name.round, None, size, _proof(session))
+            await until_deadline(partial(self._transfer.upload_masked, target, masked, about=about), deadline)
+            self._recorder.tasks.labels(outcome=TaskState.REPORTED.value).inc(len(session.input.examples))
+        except Exception as error:  # noqa: BLE001 - a bug of the client must not stop the round
+            await self.training.give_up(session.input.examples, error, target)
 
 
 def _proof(session: Session) -> Proof:

@@ -15,6 +15,8 @@ from fedjob_client.secure.inputs import Input
 from fedjob_client.secure.job import SecureJob
 from fedjob_client.secure.updates import TooLargeError, UpdateSum, fits
 from fedjob_client.site import check_epochs
+from fedjob_client.site._outgoing import OTHER, Outgoing, training_in
+from fedjob_client.tasks._giving_up import ATTEMPT_IS_OVER, upload_failure
 from fedjob_client.tasks.machine import Task, TrainerFailed, check_admission
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded
@@ -83,12 +85,29 @@ class SecureTraining:
     async def report(self, clients: Iterable[int], failure: TrainerFailed, target: Destination) -> None:
         """Tell the aggregator that some clients are not in the sum."""
         deadline, message = _now() + target.deadline_seconds, failure.message[:MAX_MESSAGE]
+        about = training_in(self._job.config, self.task.round) if self.task else OTHER
         for client in clients:
             own = target.model_copy(update={"failure_url": f"{target.failure_url}{client}"})
             await until_deadline(
-                partial(self._transfer.report_failure, own, failure.reason, message, traceback=""), deadline
+                partial(self._transfer.report_failure, own, failure.reason, message, traceback="", about=about),
+                deadline,
             )
             self._recorder.tasks.labels(outcome=TaskState.FAILED.value).inc()
+
+    async def give_up(self, clients: Iterable[int], error: Exception, target: Destination) -> None:
+        """Log why the input of some clients is not delivered, and tell the aggregator if it waits for them."""
+        if isinstance(error, TransferError):
+            _log.warning("the input to the secure sum cannot be delivered: %s", error.message)
+            if error.code in ATTEMPT_IS_OVER:
+                return
+            reason, message = upload_failure(error.code, error.message)
+        else:
+            _log.error("the secure sum failed", exc_info=error)
+            reason, message = Reason.CRASHED, f"the client failed: {type(error).__name__}"
+        try:
+            await self.report(clients, TrainerFailed(reason=reason, message=message), target)
+        except TransferError as refusal:
+            _log.warning("the aggregator does not take the report: %s", refusal.message)
 
     async def close(self) -> None:
         """Cancel everything. A training stops at its next check."""
@@ -109,19 +128,14 @@ class SecureTraining:
             training = asyncio.create_task(self._train_all(task, posted))
             self._running["training"] = training
             for client, failure in (await asyncio.shield(training)).items():
-                refused = (
-                    failure.message if failure.reason in (Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT) else None
-                )
-                self._job.note("newton" if self._job.config.newton else "train", task.round, refused, 0)
                 await self.report([client], failure, target)
             self._state = TaskState.FAILED if self._input is None else TaskState.UPLOADING
             if self._input is not None:
                 await self._announce(task, posted, self._input)
                 self._state = TaskState.REPORTED
-        except TransferError as error:
-            _log.warning("round %d: the aggregator does not take the report: %s", task.round, error.message)
-        except Exception:  # noqa: BLE001 - logged; the round's deadline ends the attempt
-            _log.exception("round %d: the secure sum failed", task.round)
+        except Exception as error:  # noqa: BLE001 - a bug of the client must not stop the round
+            self._state = TaskState.FAILED
+            await self.give_up(posted.seeds, error, target)
 
     async def _announce(self, task: Task, posted: SecureTrainTask, given: Input) -> None:
         target = posted.destination
@@ -129,7 +143,9 @@ class SecureTraining:
         async with self._steps:
             ready = await asyncio.to_thread(self._job.party.ready, name, given)
         report = ReadyReport(job_uid=posted.job_uid, term=target.term, boot_id=target.boot_id, ready=ready)
-        await until_deadline(partial(self._transfer.report_ready, posted.ready_url, report), task.deadline)
+        about = Outgoing(task="status", round=task.round)
+        send = partial(self._transfer.report_ready, posted.ready_url, report, about=about)
+        await until_deadline(send, task.gives_up_at)
 
     async def _train_all(self, task: Task, posted: SecureTrainTask) -> dict[int, TrainerFailed]:
         """Make the input that of the task's clients; return those that have failed."""
@@ -147,7 +163,7 @@ class SecureTraining:
         if not (missing := [client for client in posted.seeds if kept is None or client not in kept.examples]):
             return failures
         try:
-            base = await self._transfer.load_with_retries(posted.origin, seconds=task.deadline - _now())
+            base = await self._transfer.load_with_retries(posted.origin, seconds=task.gives_up_at - _now())
         except TransferError as error:
             return dict.fromkeys(missing, TrainerFailed(reason=Reason.TRANSFER_FAILED, message=error.message))
         total = UpdateSum(self._context, posted.sum_rule, kept, is_newton=is_newton)

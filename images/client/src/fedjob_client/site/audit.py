@@ -2,9 +2,10 @@
 
 import json
 import logging
+import os
 from datetime import datetime
 from pathlib import Path
-from typing import Literal, Protocol, TypeAlias
+from typing import Any, Literal, Protocol, TypeAlias
 
 from pydantic import BaseModel, JsonValue
 
@@ -13,7 +14,7 @@ from fedjob_protocol.wire import Name
 _log = logging.getLogger(__name__)
 
 
-TaskKind: TypeAlias = Literal["join", "survey", "init", "train", "newton", "evaluate", "reveal"]
+TaskKind: TypeAlias = Literal["join", "survey", "init", "train", "newton", "evaluate", "reveal", "status", "other"]
 Proof: TypeAlias = dict[str, JsonValue]
 
 
@@ -27,7 +28,7 @@ class Note(Protocol):
 
 
 class Entry(BaseModel):
-    """A line of the audit log: a request of the server, and the data that were sent for it."""
+    """A line of the audit log: one try to send a message to the server."""
 
     at: datetime
     server: str
@@ -40,10 +41,29 @@ class Entry(BaseModel):
     """Bytes of the update or of the metrics that the server may have received."""
     privacy: Proof | None = None
     """The protection of those bytes: for a secure sum its parties and seal, with noise the epsilon."""
+    error: str | None = None
+    """Reason and message of a failure, as the server gets them."""
+    job_uid: str | None = None
+    data: str | None = None
+    """The job's name for the data set."""
+    columns: list[str] | None = None
+    """The columns that the job may use as inputs."""
+    more_columns: int | None = None
+    """Number of further columns, which an earlier line names."""
+    outcome: str | None = None
+    model: str | None = None
+    analysis: dict[str, Any] | None = None
+    """Of ``join``: the job's settings, and what they mean for the site's file."""
+    told: dict[str, Any] | None = None
+    """The content of the message, without updates, tables of sums and seeds."""
+    message_bytes: int | None = None
+    """Size of the request's body."""
+    digest: str | None = None
+    """Digest of that body."""
 
 
 class AuditLog:
-    """Writes a line of JSON for each job and task; ``None`` writes nothing."""
+    """Writes a line of JSON for each entry; ``None`` writes nothing."""
 
     def __init__(self, file: Path | None) -> None:
         self._file = file
@@ -52,21 +72,27 @@ class AuditLog:
     def add(self, entry: Entry) -> bool:
         """Write an entry, unless it repeats the last refusal; return whether it is new.
 
-        If the disk is full, the line is lost and the task continues.
+        If the disk is full, the line is lost. Use `write` for anything that is sent.
         """
         refusal = (entry.server, entry.job, entry.task, entry.round, entry.refused) if entry.refused else None
         if refusal and refusal == self._refusal:
             return False
         self._refusal = refusal
-        if self._file is None:
-            return True
         try:
-            line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode() + b"\n"
-            with self._file.open("a+b") as stream:
-                stream.seek(max(stream.tell() - 1, 0))
-                if stream.read(1) not in {b"", b"\n"}:  # the disk was full in the middle of a line
-                    line = b"\n" + line
-                stream.write(line)
+            self.write(entry)
         except OSError as error:
             _log.warning("%s cannot be written: %s", self._file, error.strerror or error)
         return True
+
+    def write(self, entry: Entry) -> None:
+        """Write an entry, and wait until it is on the disk; raise `OSError` if it is not."""
+        if self._file is None:
+            return
+        line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode() + b"\n"
+        with self._file.open("a+b") as stream:
+            stream.seek(max(stream.tell() - 1, 0))
+            if stream.read(1) not in {b"", b"\n"}:  # the disk was full in the middle of a line
+                line = b"\n" + line
+            stream.write(line)
+            stream.flush()
+            os.fsync(stream.fileno())

@@ -28,10 +28,16 @@ FETCH_SECONDS: Final = 60.0
 
 
 class Evaluations:
-    """Evaluates committed models, and keeps the last result."""
+    """Evaluates committed models, and keeps the last result. ``note`` observes each result."""
 
     def __init__(
-        self, job: Loaded, worker: Worker, transfer: Transfer, recorder: MetricsRecorder, site: Site, note: Note
+        self,
+        job: Loaded,
+        worker: Worker,
+        transfer: Transfer,
+        recorder: MetricsRecorder,
+        site: Site,
+        note: Note = lambda *_: None,
     ) -> None:
         self._job, self._worker, self._transfer, self._recorder = job, worker, transfer, recorder
         self._site, self._note = site, note

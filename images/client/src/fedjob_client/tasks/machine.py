@@ -15,8 +15,9 @@ import hashlib
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, assert_never
 
+from fedjob_client.tasks._giving_up import ATTEMPT_IS_OVER, last_moment, upload_failure
 from fedjob_protocol.client_api import InitTask, TaskState, TrainTask
-from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode, Refusal, backoff_seconds
+from fedjob_protocol.errors import ErrorCode, Refusal, backoff_seconds
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.wire import MAX_MESSAGE
 
@@ -43,6 +44,11 @@ class Task:
     reason: Reason | None = None
     message: str | None = None
     traceback: str = ""
+
+    @property
+    def gives_up_at(self) -> float:
+        """Time limit of the current transfer; only a failure report may take until the deadline."""
+        return self.deadline if self.state is TaskState.FAILED else last_moment(self.deadline, self.posted.destination)
 
     @property
     def work(self) -> tuple[object, ...]:
@@ -179,26 +185,23 @@ def _transfer_failed(task: Task, event: TransferFailed) -> Next:
         return _refused(task, event)
     task = replace(task, failures=task.failures + 1)
     pause = pause_seconds(task.failures, task.posted.destination.upload_url)  # differs between clients
-    if event.now + pause < task.deadline:
+    if event.now + pause < task.gives_up_at:
         return replace(task, transfers_repeated=task.transfers_repeated + 1), pause
     if task.state is TaskState.FAILED:
         return task, None  # it was the failure report that failed
-    # No report is needed: the aggregator closes the round itself.
     what = "the model could not be fetched" if task.state is TaskState.FETCHING else "the update could not be delivered"
     message = f"{what} before the deadline after {task.failures} tries; last error: {event.message}"
-    return _failed(task, Reason.TRANSFER_FAILED, message), None
+    return _failed(task, Reason.TRANSFER_FAILED, message), 0.0
 
 
 def _refused(task: Task, event: TransferFailed) -> Next:
     """Handle a refusal that a retry cannot change."""
     if task.state is TaskState.FAILED:
         return task, None
-    message = f"{event.code}: {event.message}" if event.code else event.message
+    reason, message = upload_failure(event.code, event.message)
     if task.state is TaskState.FETCHING:
         return _failed(task, Reason.TRANSFER_FAILED, message), 0.0
-    reason = Reason.NON_FINITE_UPDATE if event.code == ErrorCode.NON_FINITE else Reason.UPDATE_REFUSED
-    # Otherwise the round continues without this client, or in another attempt.
-    return _failed(task, reason, message), 0.0 if event.code in INVALID_CONTENT else None
+    return _failed(task, reason, message), None if event.code in ATTEMPT_IS_OVER else 0.0
 
 
 def _fetch_or_train(task: Task) -> Next:

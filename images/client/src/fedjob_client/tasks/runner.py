@@ -11,7 +11,8 @@ from fedjob_client.errors import one_line
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, trainer_backend
-from fedjob_client.site import Note, Site, TaskKind, check_epochs
+from fedjob_client.site import Note, Site, check_epochs
+from fedjob_client.site._outgoing import training_in
 from fedjob_client.tasks import machine as task_machine
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.trainer_thread import Loaded, Worker
@@ -27,10 +28,19 @@ _log = logging.getLogger(__name__)
 
 
 class TaskRunner:
-    """Runs the client's task. Round 0 starts from the job's model file, else from the trainer's ``init``."""
+    """Runs the client's task. Round 0 starts from the job's model file, else from the trainer's ``init``.
+
+    ``note`` observes each result. A member's audit log does not depend on it: `Transfer` writes that.
+    """
 
     def __init__(
-        self, job: Loaded, worker: Worker, transfer: Transfer, recorder: MetricsRecorder, site: Site, note: Note
+        self,
+        job: Loaded,
+        worker: Worker,
+        transfer: Transfer,
+        recorder: MetricsRecorder,
+        site: Site,
+        note: Note = lambda *_: None,
     ) -> None:
         self._task: task_machine.Task | None = None
         self._job, self._worker = job, worker
@@ -116,12 +126,10 @@ class TaskRunner:
     async def _perform(self, task: task_machine.Task, pause: float) -> task_machine.Event:
         """Run the step that the state of the task requires."""
         target = task.posted.destination
-        kind: TaskKind = (
-            "init" if isinstance(task.posted, InitTask) else "newton" if self._job.config.newton else "train"
-        )
+        about = training_in(self._job.config, task.round)
         try:
             await asyncio.sleep(pause)
-            seconds = task.deadline - _now()
+            seconds = task.gives_up_at - _now()
             match task.state:
                 case TaskState.TRAINING:
                     return await self._train(task.round, task.posted)
@@ -130,15 +138,14 @@ class TaskRunner:
                     self._base = await self._transfer.load(task.posted.origin, seconds=seconds)
                 case TaskState.UPLOADING:
                     assert self._update is not None  # trained
-                    # First, since a server may keep what it refuses.
-                    self._note(kind, task.round, None, self._update.size, proof_of(self._update))
-                    await self._transfer.upload(target, self._update, seconds=seconds)
+                    about = replace(about, privacy=proof_of(self._update))
+                    self._note(about.task, task.round, None, self._update.size, about.privacy)
+                    await self._transfer.upload(target, self._update, seconds=seconds, about=about)
                 case _:
                     assert task.reason is not None  # failed
-                    is_refused = task.reason in {Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT}
-                    self._note(kind, task.round, task.message if is_refused else None, 0)
+                    self._note(about.task, task.round, about.failing(task.reason, task.message or "").refused, 0)
                     await self._transfer.report_failure(
-                        target, task.reason, task.message or "", traceback=task.traceback, seconds=seconds
+                        target, task.reason, task.message or "", traceback=task.traceback, seconds=seconds, about=about
                     )
             return task_machine.Done()
         except TransferError as error:

@@ -1,9 +1,11 @@
 """Fetch models, and send updates and failure reports.
 
-Responses are limited in size, and models are verified by their digest.
+Responses are limited in size, and models are verified by their digest. Every request of a client passes
+`Transfer._request`, where a member writes its line in the audit log.
 """
 
 import asyncio
+import json
 import re
 import secrets
 import ssl
@@ -11,6 +13,7 @@ import sys
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
@@ -25,6 +28,8 @@ from typing_extensions import override
 
 from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes, evenly_spaced
 from fedjob_client.local.model_files import LoadedModel, decoded
+from fedjob_client.site._authority import server_context
+from fedjob_client.site._outgoing import OTHER, Outgoing
 from fedjob_client.site.proxies import Proxy
 from fedjob_client.tasks.machine import pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -105,6 +110,15 @@ class Transfer:
         """Largest model that a member downloads, whatever its server says."""
         self.proxies: Mapping[str, Proxy] = {}
         """Proxies of a member, by the URL of its server."""
+        self._write_line: Callable[[Outgoing, str, int, str], None] | None = None
+        self._checks: tuple[aiohttp.ClientMiddlewareType, ...] = ()
+
+    def audit_with(self, write_line: Callable[[Outgoing, str, int, str], None], *, requires_tls: bool) -> None:
+        """Call a function with description, server, size and digest before each try to send. If it raises, do not send.
+
+        ``requires_tls`` repeats the rule of the session, whose middlewares are replaced by those of a request.
+        """
+        self._write_line, self._checks = write_line, (_only_https,) if requires_tls else ()
 
     @property
     def server_url(self) -> str:
@@ -175,10 +189,14 @@ class Transfer:
             )
         return data, digest
 
-    async def upload(self, target: Destination, update: EncodedUpdate, *, seconds: float) -> None:
+    async def upload(
+        self, target: Destination, update: EncodedUpdate, *, seconds: float, about: Outgoing = OTHER
+    ) -> None:
         """Send an update without copying it."""
         headers = self._upload_headers(target, update, routes.SAFETENSORS_MEDIA_TYPE)
-        async with self._request("PUT", self._url(target.upload_url), headers, update, seconds=seconds) as response:
+        told = {"examples": update.examples, **json.loads(headers[routes.TRAINING_HEADER])}
+        url, about = self._url(target.upload_url), replace(about, told=told)
+        async with self._request("PUT", url, headers, update, seconds=seconds, about=about) as response:
             await _read_answer(response)
         self._recorder.sent_bytes.inc(update.size)
 
@@ -193,15 +211,18 @@ class Transfer:
         except ValidationError as error:
             raise TransferError(f"{url} does not answer with a receipt", retryable=True) from error
 
-    async def report_ready(self, url: str, report: ReadyReport, *, seconds: float) -> None:
+    async def report_ready(self, url: str, report: ReadyReport, *, seconds: float, about: Outgoing = OTHER) -> None:
         """Tell the aggregator that a party has its input for a secure sum."""
-        await self.send_json("PUT", self._url(url), report.model_dump_json(by_alias=True), seconds=seconds)
+        about = replace(about, told={"ready": report.ready.model_dump(mode="json", by_alias=True)})
+        await self.send_json("PUT", self._url(url), report.model_dump_json(by_alias=True), seconds=seconds, about=about)
 
-    async def upload_masked(self, target: Destination, masked: memoryview, *, seconds: float) -> None:
+    async def upload_masked(
+        self, target: Destination, masked: memoryview, *, seconds: float, about: Outgoing = OTHER
+    ) -> None:
         """Send the masked input of a party."""
-        body = encoded_bytes(masked)
+        url, body = self._url(target.upload_url), encoded_bytes(masked)
         headers = self._upload_headers(target, body, MASKED_MEDIA_TYPE)
-        async with self._request("PUT", self._url(target.upload_url), headers, body, seconds=seconds) as response:
+        async with self._request("PUT", url, headers, body, seconds=seconds, about=about) as response:
             await _read_answer(response)
         self._recorder.sent_bytes.inc(body.size)
 
@@ -219,7 +240,14 @@ class Transfer:
         }
 
     async def report_failure(
-        self, target: Destination, reason: Reason, message: str, *, traceback: str, seconds: float
+        self,
+        target: Destination,
+        reason: Reason,
+        message: str,
+        *,
+        traceback: str,
+        seconds: float,
+        about: Outgoing = OTHER,
     ) -> None:
         """Report to the aggregator that this client sends no update."""
         report = FailureReport(
@@ -232,7 +260,12 @@ class Transfer:
             traceback=traceback,
         )
         url = self._url(target.failure_url)
-        await self.send_json("PUT", url, report.model_dump_json(by_alias=True), seconds=seconds)
+        about = replace(about.failing(reason, message), told={"traceback": traceback} if traceback else None)
+        try:
+            await self.send_json("PUT", url, report.model_dump_json(by_alias=True), seconds=seconds, about=about)
+        except TransferError as error:
+            error.retryable |= error.code is None  # a proxy has refused it, so the aggregator still waits
+            raise
 
     async def send_json(
         self,
@@ -243,13 +276,15 @@ class Transfer:
         *,
         seconds: float,
         most: int | None = None,
+        about: Outgoing | None = OTHER,
     ) -> bytes:
         """Send JSON, by default with the client's own token, and return the response.
 
-        If its content matters, ``most`` limits its size.
+        If its content matters, ``most`` limits its size. ``about`` describes the message for the audit log; ``None``
+        is for registration and polls, which hold nothing of a job or of the data.
         """
         headers = {"Content-Type": "application/json", **(self._authority() if headers is None else headers)}
-        async with self._request(method, url, headers, body.encode(), seconds=seconds) as response:
+        async with self._request(method, url, headers, body.encode(), seconds=seconds, about=about) as response:
             return await (_read_answer(response) if most is None else _read_bounded(response, most))
 
     @asynccontextmanager
@@ -262,6 +297,7 @@ class Transfer:
         *,
         seconds: float,
         other_job: ModelOrigin | None = None,
+        about: Outgoing | None = OTHER,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request and yield its successful response.
 
@@ -271,6 +307,8 @@ class Transfer:
         proxy = next((proxy for root, proxy in self.proxies.items() if url.startswith(f"{root}/")), None)
         try:
             target = verified(url) if other_job is None else {**verified(url, other_job.authority), "middlewares": ()}
+            if body is not None and about is not None:
+                target |= self._audited(about, body)
             async with asyncio.timeout(max(seconds, SHORTEST_TRY_SECONDS)) as limit:
                 async with self._session.request(
                     method,
@@ -292,19 +330,33 @@ class Transfer:
         except TlsError as error:
             raise TransferError(str(error), retryable=False) from error
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            hint = ""
-            is_unknown = re.search("issuer|self.signed", str(error)) is not None
-            if isinstance(error, aiohttp.ClientConnectorCertificateError) and is_unknown and self._roots:
-                hint = "; if another authority signed the certificate, name its file with --server-ca"
-            elif isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
-                hint = "; perhaps the server needs https://"
-            elif getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
-                hint = "; check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
-            elif proxy:
-                hint = "; check HTTPS_PROXY, or add the server to NO_PROXY to connect directly"
             way = f" through the proxy {proxy.url}" if proxy else ""
             message = f"{url}{way}: {type(error).__name__}: {error}".rstrip(": ")
-            raise TransferError(message + hint, retryable=True) from error
+            raise TransferError(message + self._hint(error, url, proxy), retryable=True) from error
+
+    def _audited(self, about: Outgoing, body: EncodedUpdate | bytes) -> dict[str, object]:
+        """Return the options of a request that write its line. A middleware also sees aiohttp's own second try."""
+        if (write_line := self._write_line) is None:
+            return {}
+        if isinstance(body, EncodedUpdate):
+            about = replace(about, sent_bytes=body.size)
+        server, sent = self.server_url, encoded_bytes(memoryview(body)) if isinstance(body, bytes) else body
+
+        async def write(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+            await asyncio.to_thread(write_line, about, server, sent.size, sent.digest)
+            return await send(request)
+
+        return {"middlewares": (*self._checks, write)}
+
+    def _hint(self, error: Exception, url: str, proxy: Proxy | None) -> str:
+        is_unknown = re.search("issuer|self.signed", str(error)) is not None
+        if isinstance(error, aiohttp.ClientConnectorCertificateError) and is_unknown and self._roots:
+            return "; if another authority signed the certificate, name its file with --server-ca"
+        if isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
+            return "; perhaps the server needs https://"
+        if getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+            return "; check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
+        return "; check HTTPS_PROXY, or add the server to NO_PROXY to connect directly" if proxy else ""
 
     def _authority(self) -> dict[str, str]:
         return {routes.TOKEN_HEADER: self.token} if self.token else {}
@@ -317,7 +369,7 @@ class Transfer:
 
 
 def open_session(
-    token: str | None, authority: str | None = None, *, tls: PodTls | None = None
+    token: str | None, authority: str | None = None, *, tls: PodTls | None = None, has_https: bool = False
 ) -> aiohttp.ClientSession:
     """Open the HTTP session of a process, inside its event loop.
 
@@ -325,12 +377,13 @@ def open_session(
         token: Token that is sent with every request, if any.
         authority: PEM file with the authority that signed the servers' certificates; ``None``: those of the system.
         tls: Credentials of a pod. Then only its job's authority counts, and requests without TLS are refused.
+        has_https: True if a member's server has TLS. Other processes are spared reading the system's authorities.
     """
     context: ssl.SSLContext | bool = True
     if tls is not None:
         context = trusting(tls.authority)
-    elif authority is not None:
-        context = ssl.create_default_context(cafile=authority)
+    elif authority is not None or has_https:
+        context = server_context(authority)
     headers = {routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION)}
     if token:
         headers[routes.TOKEN_HEADER] = token
@@ -468,7 +521,11 @@ async def _refusal(response: aiohttp.ClientResponse) -> TransferError:
     try:
         problem = ProblemDetails.model_validate_json(raw)
     except ValidationError:
-        return TransferError(f"{response.method} {response.url} answers with status {status}", retryable=by_status)
+        message = f"{response.method} {response.url} answers with status {status}"
+        size = response.request_info.headers.get("Content-Length")
+        if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and size:
+            message += f": a request of {size} bytes is too large for a proxy"
+        return TransferError(message, retryable=by_status)
     try:
         retryable = ErrorCode(problem.code).retryable
     except ValueError:  # an unknown code

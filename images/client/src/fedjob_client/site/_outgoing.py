@@ -1,0 +1,42 @@
+"""Describe a message that leaves a site, for its line in the audit log."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final, Self
+
+from fedjob_client.site.audit import Proof, TaskKind
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.privacy.secure_api import Purpose
+from fedjob_protocol.reasons import Reason
+
+STATISTICS: Final[Mapping[str, TaskKind]] = {Purpose.SURVEY: "survey", Purpose.EVALUATION: "evaluate"}
+"""Tasks of the secure sums that hold no updates."""
+_RULES: Final = frozenset({Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT, Reason.SEAL_BROKEN})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outgoing:
+    """The sender's part of a line; the fields are those of `fedjob_client.site.audit.Entry`."""
+
+    task: TaskKind
+    round: int | None = None
+    refused: str | None = None
+    error: str | None = None
+    sent_bytes: int = 0
+    privacy: Proof | None = None
+    told: Mapping[str, Any] | None = None
+    subject: Mapping[str, Any] | None = None
+    """The fields that name job, data and model; ``None``: those of the current job."""
+
+    def failing(self, reason: str, message: str) -> Self:
+        """Return the description of a failure of this task."""
+        return replace(self, refused=message) if reason in _RULES else replace(self, error=f"{reason}: {message}")
+
+
+OTHER: Final = Outgoing(task="other")
+"""A message that its sender does not describe. It has a line all the same."""
+
+
+def training_in(config: ClientConfig, number: int) -> Outgoing:
+    """Return the description of a job's training in a round."""
+    return Outgoing(task="init" if number == 0 else "newton" if config.newton else "train", round=number)
