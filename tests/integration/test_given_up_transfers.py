@@ -100,6 +100,7 @@ def test_a_survey_that_is_too_large_for_a_proxy_fails_the_job_with_the_remedy(tm
     with proxied_study(tmp_path, sites, lambda *asked: 413 if len(asked[2]) > 700 else None, **changes) as run:
         assert run.finish() == 1, run.output
     assert "is too large for a proxy" in run.output
+    assert REMEDY in run.output
     assert REMEDY in next_step(tmp_path)
 
 

@@ -12,6 +12,7 @@ from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, is_n
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
+from fedjob_operator.core._transfers import with_remedy
 from fedjob_operator.core.actions import AskParty, AskSummary
 from fedjob_operator.core.clients import has_external, site_name
 from fedjob_operator.core.conditions import departed_members, failed, missing_clients, progressing
@@ -57,7 +58,7 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
         return failed(context, status, Reason.INVALID_SPEC, "a survey of tables needs spec.clientPods: PerJob")
     views = _views(context, intent.clients)
     if failure := _failure(context, intent, views):
-        return failed(context, status, *failure)
+        return _failed_at_site(context, *failure)
     is_totalled = _basis(context.spec) is Basis.TOTALS
     if asking := _add_up(context, current, intent) if is_totalled else _collect(context, current, intent, views):
         return asking
@@ -94,7 +95,7 @@ def _add_up(context: Context, current: CurrentRound, intent: SurveyStatus) -> St
         return found
     for refused in found.refusals:
         reason = refused.reason if refused.reason in _OWN_REASONS else Reason.DATA_ERROR
-        return failed(context, status, reason, f"{_named(context, refused.clients)}: {refused.message}")
+        return _failed_at_site(context, reason, f"{_named(context, refused.clients)}: {refused.message}")
     if found.pending:
         return _ask(context, current, intent, list(found.pending), found.calls)
     blanks = {view.ready.party: view.blank for view in found.views if view.ready}
@@ -104,8 +105,14 @@ def _add_up(context: Context, current: CurrentRound, intent: SurveyStatus) -> St
         return failed(context, status, Reason.TABLE_MISMATCH, message)
     outcome = _total(context, found)
     if isinstance(outcome, Refused):
-        return failed(context, status, outcome.reason, f"the survey: {described(context, outcome)}")
+        return _failed_at_site(context, outcome.reason, f"the survey: {described(context, outcome)}")
     return outcome if isinstance(outcome, Step) else None
+
+
+def _failed_at_site(context: Context, reason: Reason, message: str) -> Step:
+    return failed(
+        context, context.status, reason, with_remedy(message) if reason is Reason.TRANSFER_FAILED else message
+    )
 
 
 def _basis(spec: FederatedJobSpec) -> Basis | None:
