@@ -4,8 +4,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from traceback import extract_tb
-from typing import TYPE_CHECKING, Any, Final
+from typing import IO, TYPE_CHECKING, Any, Final
 
+import click
 from typing_extensions import override
 
 if TYPE_CHECKING:
@@ -17,7 +18,7 @@ EXIT_USAGE: Final = 2
 _PACKAGE: Final = str(Path(__file__).parent)
 
 
-class FedjobError(Exception):
+class FedjobError(click.ClickException):  # programs for release 0.1.0 catch that class
     """Base class of all errors. Its text has the message, the remedy if that adds anything, and the traceback."""
 
     message: str
@@ -39,15 +40,27 @@ class FedjobError(Exception):
         self.reason, self.remedy = reason or self.reason, remedy or self.remedy
         self.exit_code = self.exit_code if exit_code is None else exit_code
 
+    @override
+    def __str__(self) -> str:
+        return Exception.__str__(self)  # click's has only the message
+
     def _render_traceback_(self) -> list[str]:
         """Return the lines for IPython: the caller's frames without ours, and the text."""
         frames = [each for each in extract_tb(self.__traceback__)[1:] if not each.filename.startswith(_PACKAGE)]
         return [*(f"line {each.lineno}: {each.line}" for each in frames), f"{type(self).__name__}: {self}"]
 
+    @override
     def format_message(self) -> str:
         """Return the text that the command line prints."""
         text = str(self).removesuffix(self.traceback).rstrip()
         return f"{self.traceback.rstrip()}\nfedjob: {text}".lstrip()
+
+    @override
+    def show(self, file: IO[Any] | None = None) -> None:
+        """Print that text on standard error; click calls this when the error ends a command."""
+        from fedjob_protocol.wire import printable_lines  # noqa: PLC0415 - keeps `fedjob --help` fast
+
+        click.echo(printable_lines(self.format_message()), file, err=True)
 
 
 class UsageError(FedjobError):

@@ -3,15 +3,14 @@
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import Final
 
-from fedjob._cli.output import answer, say, wants_json
+from fedjob._cli.output import answer, wants_json
 from fedjob._cli.terminal import waiting
 from fedjob._cluster import job
 from fedjob._cluster.client import ANSWER_SECONDS, Cluster, parsed, with_permission
@@ -28,14 +27,6 @@ PROXY_SECONDS: Final = 15.0
 """Timeout for the start of kubectl proxy."""
 _LOG_LINES: Final = re.compile(r"^[EIW][0-9]{4} .*\n?", re.MULTILINE)
 """Log lines of kubectl, which precede its error message."""
-
-
-def _show(self: FedjobError, file: IO[Any] | None = None) -> None:
-    say(self.format_message(), stream=file or sys.stderr)
-
-
-# Set here, because the library does not print.
-CommandError.show = _show  # type: ignore[attr-defined]
 
 
 class Kubectl(Cluster):

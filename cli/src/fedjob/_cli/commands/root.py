@@ -2,14 +2,13 @@
 
 import re
 import sys
-from typing import IO, TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any
 
 import click
 from typing_extensions import override
 
-from fedjob._cli.output import EXIT_INTERRUPTED, answers_in_json, say
+from fedjob._cli.output import EXIT_INTERRUPTED, answers_in_json
 from fedjob._cli.terminal import Terminal
-from fedjob._errors import FedjobError
 from fedjob._observer import observed_by
 
 if TYPE_CHECKING:
@@ -33,18 +32,6 @@ OUTPUT = click.Option(
     callback=_select_output,
     help="Output format.",
 )
-
-
-class _Failure(click.ClickException):
-    """An error of the library, which ends the command without a traceback of ours."""
-
-    def __init__(self, error: FedjobError) -> None:
-        super().__init__(error.format_message())
-        self.exit_code = error.exit_code  # type: ignore[misc] # click reads it from the instance
-
-    @override
-    def show(self, file: IO[Any] | None = None) -> None:
-        say(self.message, stream=file or sys.stderr)
 
 
 class Command(click.Command):
@@ -90,8 +77,6 @@ class Command(click.Command):
         try:
             with observed_by(Terminal()):
                 return super().invoke(ctx)
-        except FedjobError as error:
-            raise _Failure(error) from error
         except KeyboardInterrupt:
             sys.exit(EXIT_INTERRUPTED)
 
