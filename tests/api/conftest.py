@@ -73,8 +73,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip all of them from one place, so that the summary has one line."""
-    if item.path.is_relative_to(ROOT / "tests/api"):
+    """Skip all of them from one place, so that the summary has one line. Logins need only kubectl."""
+    if item.path.is_relative_to(ROOT / "tests/api") and item.path.name != "test_login_like_kubectl.py":
         find_assets()
 
 

@@ -104,4 +104,8 @@ def test_changes_are_reported_as_json(call, tmp_path):
     for words in (["submit", "job.yaml"], ["stop", "j"]):
         assert json.loads(call(*words, "-o", "json").stdout)["metadata"]["name"] == "j"
     assert [job["kind"] for job in json.loads(call("list", "-o", "json").stdout)["items"]] == ["FederatedJob"]
-    assert json.loads(call("delete", "j", "--yes", "-o", "json").stdout) == {"deleted": "j", "kept": []}
+    assert json.loads(call("delete", "j", "--yes", "-o", "json").stdout) == {
+        "deleted": "j",
+        "kept": [],
+        "context": "test",
+    }

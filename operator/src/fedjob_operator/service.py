@@ -107,7 +107,7 @@ class OperatorSettings(CommandSettings):
     reach: Literal["direct", "api-proxy"] = "direct"
     """Reach pods directly, or from outside the cluster through the API server."""
     kubeconfig: str | None = None
-    """Kubeconfig file. [default: the pod's ServiceAccount, or that of kubectl]"""
+    """Kubeconfig file. [default: KUBECONFIG, the pod's ServiceAccount, or ~/.kube/config]"""
     context: str | None = None
     """Context of the kubeconfig. [default: the current one]"""
 
@@ -142,7 +142,11 @@ async def serve(settings: OperatorSettings) -> None:
         clock=utc_now,
         monotonic=time.monotonic,
     )
-    watches = Watches(lambda: log_in(settings.kubeconfig, settings.context), supervisor, namespaces=settings.namespaces)
+
+    async def same_login() -> Login:
+        return login  # a new one would follow the current context to another cluster
+
+    watches = Watches(same_login, supervisor, namespaces=settings.namespaces)
     heart = Heart(unsettled=lease.unsettled_seconds, deaf=watches.failing_seconds, monotonic=time.monotonic)
 
     async with AsyncExitStack() as stack:

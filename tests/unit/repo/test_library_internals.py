@@ -22,11 +22,7 @@ USES = [
     ("fedjob_client.tasks.transfer", "aiohttp:ClientRequest", "update_expect_continue _continue loop"),
     ("fedjob_client.tasks.transfer", "aiohttp:Payload", "_autoclose _size _value"),
     ("fedjob_client.cuda.kernels", "numba.cuda.simulator.kernelapi:FakeCUDAShared", "array _allocations"),
-    (
-        "fedjob._cluster.login",
-        "kubernetes.config.kube_config:KubeConfigLoader",
-        "_load_from_exec_plugin _user _cluster",
-    ),
+    ("fedjob_operator.adapters.kube._login.sessions", "aiohttp:ClientRequest", "_ssl update_proxy"),
     ("fedjob._results.tracking", "tensorboardX:record_writer", "register_writer_factory"),
 ]
 

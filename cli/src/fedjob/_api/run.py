@@ -84,6 +84,11 @@ class Run:
         return self._source.cluster.current_namespace if isinstance(self._source, ClusterJob) else None
 
     @property
+    def context(self) -> str | None:
+        """Kubeconfig context of a job on a cluster. It stays the same if you switch the current context."""
+        return self._source.cluster.current_context if isinstance(self._source, ClusterJob) else None
+
+    @property
     def spec(self) -> FederatedJobSpec:
         """The [spec](federatedjob.md), in snake_case."""
         return self._source.load().spec

@@ -30,31 +30,34 @@ def submit(
     is_dry = options is not None and options.dry_run
     with redirect_stdout(sys.stderr):  # scripts read the name of the job from the first line
         created = create_job(cluster, job, Code(home_of(file)), options)
-    _changed(created, "created (dry run)" if is_dry else "created")
+    _changed(cluster, created, "created (dry run)" if is_dry else "created", is_dry=is_dry)
     return watch(job.metadata.name, cluster) if watch_it and not is_dry else 0
 
 
 def resume(cluster: Cluster, name: str, overrides: tuple[str, ...]) -> None:
     """Resume a suspended job, or continue a failed one in a new job."""
     job = resume_job(ClusterJob(cluster, name), overrides)
-    _changed(job, "patched" if job["metadata"]["name"] == name else "created")
+    _changed(cluster, job, "patched" if job["metadata"]["name"] == name else "created")
 
 
 def set_suspended(cluster: Cluster, name: str, *, is_suspended: bool) -> None:
     """Suspend or resume a job."""
-    _changed(ClusterJob(cluster, name).set_suspended(is_suspended=is_suspended), "patched")
+    _changed(cluster, ClusterJob(cluster, name).set_suspended(is_suspended=is_suspended), "patched")
 
 
-def _changed(job: Document, verb: str) -> None:
+def _changed(cluster: Cluster, job: Document, verb: str, *, is_dry: bool = False) -> None:
     job["metadata"].pop("managedFields", None)
-    answer(job, f"federatedjob.fedjob.dev/{job['metadata']['name']} {verb}")
+    added = {} if is_dry else {"context": cluster.current_context}  # the answer of a dry run stays a valid manifest
+    answer(job | added, f"federatedjob.fedjob.dev/{job['metadata']['name']} {verb}")
+    say(f"in {cluster.location}", stream=sys.stderr)  # scripts read the job's name from standard output
 
 
 def delete(cluster: Cluster, name: str) -> None:
     """Delete a job, and name the volumes that are kept."""
     kept = ClusterJob(cluster, name).delete()
     lines = (f"the models are kept in {claim}" for claim in kept)
-    answer({"deleted": name, "kept": kept}, f'federatedjob.fedjob.dev "{name}" deleted', *lines)
+    document = {"deleted": name, "kept": kept, "context": cluster.current_context}
+    answer(document, f'federatedjob.fedjob.dev "{name}" deleted in {cluster.location}', *lines)
 
 
 def show_jobs(cluster: Cluster, *, everywhere: bool) -> None:

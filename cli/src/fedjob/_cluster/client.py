@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from fedjob._errors import ClusterError
 from fedjob._local.http import error_detail
-from fedjob._observer import observer, warn
+from fedjob._observer import warn
 from fedjob_operator.adapters.kube.documents import JOBS, PODS, Kind
 from fedjob_operator.api.problems import path_of
 from fedjob_operator.api.types import Document
@@ -41,10 +41,14 @@ _FORBIDDEN: Final = re.compile(r'cannot (\w+) resource "([^"]+)" in API group "[
 class Cluster:
     """One namespace of one cluster; ``None`` means the current one. Methods raise `ClusterError`."""
 
+    named_context: str | None = None
+    """The context that the user asked for; commands in hints repeat it."""
+
     def __init__(
         self, *, namespace: str | None = None, context: str | None = None, kubeconfig: str | None = None
     ) -> None:
         self.namespace, self.context, self._kubeconfig = namespace, context, kubeconfig
+        self.named_context = context
 
     @override
     def __getstate__(self) -> dict[str, object]:
@@ -55,15 +59,26 @@ class Cluster:
         from fedjob._cluster.login import Login  # noqa: PLC0415 - slow, and local runs do not need it
 
         login = Login(self._kubeconfig, self.context)
-        if login.context:  # a later login must not follow a change of the current context
-            self._kubeconfig, self.context = login.path, login.context
-        weakref.finalize(self, login.pool.clear)
+        if login.profile.context:  # a later login must not follow a change of the current context
+            self._kubeconfig, self.context = login.profile.files, login.profile.context
+        weakref.finalize(self, login.close)
         return login
 
     @cached_property
     def current_namespace(self) -> str:
         """The namespace of all requests."""
-        return self.namespace or self._login.namespace
+        return self.namespace or self._login.profile.namespace
+
+    @property
+    def current_context(self) -> str | None:
+        """The context of all requests; ``None`` for the ServiceAccount of this pod."""
+        return self._login.profile.context
+
+    @property
+    def location(self) -> str:
+        """Context and namespace, for questions and answers."""
+        cluster = f"context {self.current_context}" if self.current_context else "the cluster of this pod"
+        return f"{cluster}, namespace {self.current_namespace}"
 
     def path(self, kind: Kind, name: str = "", *, everywhere: bool = False) -> str:
         """Return the path of an object, or of all objects of a kind."""
@@ -112,13 +127,11 @@ class Cluster:
         """Yield a successful answer before its body is read; ``seconds`` limits the silence."""
 
         def send() -> urllib3.BaseHTTPResponse:
-            sent = self._login.headers()
-            sent.update({"User-Agent": f"fedjob/{__version__}", **(headers or {})})
-            return self._login.pool.urlopen(
+            return self._login.send(
                 method,
-                self._login.server + url,
+                url,
+                {"User-Agent": f"fedjob/{__version__}", **(headers or {})},
                 body=body,
-                headers=sent,
                 redirect=False,
                 preload_content=False,
                 timeout=urllib3.Timeout(connect=ANSWER_SECONDS, read=seconds),
@@ -126,11 +139,12 @@ class Cluster:
             )
 
         try:
-            with observer().waiting("waiting for the cluster"):
-                response = send()
+            response = send()
             if response.status == HTTPStatus.UNAUTHORIZED:  # the credentials may have been renewed
                 response.close()
-                vars(self).pop("_login", None)
+                if not self._login.authenticator.sends_credentials:
+                    message = f"{self._login.route} asks for credentials, which are only sent with TLS; use https://"
+                    raise ClusterError(message, reason="Unauthorized")
                 response = send()
             with closing(response):
                 if response.status >= HTTPStatus.MULTIPLE_CHOICES:
@@ -140,7 +154,7 @@ class Cluster:
                 yield response
         except urllib3.exceptions.HTTPError as error:
             cause = str(getattr(error, "reason", error)).rpartition("): ")[2]
-            message = f"no cluster answers at {self._login.server}: {cause}; check your kubeconfig and the network"
+            message = f"no cluster answers at {self._login.route}: {cause}; check your kubeconfig and the network"
             raise ClusterError(message, reason=UNREACHABLE) from error
 
 

@@ -2,6 +2,7 @@
 
 import json
 import math
+import shlex
 import time
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
@@ -71,6 +72,8 @@ class ClusterJob:
         starts_aggregator: bool = False,
     ) -> None:
         self.target = name if cluster.namespace is None else f"{name} -n {cluster.namespace}"
+        if cluster.named_context:
+            self.target += f" --context {shlex.quote(cluster.named_context)}"
         self.cluster, self.name = cluster, name
         self._starts_aggregator = starts_aggregator
         self._headers: dict[str, dict[str, str]] = {}

@@ -83,7 +83,8 @@ def create_job(
         if exists:
             kept = ClusterJob(cluster, job.metadata.name).delete()
             report = warn if kept and not observer().has_terminal else inform
-            report(f"deleted the earlier job {job.metadata.name}" + "".join(f"; its models stay in {v}" for v in kept))
+            deleted = f"deleted the earlier job {job.metadata.name} in {cluster.location}"
+            report(deleted + "".join(f"; its models stay in {v}" for v in kept))
         return cluster.create(JOBS, document)
 
 

@@ -162,7 +162,8 @@ def delete_command(target: str, yes: bool, cluster: "Cluster | None") -> None:
         folder = RunFolder(Path(target))
         folder.check_deletable()
     if not yes:
-        click.confirm(f"Delete {target}{' with its models' if cluster is None else ''}?", abort=True)
+        detail = "with its models" if cluster is None else f"in {cluster.location}"
+        click.confirm(f"Delete {target} {detail}?", abort=True)
     if cluster is None:
         folder.delete()
         answer({"deleted": target, "kept": []}, f"deleted {target}")

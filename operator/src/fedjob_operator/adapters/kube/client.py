@@ -15,24 +15,23 @@ import aiohttp
 from kubernetes.aio.client.api_client import ApiClient
 from kubernetes.aio.client.configuration import Configuration
 from kubernetes.aio.client.rest import RESTClientObject
-from kubernetes.aio.config import ConfigException, load_incluster_config, load_kube_config
-from kubernetes.aio.config.kube_config import KubeConfigLoader
+from kubernetes.aio.config.kube_config import FileOrData, KubeConfigLoader
 from tenacity import AsyncRetrying, retry_always, wait_exponential
+from typing_extensions import override
 
 from fedjob_operator.adapters import metrics
+from fedjob_operator.adapters.kube._login.authenticator import Authenticator
+from fedjob_operator.adapters.kube._login.kubeconfig import HOST_VARIABLE, find_profile, service_account
+from fedjob_operator.adapters.kube._login.sessions import authenticated_session, valid_ticket
 from fedjob_operator.adapters.kube.documents import JobKey, Kind, meta, name_of, text
 from fedjob_operator.adapters.kube.errors import ApiRefusedError, ApiUnavailableError
+from fedjob_operator.adapters.kube.errors import LoginError as LoginError  # noqa: PLC0414 - a released name of this module
 from fedjob_operator.adapters.kube.nesting import cut
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.core.observed import MAX_MESSAGE
-from fedjob_protocol.errors import FedJobError
 
-IN_CLUSTER_VARIABLE: Final = "KUBERNETES_SERVICE_HOST"
+IN_CLUSTER_VARIABLE: Final = HOST_VARIABLE
 _TOKEN: Final = "BearerToken"  # noqa: S105 - the setting's name
-
-
-class LoginError(FedJobError):
-    """There are no usable credentials for an API server."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +40,7 @@ class Login:
 
     configuration: Configuration
     loader: KubeConfigLoader | None
-    """Source of renewable credentials; ``None`` in a cluster, where the client reloads the token by itself."""
+    """Source of renewable credentials; ``None`` if the configuration renews them by itself."""
 
     @property
     def server(self) -> str:
@@ -76,25 +75,55 @@ class Login:
         return await handler(request)
 
 
+@dataclass(frozen=True, slots=True)
+class _KubectlLogin(Login):
+    """A login by kubectl's rules. Its sessions add the credentials, and renew them after a refusal."""
+
+    authenticator: Authenticator
+
+    @override
+    async def renew(self) -> None:
+        self.authenticator.discard(self.authenticator.cached())
+
+    @override
+    def open_session(self, *middlewares: aiohttp.ClientMiddlewareType) -> aiohttp.ClientSession:
+        return authenticated_session(self.authenticator, *middlewares)
+
+
 async def log_in(kubeconfig: str | None, context: str | None) -> Login:
-    """Log in with the given kubeconfig or context, else as the ServiceAccount, else with the default kubeconfig."""
-    configuration = Configuration()
-    if kubeconfig is None and context is None and os.environ.get(IN_CLUSTER_VARIABLE):
-        try:
-            load_incluster_config(client_configuration=configuration)  # type: ignore[no-untyped-call] # as above
-        except ConfigException as error:
-            raise LoginError(f"cannot log in as the pod's ServiceAccount: {error}") from error
-        # The API server is in the cluster: a proxy for the internet does not know its address.
-        configuration.client_session_kwargs = {"trust_env": False}
-        return Login(configuration, None)
-    path = kubeconfig or os.environ.get("KUBECONFIG") or os.path.expanduser("~/.kube/config")  # noqa: ASYNC240, PTH111 - no I/O but of the password file
-    try:
-        loader = await load_kube_config(  # type: ignore[no-untyped-call] # as above
-            config_file=path, context=context, client_configuration=configuration
+    """Log in as kubectl would; in a pod, as its ServiceAccount unless a kubeconfig or context is named.
+
+    Raises:
+        LoginError: There are no usable credentials.
+    """
+    is_named = kubeconfig or context or os.environ.get("KUBECONFIG")
+    uses_account = os.environ.get(IN_CLUSTER_VARIABLE) and not is_named
+    authenticator = Authenticator(service_account() if uses_account else find_profile(kubeconfig, context))
+    if (proxy := authenticator.proxy) and proxy.is_socks and not (proxy.user + proxy.password).isascii():
+        raise LoginError(f"the operator's user and password for {proxy.url} must be ASCII; use others")  # python-socks
+    return _KubectlLogin(_configuration(authenticator), None, authenticator)
+
+
+def _configuration(authenticator: Authenticator) -> Configuration:
+    """Log in, and return the settings for programs that build their own client from `Login.configuration`."""
+
+    async def refresh(settings: Configuration) -> None:
+        settings.api_key[_TOKEN] = (await valid_ticket(authenticator)).credentials.authorization
+
+    credentials, profile = authenticator.ticket().credentials, authenticator.profile
+    tls = credentials.tls
+    settings: Any = Configuration(host=authenticator.server, api_key={_TOKEN: credentials.authorization})
+    settings.refresh_api_key_hook, settings.client_session_kwargs = refresh, {"trust_env": False}
+    settings.ca_cert_data = tls.authority.decode("ascii", "ignore") if tls.authority else None
+    settings.verify_ssl, settings.tls_server_name = not tls.is_insecure, profile.cluster.tls_server_name
+    if proxy := authenticator.proxy:
+        settings.proxy, settings.proxy_headers = proxy.url, proxy.headers
+    if tls.certificate:
+        settings.cert_file, settings.key_file = (
+            FileOrData({"data": pem}, None, "data", base64_file_content=False).as_file()  # type: ignore[no-untyped-call] # as above
+            for pem in (tls.certificate, tls.key)
         )
-    except (ConfigException, OSError, ValueError) as error:
-        raise LoginError(f"cannot log in with the kubeconfig {path}: {error}") from error
-    return Login(configuration, loader)
+    return settings
 
 
 DEADLINE_SECONDS: Final = 15.0
@@ -127,7 +156,8 @@ class KubeClient:
 
     def __init__(self, login: Login, *, at_once: int = 20) -> None:
         self._login = login
-        self._client = ApiClient(login.configuration)
+        self._has_own_session = isinstance(login, _KubectlLogin)
+        self._client = ApiClient(Configuration() if self._has_own_session else login.configuration)
         self._in_flight = asyncio.Semaphore(at_once)
         self._flows = WeakValueDictionary[tuple[str, Kind | None, str | None], asyncio.Semaphore]()
 
@@ -248,7 +278,8 @@ class KubeClient:
             async with asyncio.timeout(seconds):
                 response = await self._send(verb, url, body)
                 if response[0] == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
-                    await self._login.renew()
+                    if not self._has_own_session:
+                        await self._login.renew()
                     return await self._send(verb, url, body)
                 return response
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
@@ -258,7 +289,10 @@ class KubeClient:
     async def _send(self, verb: str, url: str, body: Body) -> Response:
         content = "application/json-patch+json" if verb == "patch" else "application/json"
         headers = {"Accept": "application/json", "Content-Type": content, "User-Agent": "fedjob-operator"}
-        headers |= await self._login.authorization()
+        if not self._has_own_session:
+            headers |= await self._login.authorization()
+        elif self._client.rest_client.pool_manager is None:  # a session needs the running loop
+            self._client.rest_client.pool_manager = self._login.open_session()
         # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
         response = await self._client.call_api(

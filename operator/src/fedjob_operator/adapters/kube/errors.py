@@ -29,3 +29,12 @@ class ApiRefusedError(ApiError):
     def is_conflict(self) -> bool:
         """True if the object already exists, or its version or UID does not match."""
         return self.status == 409
+
+
+class LoginError(FedJobError):
+    """There are no usable credentials for an API server."""
+
+    def __init__(self, *message: object, remedy: str = "") -> None:
+        super().__init__(*message)
+        self.remedy = remedy
+        """The kubeconfig's hint for installing a plugin; empty if there is none."""
