@@ -21,7 +21,7 @@ _PACKAGE: Final = str(Path(__file__).parent)
 class FedjobError(click.ClickException):  # programs for release 0.1.0 catch that class
     """Base class of all errors. Its text has the message, the remedy if that adds anything, and the traceback."""
 
-    message: str
+    message: str  # type: ignore[misc] # final in click, where it is the whole text
     """The thing that failed, what was found, and usually the next step."""
     reason: str = "Error"
     """One word for programs: for a job one of the [reasons](reasons.md), otherwise the kind of error."""
@@ -29,14 +29,14 @@ class FedjobError(click.ClickException):  # programs for release 0.1.0 catch tha
     """The next step."""
     traceback: str = ""
     """Traceback of your trainer, if it raised an exception."""
-    exit_code: int = EXIT_FAILED
+    exit_code: int = EXIT_FAILED  # type: ignore[misc] # click reads it from the instance
     """Exit code of a command that ends with this error."""
 
     def __init__(
         self, message: str, *, reason: str = "", remedy: str = "", traceback: str = "", exit_code: int | None = None
     ) -> None:
         super().__init__("\n".join(filter(None, (message, remedy, traceback))))
-        self.message, self.traceback = message, traceback
+        self.message, self.traceback = message, traceback  # type: ignore[misc] # as above
         self.reason, self.remedy = reason or self.reason, remedy or self.remedy
         self.exit_code = self.exit_code if exit_code is None else exit_code
 
@@ -66,7 +66,7 @@ class FedjobError(click.ClickException):  # programs for release 0.1.0 catch tha
 class UsageError(FedjobError):
     """An argument is wrong, or names something that does not exist. Nothing was started or changed."""
 
-    reason, remedy, exit_code = "InvalidArgument", "Correct the argument.", EXIT_USAGE
+    reason, remedy, exit_code = "InvalidArgument", "Correct the argument.", EXIT_USAGE  # type: ignore[misc] # as above
 
 
 class ManifestError(UsageError):

@@ -213,7 +213,7 @@ async def test_the_operators_watches_stay_in_its_context(scene, monkeypatch):
     scene.config(server=(server := scene.server()))
     monkeypatch.setattr(service, "Watches", watches := Mock(side_effect=InterruptedError))
     with pytest.raises(InterruptedError):
-        await service.serve(service.OperatorSettings(), asyncio.Event())
+        await service.serve(service.OperatorSettings())
     scene.config("clinic")
     assert (await watches.call_args.args[0]()).server == server
 

@@ -7,7 +7,7 @@ import random
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Any, Final, cast
 from urllib.parse import quote, urlencode
 from weakref import WeakValueDictionary
 
@@ -123,7 +123,7 @@ def _configuration(authenticator: Authenticator) -> Configuration:
             FileOrData({"data": pem}, None, "data", base64_file_content=False).as_file()  # type: ignore[no-untyped-call] # as above
             for pem in (tls.certificate, tls.key)
         )
-    return settings
+    return cast("Configuration", settings)
 
 
 DEADLINE_SECONDS: Final = 15.0

@@ -38,7 +38,7 @@ class _TextDatesLoader(yaml.SafeLoader):
     """A loader for which a name such as 2026-01-31 is text."""
 
 
-_TextDatesLoader.add_constructor("tag:yaml.org,2002:timestamp", yaml.SafeLoader.construct_yaml_str)
+_TextDatesLoader.add_constructor("tag:yaml.org,2002:timestamp", lambda _, node: node.value)
 
 
 def read_document(file: Path) -> Any:

@@ -14,7 +14,9 @@ from fedjob_operator.adapters.kube.errors import LoginError
 
 async def valid_ticket(authenticator: Authenticator) -> Ticket:
     """Return a ticket without blocking the event loop."""
-    return authenticator.cached() or await asyncio.to_thread(authenticator.ticket)
+    if ticket := authenticator.cached():
+        return ticket
+    return await asyncio.to_thread(authenticator.ticket)
 
 
 def authenticated_session(
