@@ -108,11 +108,18 @@ class _Reduced(SourceFileLoader):
         _forward(module)
 
 
+class _Doctor(ModuleType):
+    """``fedjob.doctor`` is a module in 0.1.0 and a function since; importing the module hides the function."""
+
+    def __call__(self, **where: Any) -> Any:
+        return importlib.import_module("fedjob._api.functions").doctor(**where)
+
+
 class _Removed:
     """Stands in for a module that has no file."""
 
-    def create_module(self, _spec: ModuleSpec) -> None:
-        return None
+    def create_module(self, spec: ModuleSpec) -> ModuleType | None:
+        return _Doctor(spec.name) if spec.name == "fedjob.doctor" else None
 
     def exec_module(self, module: ModuleType) -> None:
         first, *others = _successors(module.__name__)
