@@ -84,8 +84,8 @@ def test_try_prints_the_fates(tmp_path):
     ("value", "persistent", "shared"),
     [(0, True, "all"), (False, True, "all"), (torch.inf, True, "all"), (0.0, False, "all"), (0.0, True, "trainable")],
 )
-def test_a_constant_that_changes_is_an_error(value, persistent, shared):
-    fit = changing(lambda net: net.extra.data.fill_(1))
+def test_a_constant_that_changes_and_is_read_is_an_error(value, persistent, shared):
+    fit = changing(lambda net: net.extra.data.fill_(not net.extra))
     trainer = trainer_of(lambda: with_buffer(torch.tensor(value), persistent=persistent), shared=shared, fit=fit)
     with pytest.raises(TrainerError, match=r"changed extra, which is neither shared nor local.*exclude.*also_shared"):
         trainer.train(trainer.init(1), FIRST)

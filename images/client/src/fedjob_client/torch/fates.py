@@ -113,6 +113,12 @@ def constants_of(
 
 def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint]) -> None:
     """Raise `TrainerError` if a training has changed something that the job's model would lose."""
+    if changed := changed_constants(model, entries, before):
+        raise lost_error(changed)
+
+
+def changed_constants(model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint]) -> list[str]:
+    """Return the constants that a training has changed; raise `TrainerError` if it has added or removed a tensor."""
     saved = {entry.key for entry in entries if entry.is_saved}
     state = model.state_dict(keep_vars=True)
     now = {key for key, value in state.items() if torch.is_tensor(value)}
@@ -121,7 +127,7 @@ def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Finger
             f"the training added the tensors {sorted(now - saved)[:3]} and removed {sorted(saved - now)[:3]}; create "
             "all tensors in make_model, and keep a wrapper of the module in another variable than self.model"
         )
-    changed = [
+    return [
         key
         for key, after in constants_of(model, entries, state).items()
         # A change of type is the precision of a loop. A buffer outside the state dict that is resized is a cache.
@@ -129,13 +135,16 @@ def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Finger
         and old.dtype == after.dtype
         and (key in saved or old.shape == after.shape)
     ]
-    if changed:
-        raise TrainerError(
-            f"the training changed {shortened(changed, 3)}, which is neither shared nor local, so the model would lose "
-            "it. To keep it at each client, as an index needs, name it in spec.model.exclude; to average it, set "
-            f'also_shared = ["{changed[0]}"] in the trainer. For both, make_model has to create it as a finite tensor '
-            "of its final shape"
-        )
+
+
+def lost_error(changed: Sequence[str]) -> TrainerError:
+    """Return the error for changed constants that the model needs."""
+    return TrainerError(
+        f"the training changed {shortened(changed, 3)}, which is neither shared nor local, so the model would lose "
+        "it. To keep it at each client, as an index needs, name it in spec.model.exclude; to average it, set "
+        f'also_shared = ["{changed[0]}"] in the trainer. For both, make_model has to create it as a finite tensor '
+        "of its final shape"
+    )
 
 
 def _check_settings(tensors: Mapping[str, Any], shared: str, also_shared: Sequence[str]) -> None:

@@ -16,6 +16,7 @@ from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import fates, state_dict
+from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch.device import choose_device, devices_of_steps
 from fedjob_client.torch.proximal import WatchedConfig, check_term, each_step
 from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
@@ -96,7 +97,7 @@ class TorchTrainer:
     _stepped_on_cpu = False
     BOOKKEEPING: Final = frozenset(
         {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples"}
-        | {"_initial", "_buffers", "_fates", "_stepped_on_cpu"}
+        | {"_initial", "_buffers", "_fates", "_scratch_buffers", "_stepped_on_cpu"}
     )
     """Attributes that no training depends on beyond the constructor's work, so that a host does not store them."""
 
@@ -185,6 +186,13 @@ class TorchTrainer:
         found = self.model(inputs).float()
         return found.softmax(-1) if self.task == "classification" else found
 
+    def make_up_examples(self) -> Sequence[Any]:
+        """Return at least three invented items like those of the loader's data set, for differential privacy.
+
+        The client checks the gradients on them. By default it makes them up itself, from small numbers.
+        """
+        return ()
+
     def make_optimizer(self, parameters: Iterable[Any], config: TrainConfig) -> Any:
         """Create the manifest's optimizer for the parameters that are not frozen."""
         settings = config.optimizer
@@ -235,8 +243,13 @@ class TorchTrainer:
             return {name: array.copy() for name, array in self._initial.items()}
         constants = self._create_module(seed)
         params = _arrays(self._tensors())
+        if self._create_module(self.context.seed) == constants:
+            return params
+        with reproducible():  # fills torch.empty, whose values differ without being random
+            are_random = self._create_module(seed) != self._create_module(self.context.seed)
+        self._create_module(self.context.seed)
         # All clients need the same constants. If they are random, the weights that fit them are those of the same seed.
-        return params if self._create_module(self.context.seed) == constants else _arrays(self._tensors())
+        return _arrays(self._tensors()) if are_random else params
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Call `fit` and return the difference that it made, computed in the module's types."""
@@ -253,9 +266,10 @@ class TorchTrainer:
             constants = fates.constants_of(self.model, self._fates)
             watched = WatchedConfig(**dict(config)) if config.proximal_mu else None
             with each_step(config, () if self.adds_proximal_term else self.model.parameters()) as term:
-                count, metrics = self._checked_fit(fit, watched or config)
-            fates.check_kept(self.model, self._fates, constants)
+                count, metrics = self._checked_fit(self._scratch_buffers.watched(self, fit), watched or config)
+            changed = fates.changed_constants(self.model, self._fates, constants)
             after = _arrays(self._tensors())
+            self._scratch_buffers.admit(self, changed, params, config)
         check_shapes(after, before, "the training resized a tensor; give it its final shape in make_model")
         if watched and count and not self.adds_proximal_term:
             check_term(was_added=term.was_added, was_read=watched.has_told_mu)
@@ -357,6 +371,10 @@ class TorchTrainer:
     def _fates(self) -> list[fates.Entry]:
         exclude = self.context.model.exclude
         return fates.assign(self.model, shared=self.shared, also_shared=self.also_shared, exclude=exclude)
+
+    @cached_property
+    def _scratch_buffers(self) -> ScratchBuffers:
+        return self.context.once(("scratch buffers", type(self)), ScratchBuffers)
 
     def _is_loaded_whole(self) -> bool:
         """Return whether the job's model replaces every tensor of the module."""

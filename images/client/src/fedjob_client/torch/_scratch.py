@@ -1,0 +1,152 @@
+"""Let a training change buffers that nothing depends on, such as notes and counters.
+
+A restart, a host and the evaluator all begin with the buffers of ``make_model``. That is harmless only if no training
+or prediction reads the values that an earlier training has left. Comparing results would miss a counter that takes
+effect at a threshold, so the values are followed.
+"""
+
+import logging
+import random
+import shutil
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+import numpy as np
+import torch
+
+from fedjob_client.cuda.driver import code_of
+from fedjob_client.errors import Cancelled, GpuFailedError, one_line
+from fedjob_client.torch._taint import InnerOperations, Taint
+from fedjob_client.torch.fates import lost_error
+from fedjob_client.trainer import ClientContext, EvalConfig, Params, TrainConfig, make_trainer
+from fedjob_protocol.errors import shortened
+
+Result = TypeVar("Result")
+
+_log = logging.getLogger(__name__)
+
+
+class ScratchBuffers:
+    """The changing buffers of a trainer's class that were found to be unread. A host's clients share it."""
+
+    def __init__(self, keys: Iterable[str] = (), *, is_rehearsal: bool = False) -> None:
+        self._keys, self._is_rehearsal = set(keys), is_rehearsal
+        self._reported: set[str] = set()
+
+    def watched(self, trainer: Any, fit: Callable[[TrainConfig], Result]) -> Callable[[TrainConfig], Result]:
+        """Return a loop that raises `TrainerError` if it reads one of them, as it may in a later round."""
+
+        def checked(config: TrainConfig) -> Result:
+            with self._unread(trainer):
+                return fit(config)
+
+        return checked if self._keys else fit
+
+    def admit(self, trainer: Any, changed: Sequence[str], params: Params, config: TrainConfig) -> None:
+        """Raise `TrainerError` unless changed constants are unread. For new ones, repeat the training on a twin."""
+        new = [key for key in changed if key not in self._keys]
+        if not new:
+            return
+        buffers = {} if self._is_rehearsal else _buffers(trainer)
+        if others := [key for key in new if key not in buffers]:
+            raise lost_error(others)
+        rehearsal = ScratchBuffers(self._keys.union(new), is_rehearsal=True)
+        with isolated(trainer.context) as context:
+            rehearsal.rehearse(make_trainer(type(trainer), context), params, config)
+        self._keys.update(new)
+        _log.info("the training changes %s, which the model neither reads nor keeps", shortened(new, 10))
+
+    def rehearse(self, twin: Any, params: Params, config: TrainConfig) -> None:
+        """Train, evaluate and predict with a trainer that is thrown away."""
+        vars(twin)["_scratch_buffers"] = self
+        inputs: dict[str, Any] = {}
+        forward = twin.model.forward
+
+        def noting(*arguments: Any, **named: Any) -> Any:
+            inputs.update(arguments=arguments, named=named)
+            return forward(*arguments, **named)
+
+        vars(twin.model)["forward"] = noting  # TorchScript allows no hooks
+        twin.train(dict(params), config.model_copy(update={"on_epoch": lambda *_: None}))
+        twin.model.eval()
+        uses = (
+            lambda: twin.evaluate(params, EvalConfig(round=config.round)),
+            lambda: forward(*inputs["arguments"], **inputs["named"]),
+            lambda: twin.outputs(*inputs["arguments"]),
+        )
+        if sum(self._check_use(twin, use) for use in uses) == 0:
+            raise lost_error(sorted(self._keys))
+        if self._reported:
+            _log.warning(
+                "metrics reads %s, which starts anew at the evaluator, on hosts and after a restart; name it in "
+                "also_shared or spec.model.exclude to keep it",
+                shortened(sorted(self._reported), 10),
+            )
+
+    def _check_use(self, twin: Any, use: Callable[[], object]) -> bool:
+        """Return whether the trainer supports a use of its model; raise `TrainerError` if that reads a buffer."""
+        vars(twin)["_buffers"] = []  # resetting them would hide that their values are needed
+        with self._unread(twin) as taint, torch.no_grad():
+            try:
+                sources = taint.sources(use())
+            except Exception as error:
+                if isinstance(error, Cancelled | GpuFailedError) or code_of(error) is not None:
+                    raise
+                _log.debug("skipping a use of the model: %s", one_line(error))  # such as without held-out examples
+                return False
+            taint.read |= sources
+        return True
+
+    @contextmanager
+    def _unread(self, trainer: Any) -> Iterator[Taint]:
+        taint = Taint({key: value for key, value in _buffers(trainer).items() if key in self._keys})
+        inner = InnerOperations(taint) if self._is_rehearsal else nullcontext()
+        with self._free_metrics(trainer, taint), taint, inner:
+            yield taint
+        kept = [value for key, value in _buffers(trainer).items() if key not in self._keys]
+        if read := taint.read | taint.sources([*trainer.model.parameters(), *kept]):
+            raise lost_error(sorted(read))
+
+    @contextmanager
+    def _free_metrics(self, trainer: Any, taint: Taint) -> Iterator[None]:
+        """Let the method ``metrics`` report a buffer, which does not affect the model."""
+        if "metrics" in vars(trainer):  # an attribute of the user's
+            yield
+            return
+        metrics = trainer.metrics
+
+        def reporting(*arguments: Any, **named: Any) -> Mapping[str, Any]:
+            before = set(taint.read)
+            found = dict(metrics(*arguments, **named))
+            self._reported |= (taint.read - before) | taint.sources(found)
+            taint.read = before
+            return {name: taint.unmarked(value) for name, value in found.items()}
+
+        trainer.metrics = reporting
+        try:
+            yield
+        finally:
+            del trainer.metrics
+
+
+def _buffers(trainer: Any) -> dict[str, Any]:
+    return dict(trainer.model.named_buffers(remove_duplicate=False))
+
+
+@contextmanager
+def isolated(context: ClientContext) -> Iterator[ClientContext]:
+    """Yield a context with a copy of the client's files, and restore the generators afterwards."""
+    python, numpy = random.getstate(), np.random.get_state()  # noqa: NPY002 - the global generator is used by other code
+    devices = [torch.cuda.current_device()] if torch.cuda.is_initialized() else []
+    with tempfile.TemporaryDirectory(prefix="fedjob-twin-") as folder, torch.random.fork_rng(devices):
+        if context.state_folder and context.state_folder.is_dir():
+            shutil.copytree(context.state_folder, folder, dirs_exist_ok=True)
+        try:
+            yield replace(context, state_folder=context.state_folder and Path(folder))
+        finally:
+            random.setstate(python)
+            np.random.set_state(numpy)  # noqa: NPY002

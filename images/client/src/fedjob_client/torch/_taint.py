@@ -1,0 +1,120 @@
+"""Follow the values of some buffers through PyTorch's operations."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+from weakref import WeakKeyDictionary
+
+import torch
+from torch.overrides import TorchFunctionMode
+from torch.utils._python_dispatch import TorchDispatchMode
+from typing_extensions import override
+
+TO_PYTHON: Final = frozenset(
+    {"item", "tolist", "numpy", "equal", "allclose", "is_nonzero", "_local_scalar_dense", "data_ptr"}
+    | {f"__{name}__" for name in ("bool", "int", "float", "complex", "index", "contains", "array", "dlpack")}
+)
+"""Operations after which a value cannot be followed. Formatting is not among them: it is for people."""
+BACKWARD: Final = frozenset({"backward", "grad"})
+OVERWRITING: Final = frozenset({"copy_", "fill_", "zero_", "normal_", "uniform_"})
+ASSIGNING: Final = frozenset({"__setitem__", "__iand__", "__ior__", "__ixor__", "__ilshift__", "__irshift__"})
+
+
+class Taint(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
+    """Marks each storage with the buffers that its values come from. It changes no result."""
+
+    def __init__(self, buffers: Mapping[str, Any]) -> None:
+        super().__init__()
+        self._marks: WeakKeyDictionary[Any, set[str]] = WeakKeyDictionary()
+        self.read: set[str] = set()
+        """Buffers whose values have reached a loss, or Python."""
+        self.is_following = False
+        """True within an operation whose arguments and result are seen here."""
+        for key, value in buffers.items():
+            self._mark(value, {key})
+
+    def sources(self, value: Any) -> set[str]:
+        """Return the buffers that some tensors depend on."""
+        return {
+            key for item in _tensors(value) if (at := _storage(item)) is not None for key in self._marks.get(at, ())
+        }
+
+    def unmarked(self, value: Any) -> Any:
+        """Return a copy of a tensor that counts as independent."""
+        if not torch.is_tensor(value) or not self.sources(value):
+            return value
+        copy = value.clone()
+        self._marks.pop(_storage(copy), None)
+        return copy
+
+    @override
+    def __torch_function__(
+        self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
+    ) -> Any:
+        return self.follow(getattr(getattr(func, "overloadpacket", func), "__name__", ""), func, args, kwargs or {})
+
+    def follow(self, name: str, func: Callable[..., Any], args: Sequence[Any], named: Mapping[str, Any]) -> Any:
+        """Run an operation, and mark its results."""
+        is_replaced = _overwrites(name, args)
+        needs_only_shape = is_replaced or name.startswith("new_") or name.endswith("_like") or name == "__set__"
+        sources = self.sources((args[1:] if needs_only_shape else args, named))
+        before, self.is_following = self.is_following, name not in BACKWARD
+        try:
+            result = func(*args, **named)
+        finally:
+            self.is_following = before
+        if is_replaced:
+            self._marks.pop(_storage(args[0]), None)
+        if name in TO_PYTHON or name in BACKWARD:
+            self.read |= sources
+        elif sources:
+            is_in_place = name in ASSIGNING or (name.endswith("_") and not name.endswith("__"))
+            self._mark((result, args[:1] if is_in_place else ()), sources)
+        return result
+
+    def _mark(self, value: Any, sources: set[str]) -> None:
+        for storage in map(_storage, _tensors(value)):
+            if storage is None:
+                self.read |= sources
+            else:
+                self._marks.setdefault(storage, set()).update(sources)
+
+
+class InnerOperations(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
+    """Shows a `Taint` the operations of backward passes and TorchScript. It is slow, and may change the last bits."""
+
+    def __init__(self, taint: Taint) -> None:
+        super().__init__()
+        self._taint = taint
+
+    @override
+    def __torch_dispatch__(
+        self, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
+    ) -> Any:
+        if self._taint.is_following:
+            return func(*args, **kwargs or {})
+        return self._taint.follow(func.overloadpacket.__name__, func, args, kwargs or {})
+
+
+def _overwrites(name: str, args: Sequence[Any]) -> bool:
+    """Return whether an operation replaces all values in the storage of its first argument."""
+    is_whole = name == "__setitem__" and (args[1] is ... or (isinstance(args[1], slice) and args[1] == slice(None)))
+    if not args or not (is_whole or name in OVERWRITING):
+        return False
+    return (storage := _storage(args[0])) is not None and bool(storage.nbytes() == args[0].nbytes)
+
+
+def _tensors(value: Any) -> Iterator[Any]:
+    if isinstance(value, torch.Tensor):
+        yield value
+    elif isinstance(value, slice):
+        yield from _tensors((value.start, value.stop, value.step))
+    elif isinstance(value, dict | tuple | list):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _tensors(item)
+
+
+def _storage(value: Any) -> Any:
+    with suppress(RuntimeError):  # sparse tensors have none
+        return value.untyped_storage()
+    return None
