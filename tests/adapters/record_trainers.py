@@ -1,4 +1,7 @@
-"""Trainers for differential privacy for records. Importing Opacus cannot be undone, so they run in other processes."""
+"""Trainers for differential privacy for records. It makes a process ignore seeds, so they run in other ones."""
+
+import os
+from pathlib import Path
 
 import torch
 from torch import nn
@@ -51,11 +54,6 @@ class WithMaxNorm(Plain):
         return [nn.Embedding(3, 3, max_norm=1)]
 
 
-class WithLstm(Plain):
-    def first_layers(self):
-        return [nn.LSTM(64, 64)]
-
-
 class WithLoop(Plain):
     def fit(self, _config):
         return 1, {}
@@ -96,6 +94,32 @@ class Samples(Plain):
         return DataLoader(dataset, batch_size, sampler=SubsetRandomSampler(range(10)))
 
 
-class BypassesItsLayer(Plain):
+class WeighsByTheData(Plain):
+    def loss(self, outputs, targets):
+        return nn.functional.cross_entropy(outputs, targets, 1 / torch.from_numpy(self.data.train.y).bincount())
+
+
+class SubtractsTheLastBatch(Plain):
+    last = 0
+
     def forward(self, batch):
-        return batch[0] @ self.model[0].weight.T, batch[1]
+        x, self.last = batch[0] - self.last, batch[0].mean(0)
+        return self.model(x), batch[1]
+
+
+class FailsOnce(Plain):
+    """Its GPU fails in the first training of a run."""
+
+    is_broken = False
+
+    def make_optimizer(self, parameters, config):
+        note = Path(os.environ["FAILURE_NOTE"])
+        self.is_broken = not note.exists()
+        with note.open("a", encoding="utf-8") as lines:
+            print(os.getpid(), file=lines)
+        return super().make_optimizer(parameters, config)
+
+    def forward(self, batch):
+        if self.is_broken:
+            raise RuntimeError("cuDNN error: CUDNN_STATUS_EXECUTION_FAILED")
+        return super().forward(batch)

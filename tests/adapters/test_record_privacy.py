@@ -1,7 +1,6 @@
 """Differential privacy for records with a `TorchTrainer`, in a process of its own: see `record_trainers`."""
 
 import json
-import sys
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import replace
 from multiprocessing import get_context
@@ -10,6 +9,7 @@ import numpy as np
 import pytest
 
 from fedjob_client.differential.errors import UnsupportedError
+from fedjob_client.differential.pytorch import Examples
 from tests.support.repository import ROOT
 from tests.support.runs import fedjob
 from tests.unit.client.differential.jobs import arrays_of, base_of, privacy, private_config, started, train_once
@@ -53,8 +53,6 @@ def test_equal_seeds_give_independent_noise_on_all_trained_tensors_and_no_others
 
 
 def moves(state):
-    from fedjob_client.differential.pytorch import Examples  # noqa: PLC0415 - imports Opacus
-
     examples, others = Examples(a_job("WithBadRows", state).trainer), list(range(8))
     with examples.hooked():
         without = examples.clipped_sum(np.array(others), 0.5)
@@ -74,25 +72,19 @@ def start(name, state):
     [
         ("WithBatchNorm", "model.0 is a BatchNorm"),
         ("WithMaxNorm", "model.0 has max_norm"),
-        ("WithLstm", "does not support model.0, a LSTM"),
         ("WithLoop", "remove its fit"),
         ("CentresTheBatch", "depends on the others in its batch"),
         ("Remembers", "changes a buffer"),
         ("StartsFromTheData", "initial model depends on the examples"),
         ("Standardises", "one example changes the gradients of others"),
         ("Samples", "without a sampler"),
-        ("BypassesItsLayer", "no gradient per example"),
+        ("WeighsByTheData", "one example changes the gradients of others"),
+        ("SubtractsTheLastBatch", "depends on the passes before it"),
     ],
 )
 def test_a_trainer_that_the_noise_would_not_cover_is_refused_at_the_start(elsewhere, tmp_path, name, words):
     with pytest.raises(UnsupportedError, match=words):
         elsewhere(start, name, tmp_path)
-
-
-def test_without_opacus_the_refusal_says_how_to_get_it(tmp_path, monkeypatch):
-    monkeypatch.setitem(sys.modules, "opacus", None)
-    with pytest.raises(UnsupportedError, match="pip install opacus"):
-        start("Plain", tmp_path)
 
 
 @pytest.mark.slow
@@ -106,3 +98,15 @@ def test_a_module_learns_with_noise(tmp_path, per_pod):
     status = json.loads(done.stdout.splitlines()[-1])["status"]
     assert {metric["name"]: metric["value"] for metric in status["metrics"]}["accuracy"] > 0.6
     assert 1.5 < status["privacy"]["epsilon"] < 2.5
+
+
+@pytest.mark.slow
+def test_a_client_whose_gpu_fails_is_replaced(tmp_path):
+    group, note = json.dumps({"name": "sites", "replicas": 1, "trainer": f"{TRAINERS}:FailsOnce"}), tmp_path / "note"
+    changes = ("--set", f"spec.clientGroups=[{group}]", "--set", "spec.rounds=2", "--dir", "run", "-o", "json")
+    done = fedjob("run", EXAMPLE, *changes, cwd=tmp_path, PYTHONPATH=str(ROOT), FAILURE_NOTE=str(note))
+    assert done.returncode == 0, done.stderr
+    failed, first, second = note.read_text().split()
+    assert failed != first == second
+    status = json.loads(done.stdout.splitlines()[-1])["status"]
+    assert {metric["name"]: metric["value"] for metric in status["metrics"]}["accuracy"] > 0.5

@@ -7,13 +7,17 @@ import pytest
 
 from fedjob_client.builtin import make_model
 from fedjob_client.differential import mechanism
+from fedjob_client.differential._class_weights import warn_of_clipping
 from fedjob_client.differential.dense import clipped_sum
 from fedjob_client.differential.mechanism import GRID_BITS, Mechanism, poisson_batch
+from fedjob_client.differential.support import loop_for
 from fedjob_client.models.model import flat
+from fedjob_client.tables.trainer import prepare
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.privacy.noise import SecretRandom, grid_sensitivity
 from fedjob_protocol.privacy.settings import Differential
 from tests.unit.client.differential.jobs import privacy, private_config, started, train_once, vector_of
+from tests.unit.client.differential.test_refusals import a_table_job
 
 DENSE = ["linear", "logistic", "softmax", "mlp"]
 KEY = bytes(range(32))
@@ -47,6 +51,21 @@ def test_each_gradient_is_weighted_and_then_clipped(name):
     limit = float(np.median(np.linalg.norm(gradients, axis=1)))
     expected = sum(each * min(1, limit / np.linalg.norm(each)) for each in gradients if each.any())
     assert clipped_sum(name, model, params, x, y, weights, limit) == pytest.approx(expected, abs=1e-4 * limit)
+
+
+def test_without_noise_class_weights_and_penalties_give_the_plain_training(tmp_path, monkeypatch, caplog):
+    warn_of_clipping.cache_clear()
+    monkeypatch.setattr(mechanism, "discrete_gaussian", lambda _sigma, size, _source: np.zeros(size, np.int64))
+    job, model = a_table_job(tmp_path)
+    prepare(job.trainer, model.preparation.model_copy(update={"class_weights": (0.5, 6.0)}))
+    optimizer = {"name": "SGD", "parameters": {"weightDecay": 0.3}}
+    config = TrainConfig(round=1, epochs=4, batch_size=100, learning_rate=0.2, proximal_mu=0.5, optimizer=optimizer)
+    loop = loop_for(job.config, job.context, job.trainer)
+    found = loop(model.params, config, lambda count: a_mechanism(count, 100, 4, clipNorm=100)).params
+    for name, expected in job.trainer.train(model.params, config).params.items():
+        assert found[name] == pytest.approx(expected, abs=1e-5)
+    assert found["b"][1] > 0.3
+    assert "clipping can undo class weights; use at least 6 times" in caplog.text
 
 
 @pytest.mark.usefixtures("fixed_key")

@@ -46,6 +46,11 @@ _CODES: Final = MappingProxyType(
     {"CudaAPIError": "code", "CudaRuntimeAPIError": "code", "AcceleratorError": "error_code"}
 )
 """Attributes of Numba's and PyTorch's exceptions with a result. Codes of other exceptions mean something else."""
+_MESSAGES: Final = re.compile(
+    r"CUDA_ERROR_[A-Z_]+|(CUDA|CUDA driver|HIP) error: "
+    r"|(CU(BLAS|DNN|SOLVER|SPARSE)_STATUS|CUFFT)_(ALLOC_FAILED|EXEC|INTERNAL_ERROR|MAPPING_ERROR|NOT_INITIALIZED)"
+)
+"""The other results of these libraries are mistakes in a call, which a new process would repeat."""
 
 
 def code_of(error: BaseException) -> int | None:
@@ -55,7 +60,7 @@ def code_of(error: BaseException) -> int | None:
         return int(code)
     if type(error).__name__ == "OutOfMemoryError":  # of PyTorch; it has no code
         return OUT_OF_MEMORY
-    name = re.search(r"CUDA_ERROR_[A-Z_]+|CUDA error: ", str(error))
+    name = _MESSAGES.search(str(error))
     return None if name is None else _NAMED.get(name.group(), UNKNOWN)
 
 
@@ -68,6 +73,8 @@ def named(doing: str) -> Iterator[None]:
     """
     try:
         yield
+    except (GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError):
+        raise
     except Exception as error:
         code = code_of(error)
         if code is None:

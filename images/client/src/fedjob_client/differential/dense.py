@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 
 from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.differential._class_weights import warn_of_clipping
 from fedjob_client.differential.errors import UnsupportedError
 from fedjob_client.differential.mechanism import Mechanism, clipping_factors
 from fedjob_client.models.linear import LinearRegression
@@ -102,6 +103,8 @@ def train_dense(
     model, examples, class_weights = trainer.problem(params)
     if class_weights and (not model.is_classifier or len(class_weights) != trainer.dataset.num_classes):
         raise UnsupportedError("data.parameters.classWeights: the model does not have one for each class")
+    if class_weights and len(set(class_weights)) > 1:
+        warn_of_clipping(max(class_weights))
     weights = np.array(class_weights)[examples.y] if class_weights else np.ones(len(examples))
     descent = GradientDescent(params, model, config)
 

@@ -42,6 +42,7 @@ class Mechanism:
     def __init__(self, settings: Differential, examples: int, config: TrainConfig) -> None:
         self._settings, self._examples, self._config = settings, examples, config
         self.sampling_rate, self.steps = record_steps(examples, config.batch_size, config.epochs)
+        self.clip_norm = settings.clip_norm
         self._source = SecretRandom()
         # Adding n gradients in float64 is off by less than n² 2^-53 of their norm, with an example and without it.
         most = min(examples, 2 * config.batch_size + 1000)  # a larger batch has a probability below 1e-140
@@ -56,6 +57,11 @@ class Mechanism:
                 rows = poisson_batch(self._examples, self.sampling_rate, self._source)
                 yield self._noisy_mean(clipped_sum(rows, self._limit))
             config.on_epoch(epoch, {})
+
+    def variance(self, bound: float) -> float:
+        """Return the largest variance of a noisy mean of values up to ``bound``, both in units of ``clipNorm``."""
+        size = min(self._config.batch_size, self._examples)
+        return (self._settings.noise_multiplier / size) ** 2 + (1 - self.sampling_rate) * bound**2 / size
 
     def _noisy_mean(self, total: Array) -> Array:
         unit = math.ldexp(self._settings.clip_norm, -GRID_BITS)

@@ -4,9 +4,8 @@ import sys
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from importlib.util import find_spec
 from typing import Any, Final, TypeAlias
-from weakref import WeakValueDictionary
+from weakref import finalize
 
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.differential.dense import LAYERS, train_dense
@@ -25,7 +24,8 @@ OWN_FILES: Final = frozenset({"csv", "npz", TABLE})
 Loop: TypeAlias = Callable[[Params, TrainConfig, Callable[[int], Mechanism]], Update]
 """Trains with noise. It calls its last argument with the number of examples, before it uses one."""
 
-_checked: WeakValueDictionary[int, Any] = WeakValueDictionary()
+_methods: dict[int, Any] = {}
+"""Results of the checks, by the identity of a trainer."""
 
 
 def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
@@ -73,8 +73,6 @@ def _torch_class(reference: str, path: str | None) -> Any:
         raise UnsupportedError(
             f"{RECORDS} {reference} is refused, because fedjob has to run the loop; remove its {' and '.join(own)}"
         )
-    if find_spec("opacus") is None:
-        raise UnsupportedError(f"{RECORDS} a TorchTrainer needs Opacus; install it: pip install opacus")
     return kind
 
 
@@ -94,14 +92,17 @@ def loop_for(config: ClientConfig, context: ClientContext, trainer: Trainer) -> 
 
 
 def _torch_loop(context: ClientContext, trainer: Any) -> Loop:
-    # Imported here, because PyTorch and Opacus are optional.
+    # Imported here, because PyTorch is optional.
     from fedjob_client.differential import pytorch, pytorch_checks  # noqa: PLC0415
 
-    if _checked.get(id(trainer)) is not trainer:
+    if id(trainer) not in _methods:
         pytorch_checks.check_module(trainer)
         make: Any = partial(make_trainer, type(trainer))
         # A client with few examples cannot run all experiments for the others of its host.
         name = ("independence", min(trainer.num_examples or 0, pytorch_checks.PROBED + 1))
-        context.once(name, partial(pytorch_checks.check_independence, context, make))
-        _checked[id(trainer)] = trainer
-    return partial(pytorch.train_torch, trainer)
+        method = context.once(name, partial(pytorch_checks.check_independence, context, make))
+        if not method.examples and pytorch.Examples(trainer).count:
+            raise pytorch.refusal(trainer, "make_loader selects examples by their values; select them in the file")
+        _methods[id(trainer)] = method
+        finalize(trainer, _methods.pop, id(trainer), None)
+    return partial(pytorch.train_torch, trainer, method=_methods[id(trainer)])

@@ -15,10 +15,12 @@ from typing import Any, Final, Literal
 import numpy as np
 from threadpoolctl import threadpool_info
 
+from fedjob_client.cuda.driver import named
 from fedjob_client.errors import (
     ArchitectureError,
     Cancelled,
     ClientError,
+    GpuFailedError,
     NonFiniteError,
     TrainerError,
     one_line,
@@ -179,9 +181,9 @@ def train(
 def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
     """Call the trainer. If it uses a privacy library, the seed in ``config`` is replaced by a secret one."""
     try:
-        with secret_noise(lambda seed: vars(config).update(seed=seed)):
+        with named("training on the GPU"), secret_noise(lambda seed: vars(config).update(seed=seed)):
             return trainer.train(params, config)
-    except Cancelled:
+    except (Cancelled, GpuFailedError):
         raise
     except Exception:
         # Most libraries raise on empty data. Counting may read the data, so it is not done before every training.
@@ -248,7 +250,7 @@ def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[
 
 def evaluated(trainer: Trainer, params: Params, config: EvalConfig) -> tuple[Metrics, list[str]]:
     """Call the trainer's ``evaluate``, and return its `finite_metrics`."""
-    with getattr(trainer, "module_in_evaluation", nullcontext)():
+    with named("evaluating on the GPU"), getattr(trainer, "module_in_evaluation", nullcontext)():
         return finite_metrics(trainer.evaluate(params, config), what="evaluate")
 
 

@@ -1,0 +1,92 @@
+"""Divide a weighted mean by a number that is no secret.
+
+``cross_entropy`` and ``nll_loss`` divide by the total weight of their targets; an ignored target has weight 0. For one
+example that cancels its weight, and for a batch it lets each example change the gradients of all others. So they divide
+by an estimate of the mean weight instead. Weights are relative to the largest one, from 0 to 1.
+"""
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+import numpy as np
+from torch.nn.functional import cross_entropy, nll_loss
+from torch.overrides import TorchFunctionMode
+from typing_extensions import override
+
+from fedjob_client.trainer import Array
+
+SHARE: Final = 1 / 3
+"""Largest share of ``clipNorm`` for an example's weights. Squares add up, so its gradient keeps at least 94 %."""
+STANDARD_ERRORS: Final = 2
+
+
+class WeightedMeans(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
+    """Notes the weighted means of a pass, and replaces as many denominators as it has."""
+
+    def __init__(self, denominators: Sequence[float] = ()) -> None:
+        super().__init__()
+        self._denominators = denominators
+        self.weights: list[Any] = []
+        """For each mean, the mean weight of its targets."""
+        self.class_weights: list[Any] = []
+
+    @override
+    def __torch_function__(
+        self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
+    ) -> Any:
+        named = dict(kwargs or {})
+        if (func is not cross_entropy and func is not nll_loss) or not _is_weighted_mean(args[1], named):
+            return func(*args, **named)
+        targets, classes, at = args[1].long(), named["weight"], len(self.weights)
+        counts, largest = targets != named["ignore_index"], 1.0 if classes is None else classes.max()
+        weights = counts if classes is None else counts * classes[targets * counts] / largest
+        self.weights.append(weights.float().mean())
+        self.class_weights.append(classes)
+        if at >= len(self._denominators):
+            return func(*args, **named)
+        return func(*args, **named | {"reduction": "none"}).mean() / (largest * self._denominators[at])
+
+
+def _is_weighted_mean(targets: Any, named: Mapping[str, Any]) -> bool:
+    has_old_options = named.get("size_average") is not None or named.get("reduce") is not None
+    return named["reduction"] == "mean" and not has_old_options and not targets.is_floating_point()
+
+
+def first_guess(class_weights: Any) -> float:
+    """Return the mean weight if the weights balance the classes, which is their harmonic mean."""
+    if class_weights is None:
+        return 1.0
+    return float(1 / (class_weights.max() / class_weights[class_weights > 0]).mean())
+
+
+class Denominators:
+    """One client's estimates of its mean weights.
+
+    An example's weights are further values of its gradient, inside the same ``clipNorm`` and under the same noise. The
+    estimates use only the noisy sums of earlier steps, so they cost no budget.
+    """
+
+    def __init__(self, guesses: Sequence[float]) -> None:
+        self._guesses = np.array(guesses, np.float64)
+        self._unit = np.maximum(self._guesses, 1 - self._guesses) * math.sqrt(len(guesses)) / SHARE
+        self._total = np.zeros(len(guesses))
+        self._precision = 0.0
+
+    def encoded(self, weights: Array) -> Array:
+        """Return a row with a norm of at most `SHARE` for each example. It is 0 if the guesses are right."""
+        return np.asarray(np.nan_to_num(weights.clip(0, 1) - self._guesses) / self._unit)
+
+    def add(self, mean: Array, variance: float) -> None:
+        """Take the noisy mean of a batch's `encoded` weights."""
+        self._total += mean / variance
+        self._precision += 1 / variance
+
+    def estimates(self) -> list[float]:
+        """Return the values nearest to the guesses that the measurements allow, so that noise hardly moves them."""
+        found = self._guesses
+        if self._precision:
+            measured = self._guesses + self._unit * self._total / self._precision
+            margin = STANDARD_ERRORS * self._unit / math.sqrt(self._precision)
+            found = self._guesses.clip(measured.clip(0, 1) - margin, measured.clip(0, 1) + margin)
+        return [float(value) for value in found]
