@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -122,6 +123,25 @@ def test_certificates_are_reproducible_and_differ_between_jobs():
     assert Authority(KEY).certificate() == OURS != THEIRS
     assert Authority(KEY).issue("client", 3) == Authority(KEY).issue("client", 3)
     assert Authority(KEY).issue("client", 3).split()[0] != Authority("other").issue("client", 3).split()[0]
+
+
+@pytest.mark.parametrize("version", ["tls1.2", "tls1.3"])
+def test_boringssl_verifies_a_pod_with_its_default_algorithms(url, tmp_path, version):
+    tool = shutil.which("bssl-tool") or shutil.which("bssl") or pytest.skip("no BoringSSL; Debian: android-boringssl")
+    file = tmp_path / "ca.crt"
+    call = [tool, "client", "-connect", urlsplit(url).netloc, "-max-version", version, "-root-certs", file]
+    for authority, expected in ((OURS, b"Connected."), (THEIRS, b"CERTIFICATE_VERIFY_FAILED")):
+        file.write_text(authority)
+        assert (
+            expected in subprocess.run(call, input=b"", capture_output=True, timeout=WAIT_SECONDS, check=False).stderr
+        )
+
+
+async def test_the_operator_reaches_a_pod_with_an_ed25519_certificate(tmp_path):
+    old = Authority(KEY, is_ed25519=True)
+    given = {TLS_AUTHORITY_VARIABLE: old.certificate(), TLS_POD_VARIABLE: old.issue("aggregator", 1)}
+    with aggregator(tmp_path, "--require-tls", "--job-uid", JOB, **credentials("aggregator", 1) | given) as program:
+        assert (await read_state(named(program.url, "aggregator-1"))).committed is None
 
 
 @pytest.mark.parametrize("name", ["aggregator-1", "aggregator"])

@@ -13,6 +13,7 @@ from datetime import datetime
 
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build._key_ids import job_key_id
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core import actions
 from fedjob_operator.core.acceptance import as_accepted
@@ -173,7 +174,8 @@ class Reconciler:
             started, now = loop.time(), self.clock()
             seen = self._observations.look(self.pods.pods(), others_lack_room=self.others_lack_room())
             seen = replace(seen, direction=self.direct(job, seen)) if self.direct else seen
-            decision = decide(job, seen, now, platform=self.platform)
+            platform = replace(self.platform, key_id=job_key_id(job, self.platform.key_id))
+            decision = decide(job, seen, now, platform=platform)
             self._performer.start(job, decision.actions)
             held_back = self._held_back(job.status, decision.status)
             if decision.status != job.status and held_back <= 0.0:
@@ -248,9 +250,10 @@ class Reconciler:
         if known:
             await self._stand_down(fresh.status.term)
             return await self._read()
-        if is_finished(fresh.status) and fresh.status.key_id == self.platform.key_id:
+        key_id = job_key_id(fresh, self.platform.key_id)
+        if is_finished(fresh.status) and fresh.status.key_id == key_id:
             return fresh
-        return await self._write(fresh, claimed(fresh.status, self.clock(), self.platform.key_id))
+        return await self._write(fresh, claimed(fresh.status, self.clock(), key_id))
 
     async def _write(self, job: FederatedJob, status: FederatedJobStatus) -> FederatedJob:
         """Write a status; return the new version of the job."""

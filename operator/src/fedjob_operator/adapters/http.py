@@ -141,7 +141,8 @@ class HttpPrograms:
 
     @cached_property
     def _authority(self) -> str:
-        return Authority(self.job_key).certificate()
+        # The job has one of the two, and nobody can derive the other without its key.
+        return Authority(self.job_key).certificate() + Authority(self.job_key, is_ed25519=True).certificate()
 
 
 def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case per action

@@ -8,6 +8,7 @@ from fedjob_operator.api.settings import NetworkSettings
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build._key_ids import has_ed25519
 from fedjob_operator.build.names import (
     SERVER_ROLE,
     TOKEN_KEY,
@@ -61,8 +62,12 @@ def pod_secret(job: FederatedJob, job_key: str, role: str, index: int) -> Docume
     parties = [index for role, index in pods if role == PodRole.CLIENT] if is_secure(job.spec) else []
     data |= {_key(IDENTITY_VARIABLE, PodRole.CLIENT, index): identity_secret(job_key, index) for index in parties}
     if has_tls(job.spec):
-        data |= _certificates(job, Authority(job_key), pods)
+        data |= _certificates(job, _authority(job, job_key), pods)
     return _secret(job, pod_secret_name(job, role, index), data)
+
+
+def _authority(job: FederatedJob, job_key: str) -> Authority:
+    return Authority(job_key, is_ed25519=has_ed25519(job))
 
 
 def _certificates(job: FederatedJob, authority: Authority, pods: list[tuple[str, int]]) -> dict[str, str]:
@@ -79,7 +84,7 @@ def _certificates(job: FederatedJob, authority: Authority, pods: list[tuple[str,
 def token_secret(job: FederatedJob, job_key: str, purpose: str) -> Document:
     """Return a Secret with one credential, `READER_SECRET` or `REGISTRATION_SECRET`, and the job's authority."""
     data = {TOKEN_KEY: credential(aggregator_key(job_key), purpose)}
-    data |= {AUTHORITY_KEY: Authority(job_key).certificate()} if has_tls(job.spec) else {}
+    data |= {AUTHORITY_KEY: _authority(job, job_key).certificate()} if has_tls(job.spec) else {}
     return _secret(job, secret_name(job, purpose), data)
 
 

@@ -1,6 +1,7 @@
 """The pods and Secrets of a job with TLS, and how the operator sees these pods."""
 
 import json
+from hashlib import sha256
 
 import pytest
 
@@ -80,3 +81,14 @@ def test_an_image_that_does_not_know_tls_is_named_as_the_cause():
     found = view(terminated(2, message='fedjob-client: Unknown option: "--require-tls". See --help.\n')).exit
     assert found.reason is Reason.PROTOCOL_MISMATCH
     assert "too old for privacy.tls" in found.message
+
+
+@pytest.mark.parametrize(("key_id", "is_same"), [("0a1b2c3d", True), ("0a1b2c3d-p256", False)])
+def test_a_job_that_release_0_2_0_began_gets_the_certificates_of_that_release(key_id, is_same):
+    released = "98cbf0eeb7a343366b4f05a2fa679d99546f7bd1111ce658e32d525ea42e05a2"
+    job = a_job(privacy=TLS)
+    job = job.model_copy(update={"status": job.status.model_copy(update={"key_id": key_id})})
+    given = from_secret(build_pod(job, CLIENT, SETTINGS), pod_secret(job, "k", "client", 1))
+    digest = sha256((given[TLS_AUTHORITY_VARIABLE] + given[TLS_POD_VARIABLE]).encode()).hexdigest()
+    assert (digest == released) is is_same
+    assert given[TLS_AUTHORITY_VARIABLE] == token_secret(job, "k", READER_SECRET)["stringData"]["ca.crt"]

@@ -20,6 +20,7 @@ from fedjob_operator.api.resolve import has_tls
 from fedjob_operator.api.status import Condition, FederatedJobStatus
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase, as_object, dump, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob, ObjectMeta
+from fedjob_operator.build._key_ids import has_ed25519
 from fedjob_operator.core.actions import FindOrigin
 from fedjob_operator.core.inventory import newest_aggregator
 from fedjob_operator.core.observed import MAX_MESSAGE, OriginSeen, PodPhase, PodView
@@ -119,8 +120,9 @@ class KubeJobStore:
         found = OriginSeen(attempt=action.attempt, origin=known)
         if newest is None or newest.phase is not PodPhase.READY:
             return replace(found, message=f"the aggregator of job {ask.name} is not ready to serve it")
-        token = credential(aggregator_key(self.job_key(known.uid)), model_holder(known.round))
-        authority = Authority(self.job_key(known.uid)).certificate() if has_tls(other.spec) else None
+        job_key = self.job_key(known.uid)
+        token = credential(aggregator_key(job_key), model_holder(known.round))
+        authority = Authority(job_key, is_ed25519=has_ed25519(other)).certificate() if has_tls(other.spec) else None
         return replace(found, url=newest.url, token=token, authority=authority)
 
     async def _report(self, document: Document, problem: str) -> None:
