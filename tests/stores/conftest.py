@@ -13,6 +13,8 @@ from obstore.exceptions import BaseError
 from obstore.store import S3Store
 
 from fedjob_protocol.object_store import RETRIES
+from tests.stores.flat_store import FlatStore
+from tests.stores.relay import serving
 from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import wait_until
@@ -67,6 +69,14 @@ def environment(monkeypatch, tmp_path):
         monkeypatch.delenv(name)
     for name in ("AWS_ENDPOINT_URL", "GOOGLE_BASE_URL", "AZURE_STORAGE_ENDPOINT"):
         monkeypatch.setenv(name, f"http://127.0.0.1:{free_port()}")
+    for name in (
+        *("AWS_METADATA_ENDPOINT", "AWS_EC2_METADATA_SERVICE_ENDPOINT"),
+        *("AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL_SSO", "AWS_ENDPOINT_URL_SSO_OIDC"),
+    ):
+        monkeypatch.setenv(name, os.environ["AWS_ENDPOINT_URL"])
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "credentials"))
     for name in ("AWS_SECRET_ACCESS_KEY", "GOOGLE_BEARER_TOKEN"):
         monkeypatch.setenv(name, SECRET)
     key = {"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": True}
@@ -98,3 +108,12 @@ class Bucket:
 def bucket(endpoint, environment, monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL", endpoint)
     return Bucket(endpoint)
+
+
+@pytest.fixture
+def flat(environment, monkeypatch):
+    store = FlatStore()
+    with serving(store.handler) as store.address:
+        for name in ("AWS_ENDPOINT_URL", "GOOGLE_BASE_URL", "AZURE_STORAGE_ENDPOINT"):
+            monkeypatch.setenv(name, store.address)
+        yield store

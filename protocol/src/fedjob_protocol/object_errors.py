@@ -25,7 +25,7 @@ class ObjectError(FedJobError):
 
 
 _CREDENTIALS: Final = {
-    "s3": "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+    "s3": "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE",
     "gs": "GOOGLE_APPLICATION_CREDENTIALS or GOOGLE_SERVICE_ACCOUNT_KEY",
     "az": "AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN",
 }
@@ -35,6 +35,9 @@ _ADDRESS: Final = {
     "az": "AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ENDPOINT",
 }
 _NO_OBJECT: Final = "there is no such object or bucket; correct the URL"
+_NO_PATH: Final = re.compile(
+    r'Path "(.*?)"(?: contained empty path segment|: Encountered illegal character)', re.DOTALL
+)
 # obstore has one type for most failures, even for a listing that is denied. The first match counts.
 _CAUSES: Final = (
     (
@@ -52,6 +55,16 @@ _CAUSES: Final = (
         r"^(PermissionDenied|Unauthenticated)Error|status code: 40[13]|<Code>(Expired|Invalid)Token|invalid_grant",
         Failure.DENIED,
         "access is denied; check {credentials}, or the workload identity, and their permissions",
+    ),
+    (
+        r"Received redirect|status code: 30\d|<Code>(AuthorizationHeaderMalformed|IllegalLocationConstraint)",
+        Failure.MISCONFIGURED,
+        "the bucket is in another region, or at another address; correct {address}",
+    ),
+    (
+        r"status code: 416|non-partial response",
+        Failure.UNREACHABLE,
+        "the download was interrupted and cannot be resumed; try again",
     ),
     (
         r"InvalidCertificate",
@@ -75,6 +88,9 @@ def missing(url: str) -> ObjectError:
 def translated(url: str, error: BaseException) -> ObjectError:
     """Return an error of obstore in our words."""
     text, scheme = f"{type(error).__name__}: {error}", url.partition(":")[0]
+    if key := _NO_PATH.search(text):
+        problem = f"the key {key[1]!r} cannot be a file's path: it has //, a part . or .., or a control character"
+        return ObjectError(Failure.MISCONFIGURED, f"{url}: {problem}; rename or delete that object")
     failure, words = next((failure, words) for pattern, failure, words in _CAUSES if re.search(pattern, text))
     status = re.search(r"status code: (\d{3})", text)
     message = words.format(credentials=_CREDENTIALS[scheme], address=_ADDRESS[scheme])

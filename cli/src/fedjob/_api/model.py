@@ -13,7 +13,7 @@ from typing_extensions import override
 from fedjob._api.arguments import StrPath
 from fedjob._api.display import heading, table
 from fedjob._errors import UsageError
-from fedjob._local.locations import exists, location, written
+from fedjob._local.locations import location, written
 from fedjob._observer import option
 from fedjob._results.card import card_inputs, model_card
 from fedjob._results.models import as_tensors, choose_round, read_model, restored, write_model
@@ -75,10 +75,9 @@ class Model(Mapping[str, NDArray[Any]]):
         if kind not in FORMATS.values():
             raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt")
         path = location(file or f"{self._job.metadata.name}-round-{self.round}.{kind}")
-        if exists(path) and not force:
-            raise UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
+        refusal = UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
         arrays = self._as(kind)
-        with written(path) as model:
+        with written(path, if_exists=None if force else refusal) as model:
             write_model(model, kind, self._data, arrays)
         with written(location(f"{path}.json")) as card:
             card.write_text(json.dumps(self._card(arrays), indent=1) + "\n", encoding="utf-8")

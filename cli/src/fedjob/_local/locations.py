@@ -67,8 +67,19 @@ def exists(target: Location) -> bool:
 
 
 @contextmanager
-def written(target: Location) -> Iterator[Path]:
-    """Yield the file to write. For a URL it is temporary, and uploaded if the block succeeds."""
+def written(target: Location, *, if_exists: UsageError | None = None) -> Iterator[Path]:
+    """Yield the file to write. For a URL it is temporary, and uploaded if the block succeeds.
+
+    An existing file or object is replaced, unless there is an error to raise ``if_exists``.
+    """
+    try:
+        if if_exists and exists(target):
+            raise if_exists
+        is_unknown = False
+    except StorageError as error:
+        # S3 denies a missing key to a role that may not list. Then the store checks during the upload.
+        if not (is_unknown := error.reason == "AccessDenied"):
+            raise
     if isinstance(target, Path):
         with file_errors(target):
             yield target
@@ -79,4 +90,7 @@ def written(target: Location) -> Iterator[Path]:
         tempfile.TemporaryDirectory(prefix="fedjob-") as scratch,
     ):
         yield (file := Path(scratch, "upload"))
-        stored.upload(file)
+        if not (if_exists and is_unknown):
+            stored.upload(file)
+        elif not stored.create(file):
+            raise if_exists

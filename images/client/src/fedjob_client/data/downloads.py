@@ -2,6 +2,7 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 from typing import Final
@@ -59,6 +60,9 @@ def _mirror(remote: Remote) -> Path:
         raise DataError(f"{remote.url}: the name of an object leads out of the folder; rename it")
     for gone in [file for file in _versions if file not in files and file.is_relative_to(root)]:
         gone.unlink(missing_ok=True)
+        with suppress(OSError):  # an empty folder would look like a class of pictures, or block a file of its name
+            for folder in gone.relative_to(bucket).parents:
+                (bucket / folder).rmdir()
         del _versions[gone]
     changed = {file: item for file, item in files.items() if _versions.get(file) != item or not file.exists()}
     with ThreadPoolExecutor(PARALLEL_FILES) as pool:
