@@ -23,6 +23,7 @@ from tests.stores.conftest import SECRET
 from tests.stores.relay import serving
 from tests.stores.test_jobs import job_of, table
 
+pytestmark = pytest.mark.slow
 ROLE = "role_arn = arn:aws:iam::000000000000:role"
 SSO = "sso_account_id = 000000000000\nsso_role_name = analyst\nsso_session"
 CONFIG = f"""
@@ -224,7 +225,6 @@ def test_a_profile_names_the_authority_of_the_store(flat, monkeypatch, tmp_path)
         assert signer(flat)[1] == "eu-north-1"
 
 
-@pytest.mark.slow
 def test_a_run_and_an_upload_in_parts_use_the_profile_on_a_real_store(bucket, monkeypatch):
     monkeypatch.setenv("AWS_PROFILE", "keys")
     data = {"name": "csv", "path": bucket.put("rows.csv", table(0)), "parameters": {"label": "y", "classes": 2}}

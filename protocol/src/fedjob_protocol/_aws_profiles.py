@@ -1,5 +1,6 @@
 """Read a profile of the AWS command line with botocore. obstore itself knows only variables and workload identities."""
 
+import logging
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -126,6 +127,9 @@ def _current(credentials: Any, name: str) -> "S3Credential":
 
 @contextmanager
 def _errors(name: str) -> Iterator[None]:
+    # botocore also logs the text of a failed renewal.
+    log, muted = logging.getLogger("botocore.credentials"), logging.Filter(__name__)
+    log.addFilter(muted)
     try:
         yield
     except ObjectError:
@@ -136,3 +140,5 @@ def _errors(name: str) -> Iterator[None]:
             kinds = {"ConnectionError"}  # busy or failing
         failure, words = next((failure, words) for names, failure, words in _CAUSES if names & kinds)
         raise ObjectError(failure, f"the AWS profile {name} {words.format(name=name)}") from None
+    finally:
+        log.removeFilter(muted)
