@@ -107,7 +107,11 @@ def lab_command(**options: Any) -> None:
 )
 @folder_option("Data directory. An existing one is resumed.  [default: runs/server]", envvar="FEDJOB_DIR")
 @click.option("--rounds", type=click.IntRange(1, 10_000), help="Default number of rounds per session.  [default: 3]")
-@click.option("--replicas", default=1, type=click.IntRange(1, 5), help="Number of aggregators, for failover.")
+@click.option(
+    "--replicas",
+    type=click.IntRange(1, 5),
+    help="Number of aggregators, for failover.  [default: the manifest's, or 1]",
+)
 @click.option(
     "--start-when-ready",
     "starts_when_ready",
@@ -122,9 +126,9 @@ def lab_command(**options: Any) -> None:
 )
 @click.option(
     "--min-clients",
-    default=1,
     type=click.IntRange(1, 10_000),
-    help="Minimum number of clients to start a session, and of updates to commit a round.",
+    help="Minimum number of clients to start a session, and of updates to commit a round.  "
+    "[default: the manifest's, or 1]",
 )
 @click.option(
     "--clients-per-round", callback=count, metavar="N|N%", help="Clients to select in each round.  [default: all]"
