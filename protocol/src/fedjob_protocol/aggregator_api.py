@@ -78,6 +78,10 @@ class KnownMember(Answer):
     boot_id: Name
     index: ClientIndex
     url: str | None = None
+    name: str | None = Field(default=None, exclude_if=is_absent)
+    """Its name in ``external.members``."""
+    token_digest: str | None = Field(default=None, exclude_if=is_absent)
+    """Digest of the token with which it has registered."""
 
 
 class ReplacedClients(Answer):

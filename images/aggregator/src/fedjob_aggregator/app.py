@@ -131,5 +131,5 @@ def create_app(settings: Settings, service: Service) -> Application:
         *([roster_routes(service)] if settings.groups and not is_for_people else []),
         *([] if desk is None else [training_routes(desk)]),
     ]
-    access = Access(settings.token, settings.key, service.registrations.index_of)
+    access = Access(settings.token, settings.key, service.registrations.admitted_index, service.registrations.index_of)
     return Application("FederatedJob aggregator", routers, access.check, is_documented=is_for_people)

@@ -61,11 +61,18 @@ class Access:
         token: Credential of the operator; ``None``: no request needs one.
         key: Key of all other credentials; ``None``: there are none.
         member_index: Returns the index of a member, from its boot id.
+        polling_index: The same for polls, whose route checks the member's token itself; by default ``member_index``.
     """
 
-    def __init__(self, token: str | None, key: str | None, member_index: Callable[[str], int | None]) -> None:
+    def __init__(
+        self,
+        token: str | None,
+        key: str | None,
+        member_index: Callable[[str], int | None],
+        polling_index: Callable[[str], int | None] | None = None,
+    ) -> None:
         self._token, self._key = token, key
-        self._member_index = member_index
+        self._member_index, self._polling_index = member_index, polling_index or member_index
 
     def check(self, method: str, path: str, headers: Headers) -> None:
         """Check the credential of a request, or its ``Host`` if the aggregator has no token.
@@ -79,18 +86,19 @@ class Access:
         shown = headers.get(routes.TOKEN_HEADER, "")
         if not path.startswith("/v1") or hmac.compare_digest(shown.encode(), self._token.encode()):
             return
-        holder = self._holder(shown)
+        is_poll = (method, path) == ("PUT", routes.CLIENTS_PATH)
+        holder = self._holder(shown, self._polling_index if is_poll else self._member_index)
         if holder is None:
             raise Refusal(ErrorCode.BAD_TOKEN, f"{routes.TOKEN_HEADER} is missing or not valid for this job")
         if not may(holder, method, path):
             raise Refusal(ErrorCode.FORBIDDEN, f"{holder} may not {method} {quote(path)}")
 
-    def _holder(self, shown: str) -> str | None:
+    def _holder(self, shown: str, index_of: Callable[[str], int | None]) -> str | None:
         holder = None if self._key is None else holder_of(self._key, shown)
         boot_id = None if holder is None else member_boot_id(holder)
         if boot_id is None:
             return holder
-        index = self._member_index(boot_id)
+        index = index_of(boot_id)
         return None if index is None else f"client/{index}"
 
 

@@ -36,6 +36,17 @@ class Group:
                 return self.external.first + position
         return None
 
+    def name_of(self, index: int) -> str | None:
+        """Return the name of the member with an index."""
+        position = index - self.external.first
+        return self.external.members[position] if 0 <= position < len(self.external.members) else None
+
+    def current_token(self, name: str | None) -> str | None:
+        """Return the token that a client needs now: ``None`` if it needs none, an empty one if none admits it."""
+        if not self.external.members:
+            return self.token
+        return _read_token(self.tokens / name) if self.tokens and name else ""
+
 
 def open_group(max_clients: int = DEFAULT_MAX_CLIENTS, *, token: str | None = None) -> Group:
     """Return the group of an aggregator without a job: each client gets the next index."""

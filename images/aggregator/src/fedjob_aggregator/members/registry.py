@@ -7,6 +7,7 @@ token is required, per host, so that a flood can neither fill the memory nor dis
 
 import asyncio
 import hashlib
+import hmac
 import logging
 import math
 import time
@@ -68,7 +69,10 @@ class Registration:
     replaced: str | None = None
     """Boot id of the previous program with this identity."""
     token: str | None = None
-    """Token of a member with a name; without it, the member is locked out."""
+    """Token of a member with a name, until a restart."""
+    name: str | None = None
+    token_digest: str | None = None
+    """Digest of the token that it has shown. It is locked out once it would need another."""
     is_expected: bool = False
     """True after a restart until the client polls again. It keeps its index, but no session starts with it."""
     contested: float = -math.inf
@@ -83,6 +87,11 @@ class Registration:
     def is_connected(self, now: float) -> bool:
         """Return whether the client is connected."""
         return not self.is_lost(now) and not self.is_expected
+
+
+def _token_digest(token: str, boot_id: str | None) -> str:
+    """Return the form in which a token is stored, and copied to standbys."""
+    return hmac.digest(token.encode(), (boot_id or "").encode(), "sha256").hex()
 
 
 class Registrations:
@@ -137,6 +146,39 @@ class Registrations:
         if wanted is not None and not same_secret(wanted, shown):
             raise Refusal(ErrorCode.FORBIDDEN, "the credential belongs to another client")
 
+    def admitted_index(self, boot_id: str) -> int | None:
+        """Return the index of a member whose token is still valid.
+
+        Raises:
+            Refusal: ``unavailable``: an earlier release has stored it without its token, and it has yet to show that.
+        """
+        entry = self._entry(boot_id)
+        if entry is None:
+            return None
+        if self._check_token(entry):
+            return entry.index
+        if entry.token_digest is None and not entry.is_lost(self._clock()):  # its upload can wait for that
+            raise Refusal(ErrorCode.UNAVAILABLE, "this client has to register again; then repeat the request")
+        return None
+
+    def _check_token(self, entry: Registration) -> bool:
+        """Return whether a member's token is still valid. If it was removed or replaced, the member is lost."""
+        wanted = self._current_token(entry)
+        if wanted is None or (wanted and same_secret(_token_digest(wanted, entry.boot_id), entry.token_digest)):
+            return True
+        if entry.name is not None:
+            self._remove(entry)
+        elif entry.token_digest is not None:  # it keeps its index, in case it returns with the new token
+            self._put(replace(entry, heard=min(entry.heard, self._clock() - LOST_SECONDS), is_expected=False))
+        return False
+
+    def _current_token(self, entry: Registration) -> str | None:
+        for group in self._groups:
+            if entry.index is not None and 0 <= entry.index - group.external.first < group.external.count:
+                # After a restart, the names that were added during the job are unknown until the operator calls.
+                return group.current_token(group.name_of(entry.index) or entry.name)
+        return ""
+
     def admits(self, shown: str | None) -> bool:
         """Return whether a client with this token may register in some group."""
         return any(group.accepts(shown) for group in self._groups)
@@ -156,7 +198,7 @@ class Registrations:
         Raises:
             Refusal: As `accept`; ``storage-full``: it could not be stored.
         """
-        before = {(entry.identity, entry.boot_id, entry.index) for entry in self.entries()}
+        before = {(entry.identity, entry.boot_id, entry.index, entry.token_digest) for entry in self.entries()}
         try:
             entry = self.accept(request, peer=peer, shown=shown)
         except Refusal as refusal:
@@ -170,7 +212,7 @@ class Registrations:
             self._put(replace(entry, mismatch=refusal.detail, heard=entry.heard - LOST_SECONDS))
         if entry.replaced is not None:
             self.relay.end(entry.replaced)
-        if (entry.identity, entry.boot_id, entry.index) not in before:
+        if (entry.identity, entry.boot_id, entry.index, entry.token_digest) not in before:
             await self._keep()
             name = "a client by hand" if entry.index is None else f"client {entry.index}"
             _log.info("registered %s%s", name, f" at {entry.url}" if entry.url else "")
@@ -199,9 +241,11 @@ class Registrations:
         if not identity:
             raise Refusal(ErrorCode.BAD_REQUEST, "boot_id or client_url is missing")
         groups = self._groups_for(request.group, shown)
-        own_index = groups[0].member(shown)
+        named = next((group for group in groups if group.external.members), groups[0])
+        own_index = named.member(shown)
         if own_index is not None:
             identity = f"member {own_index}"
+            self._forget_unnamed(own_index, request.boot_id)
         if self._running.get(request.boot_id or "", identity) != identity:
             raise Refusal(ErrorCode.FORBIDDEN, "another client has this boot_id")
         before = self._entries.get(identity)
@@ -221,9 +265,21 @@ class Registrations:
             since=before.since if before is not None and is_same and not before.is_lost(now) else self._wall_clock(),
             replaced=None if before is None else before.replaced if is_same else before.boot_id,
             token=None if own_index is None else shown,
+            name=None if own_index is None else named.name_of(own_index),
+            token_digest=_token_digest(shown or "", request.boot_id),
         )
         self._put(entry)
         return entry
+
+    def _forget_unnamed(self, index: int, boot_id: str | None) -> None:
+        """Remove the entries from before a group had names, if they are in a member's way."""
+        for entry in self.entries():
+            is_in_the_way = entry.index == index or (boot_id is not None and entry.boot_id == boot_id)
+            if is_in_the_way and entry.identity != f"member {index}" and self._is_unnamed(entry):
+                self._remove(entry)
+
+    def _is_unnamed(self, entry: Registration) -> bool:
+        return entry.name is None and not self._check_token(entry)
 
     def allow(self, groups: ExternalGroups) -> None:
         """Update the external groups of the job, to which members may have been added."""
@@ -324,10 +380,7 @@ class Registrations:
             Refusal: ``not-found``: it has to register again.
         """
         now, entry = self._clock(), self._entry(boot_id)
-        if entry is not None and entry.token and all(group.member(entry.token) is None for group in self._groups):
-            self._remove(entry)
-            entry = None
-        if entry is None:
+        if entry is None or not self._check_token(entry):
             raise Refusal(ErrorCode.NOT_FOUND, "this client is not registered; it has to register again")
         entry = replace(
             entry,
@@ -453,7 +506,14 @@ class Registrations:
     def known(self) -> tuple[KnownMember, ...]:
         """Return the members as another aggregator needs them to take over as leader."""
         return tuple(
-            KnownMember(identity=entry.identity, boot_id=entry.boot_id, index=entry.index, url=entry.url)
+            KnownMember(
+                identity=entry.identity,
+                boot_id=entry.boot_id,
+                index=entry.index,
+                url=entry.url,
+                name=entry.name,
+                token_digest=entry.token_digest,
+            )
             for entry in self._entries.values()
             if entry.boot_id is not None and entry.index is not None
         )
