@@ -1344,11 +1344,15 @@ spec:
                       description: An input column of a table.
                       properties:
                         categories:
-                          description: 'Its values, as strings. Default: it has numbers.'
+                          description: 'Its values. For kubectl, put decimals, yes
+                            and no in quotes. Default: it has numbers.'
                           items:
+                            anyOf:
+                            - type: integer
+                            - type: string
                             maxLength: 253
                             minLength: 1
-                            type: string
+                            x-kubernetes-int-or-string: true
                           maxItems: 1000
                           minItems: 2
                           type: array
@@ -1359,10 +1363,13 @@ spec:
                             differential privacy.
                           type: number
                         name:
+                          anyOf:
+                          - type: integer
+                          - type: string
                           description: Name in the files.
                           maxLength: 253
                           minLength: 1
-                          type: string
+                          x-kubernetes-int-or-string: true
                         scale:
                           description: A typical deviation from the mean, by which
                             the numbers are divided. Required together with mean.

@@ -128,7 +128,7 @@ def _target(shape: Schema) -> str | None:
 
 def _plain_type(shape: Schema) -> str:
     if shape.get("x-kubernetes-int-or-string"):
-        return "integer or percentage"
+        return "integer or percentage" if "pattern" in shape else "integer or string"
     if shape.get("x-kubernetes-preserve-unknown-fields"):
         return "mapping"
     if shape.get("format") == "date-time":
@@ -154,11 +154,12 @@ def _bounds(shape: Schema) -> str:
     if "exclusiveMinimum" in shape:
         upper = f", at most {shape['maximum']:,}" if "maximum" in shape else ""
         parts = [f"more than {shape['exclusiveMinimum']:g}{upper}"]
-    if shape.get("x-kubernetes-int-or-string"):
+    is_share = shape.get("x-kubernetes-int-or-string") and "pattern" in shape
+    if is_share:
         parts.append("or 1% … 100%")
     elif "pattern" in shape:
         parts.append(PATTERN_NAMES.get(shape["pattern"], code(shape["pattern"])))
-    if "maxLength" in shape and not shape.get("x-kubernetes-int-or-string"):
+    if "maxLength" in shape and not is_share:
         parts.append(f"at most {shape['maxLength']:,} characters")
     if "maxItems" in shape:
         parts.append(f"{shape.get('minItems', 0)} … {shape['maxItems']:,} entries")

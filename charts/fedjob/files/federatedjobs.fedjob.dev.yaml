@@ -1279,18 +1279,24 @@ spec:
                       properties:
                         name:
                           description: Name in the files.
-                          type: string
                           minLength: 1
                           maxLength: 253
+                          x-kubernetes-int-or-string: true
+                          anyOf:
+                          - type: integer
+                          - type: string
                         categories:
-                          description: 'Its values, as strings. Default: it has numbers.'
+                          description: 'Its values. For kubectl, put decimals, yes and no in quotes. Default: it has numbers.'
                           type: array
                           minItems: 2
                           maxItems: 1000
                           items:
-                            type: string
                             minLength: 1
                             maxLength: 253
+                            x-kubernetes-int-or-string: true
+                            anyOf:
+                            - type: integer
+                            - type: string
                           x-kubernetes-list-type: atomic
                         mean:
                           description: A typical number, from public knowledge; it is subtracted, and fills gaps. Required

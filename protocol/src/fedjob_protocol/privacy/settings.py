@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Annotated, Final, TypeAlias
 
-from pydantic import Field, Strict
+from pydantic import BeforeValidator, Field, Strict, WithJsonSchema
 
 from fedjob_protocol.wire import Answer, Message, Number, Whole
 
@@ -14,6 +14,19 @@ MAX_PARTIES: Final = 100
 """Each party computes one mask per peer."""
 
 Cell: TypeAlias = Annotated[str, Strict(), Field(min_length=1, max_length=253)]
+# A CRD has no other union of types that CEL can compare.
+_WORD_OR_CODE: Final = WithJsonSchema({"x-kubernetes-int-or-string": True, "minLength": 1, "maxLength": 253})
+
+
+def _value_text(value: object) -> object:
+    """Return the text of a value that YAML has read as a number or a boolean."""
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return str(value) if isinstance(value, int | float) else value
+
+
+def _name_text(name: object) -> object:
+    return "y" if name is True else _value_text(name)
 
 
 class SecureAggregation(Message):
@@ -50,10 +63,12 @@ class Differential(Message):
 class DeclaredColumn(Message):
     """An input column of a table."""
 
-    name: Cell
+    name: Annotated[Cell, BeforeValidator(_name_text), _WORD_OR_CODE]
     """Name in the files."""
-    categories: tuple[Cell, ...] | None = Field(default=None, min_length=2, max_length=1000)
-    """Its values, as strings. Default: it has numbers."""
+    categories: tuple[Annotated[Cell, BeforeValidator(_value_text), _WORD_OR_CODE], ...] | None = Field(
+        default=None, min_length=2, max_length=1000
+    )
+    """Its values. For kubectl, put decimals, yes and no in quotes. Default: it has numbers."""
     mean: Number | None = None
     """A typical number, from public knowledge; it is subtracted, and fills gaps. Required for numbers with differential
     privacy."""
