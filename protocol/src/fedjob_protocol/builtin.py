@@ -131,7 +131,10 @@ class CsvParameters(Message):
 
     label: Column = None
     """Name of the label's column, or its number from 0; absent: the last one."""
-    features: Annotated[tuple[str, ...], Field(min_length=1, max_length=10_000)] | None = None
+    features: (
+        Annotated[tuple[Annotated[str, Field(coerce_numbers_to_str=True)], ...], Field(min_length=1, max_length=10_000)]
+        | None
+    ) = None
     """Names of the columns to learn from, in order; absent: all others."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
@@ -141,7 +144,7 @@ class CsvParameters(Message):
     """Line with the names of the columns, from 1; 0 if there is none."""
     decimal: Literal[".", ","] | None = None
     encoding: Annotated[str, Field(max_length=40)] | None = None
-    sheet: Annotated[str, Field(max_length=253)] | None = None
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     scale: float = Field(default=1.0, gt=0, le=1e9)
     """Divisor of the features."""
     image: tuple[Side, Side, Side] | None = None
@@ -208,7 +211,7 @@ class FileFormat(Message):
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
     decimal: Literal[".", ","] | None = None
     encoding: Annotated[str, Field(max_length=40)] | None = None
-    sheet: Annotated[str, Field(max_length=253)] | None = None
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     missing_values: Cells | None = None
     """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
 
@@ -218,7 +221,9 @@ TableClasses: TypeAlias = Annotated[
     either("the number of classes, 2 to 1000, or the list of their names"),
 ]
 ClassWeights: TypeAlias = Annotated[
-    Literal["Balanced"] | dict[str, Annotated[float, Field(gt=0, le=1e6)]] | None,
+    Literal["Balanced"]
+    | dict[Annotated[str, Field(coerce_numbers_to_str=True)], Annotated[float, Field(gt=0, le=1e6)]]
+    | None,
     either("Balanced, or a weight above 0 for each class"),
 ]
 
@@ -241,7 +246,7 @@ class TableParameters(FileFormat):
     """Columns with categories, although they look like numbers, identifiers or text."""
     numeric: Cells = ()
     """Columns with numbers, although they look like identifiers or dates."""
-    reference: dict[str, Cell] = Field(default={}, max_length=2000)
+    reference: dict[Annotated[str, Field(coerce_numbers_to_str=True)], Cell] = Field(default={}, max_length=2000)
     """By category: the value that the others are compared with; absent: the first in order."""
     missing: Literal["Fill", "Drop"] = "Fill"
     """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""

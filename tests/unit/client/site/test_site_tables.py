@@ -154,7 +154,7 @@ def test_held_out_rows_are_beside_the_policy_or_else_in_the_current_folder(offer
 
 
 def test_check_shows_the_summary_with_the_parameters_of_job_and_group(offer, check):
-    offer("table: {path: a.csv}")
+    offer("table: {path: a.csv}", "statistics: {allowSmallGroups: true}")
     output = check("name: table, parameters: {heldOut: 0}", group="data: {parameters: {label: ill}}")
     assert "rows: 60 to train on, 0 held out" in output
     assert "age: mean 50 and standard deviation 10.08 of 60 numbers" in output
@@ -183,3 +183,22 @@ def test_a_job_cannot_make_a_row_the_header_by_naming_its_cell_as_the_label(offe
     (tmp_path / "words.csv").write_text(f"ward,ill,course\n{rows}", encoding="utf-8")
     offer("patients: {name: table, path: words.csv}")
     assert "refused: " in check("name: patients, parameters: {label: maybe}")
+
+
+@pytest.mark.parametrize("entry", ["", "path: a.csv, "])
+def test_a_custom_trainer_gets_any_url_in_test_path(offer, entry):
+    site = offer(f"patients: {{{entry}testPath: 'sqlite:///held.db?mode=ro'}}", "")
+    assert permitted(site, wanted(trainer="absent:Net")).data.parameters == {"testPath": "sqlite:///held.db?mode=ro"}
+
+
+def test_a_policy_may_write_names_and_classes_as_numbers(offer, check, tmp_path):
+    offer(TABLE % ", ignore: [ward], classWeights: {0: 1, 1: 3}")
+    assert "g: accepted" in check()
+    (tmp_path / "years.csv").write_text(f"2031,ward,ill\n{ROWS}", encoding="utf-8")
+    offer("patients: {path: years.csv, features: [2031]}")
+    assert "g: accepted" in check()
+
+
+def test_declared_categories_may_be_numbers(offer, check):
+    offer(TABLE % ", label: ill, positive: [1]")
+    assert "g: accepted" in check(spec="privacy: {secureAggregation: {}, columns: [{name: age, categories: [40, 60]}]}")

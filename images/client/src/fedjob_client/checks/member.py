@@ -116,10 +116,10 @@ def _rounds(site: Site, config: ClientConfig) -> Iterator[str]:
     yield "sent in each round:"
     if config.newton:
         yield "  Newton's sums over the training rows: the loss, one sum for each coefficient, and one for each pair"
-        if site.statistics and site.statistics.allow_small_groups:
-            yield "  with allowSmallGroups, these can show the values of a row that is alone in its class or category"
     else:
         yield "  an update of the model, and the number of examples"
+    if site.statistics and site.statistics.allow_small_groups:
+        yield "  with allowSmallGroups, these can show the values of a row that is alone in its class or category"
     allowed = site.report.metrics
     yield f"  metrics: {'all' if allowed is None else ', '.join(allowed) or 'none'}"
     if site.statistics and config.trainer is None:

@@ -2,20 +2,23 @@
 
 import math
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 
+from fedjob_client.data._csv_guard import CsvGuard
 from fedjob_client.data.csv_table import CsvParameters
 from fedjob_client.data.dataset import Array, Heading, Split, class_labels
+from fedjob_client.data.reading._identifying import refuse_identifying
 from fedjob_client.data.reading.columns import Columns
 from fedjob_client.data.reading.formats import read_grid
 from fedjob_client.data.reading.grid import Grid, distinct
 from fedjob_client.data.reading.header import NUMERAL
 from fedjob_client.data.reading.keys import key_among, name_key, spelling, value_key
 from fedjob_client.data.reading.options import Cell, FileFormat, Wanted
-from fedjob_client.errors import DataError
+from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.summary import Kind
 
@@ -25,16 +28,14 @@ _BLOCK: Final = 32
 """Columns that are turned into rows at a time, which is faster than one by one."""
 
 
-def read_examples(path: Path, settings: CsvParameters) -> Split:
+def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = None) -> Split:
     """Read a whole file; raise `DataError`, without the file's name, unless it is a table of numbers."""
     form = FileFormat(**settings.model_dump(include=set(FileFormat.model_fields)))
     named = [*(settings.features or ()), *([settings.label] if isinstance(settings.label, str) else [])]
-    wanted = Wanted(expected=frozenset(map(name_key, named)))
-    notes: list[str] = []
-    grid = read_grid(path, form, wanted, notes)
-    if grid.names is None and isinstance(settings.label, str) and form.header is None:  # names may be numbers
-        notes.clear()
-        grid = read_grid(path, form.model_copy(update={"header": grid.line_of(0)}), wanted, notes)
+    has_unused = settings.features is not None and settings.label is not None
+    wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=has_unused)
+    wanted = guard.offer.limited(wanted) if guard else wanted
+    grid, notes = _grid(path, settings, form, wanted, guard)
     names = [grid.name(place) for place in range(len(grid.columns))]
     if len(names) < 2:
         raise DataError("has 1 column, expected features and a label; set data.parameters.delimiter")
@@ -46,12 +47,35 @@ def read_examples(path: Path, settings: CsvParameters) -> Split:
     image = settings.image
     if image is not None and math.prod(image) != len(features):
         raise DataError(f"a line has {len(features)} features, an image of {image} has {math.prod(image)}")
+    if isinstance(settings.classes, tuple):
+        wanted = replace(wanted, categorical=frozenset({name_key(names[label])}))
+    refuse_identifying(grid, [label, *features], form, wanted, ("label", "features"))
+    if guard and settings.classes is not None:
+        guard.check_classes(grid, label)
     x, y = matrix(grid, features, form, notes), _targets(grid, label, settings, form, notes)
+    if guard:
+        guard.check_examples(grid, features, label, x, y, has_classes=settings.classes is not None)
     has_names = grid.names is not None
     heading = Heading(label=names[label] if has_names else None, notes=tuple(dict.fromkeys(notes)))
     return Split(
         x=x, y=y, image=image, names=tuple(names[at] for at in features) if has_names else None, heading=heading
     )
+
+
+def _grid(
+    path: Path, settings: CsvParameters, form: FileFormat, wanted: Wanted, guard: CsvGuard | None
+) -> tuple[Grid, list[str]]:
+    """Return the cells of a file, and the reader's guesses."""
+    notes: list[str] = []
+    grid = read_grid(path, form, wanted, notes)
+    if guard:
+        guard.check_delimiter(path, grid, form, wanted)
+    if grid.names is None and isinstance(settings.label, str) and form.header is None:  # names may be numbers
+        if guard and "label" in guard.offer.chosen:  # or a guess at a cell of the first row
+            raise RefusedError("data: the file seems to have no header; set header or label in the site's policy")
+        notes.clear()
+        grid = read_grid(path, form.model_copy(update={"header": grid.line_of(0)}), wanted, notes)
+    return grid, notes
 
 
 def matrix(grid: Grid, places: Sequence[int], form: FileFormat, notes: list[str], remedy: str = _REMEDY) -> Array:

@@ -7,19 +7,23 @@ numbers are classes from 0, other numbers are values to predict, and names are l
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Final, Literal, TypeAlias
 
 import numpy as np
 from pydantic import Field
 
+from fedjob_client.data._offer import offer_of
 from fedjob_client.data.csv_order import arranged, keys_of
-from fedjob_client.data.dataset import MAX_CLASSES, Source, Split, path_of, random_generator
+from fedjob_client.data.dataset import MAX_CLASSES, Array, Source, Split, path_of, random_generator
 from fedjob_client.data.reading.reader import naming
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.csv_columns import are_matched
 from fedjob_protocol.declaration import built_in, either
 from fedjob_protocol.wire import Message
+
+if TYPE_CHECKING:
+    from fedjob_client.data._csv_guard import CsvGuard
 
 HELD_OUT_PART: Final = 5
 """One of this many lines is held out."""
@@ -43,7 +47,10 @@ class CsvParameters(Message):
 
     label: Column = None
     """Name of the label's column, or its number from 0; absent: the last one."""
-    features: Annotated[tuple[str, ...], Field(min_length=1, max_length=10_000)] | None = None
+    features: (
+        Annotated[tuple[Annotated[str, Field(coerce_numbers_to_str=True)], ...], Field(min_length=1, max_length=10_000)]
+        | None
+    ) = None
     """Names of the columns to learn from, in order; absent: all others."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
@@ -53,7 +60,7 @@ class CsvParameters(Message):
     """Line with the names of the columns, from 1; 0 if there is none."""
     decimal: Literal[".", ","] | None = None
     encoding: Annotated[str, Field(max_length=40)] | None = None
-    sheet: Annotated[str, Field(max_length=253)] | None = None
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     scale: float = Field(default=1.0, gt=0, le=1e9)
     """Divisor of the features."""
     image: tuple[Side, Side, Side] | None = None
@@ -70,16 +77,18 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
 
     @cache
     def read() -> list[Split]:
-        tables = {path: read_table(path, settings) for path in dict.fromkeys(paths)}
+        from fedjob_client.data._csv_guard import CsvGuard  # noqa: PLC0415 - pyarrow, only after a fork
+
+        offer = offer_of(config)
+        guard = None if offer is None else CsvGuard(offer, _rows if len(paths) == 1 else np.arange)
+        tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
         return _matched(tables[paths[0]], tables[paths[1]]) if len(paths) == 2 else [tables[paths[0]]]
 
     def part(*, is_held_out: bool) -> Split:
         table = read()[-1 if is_held_out else 0]
         if len(paths) == 2:
             return table
-        order = random_generator(SPLIT_SEED).permutation(len(table))
-        count = len(table) // HELD_OUT_PART
-        rows = np.sort(order[:count] if is_held_out else order[count:])
+        rows = _rows(len(table), is_held_out=is_held_out)
         return replace(table, x=table.x[rows], y=table.y[rows])
 
     return Source(
@@ -90,12 +99,17 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
     )
 
 
-def read_table(path: Path, settings: CsvParameters) -> Split:
+def _rows(total: int, *, is_held_out: bool = False) -> Array:
+    order, count = random_generator(SPLIT_SEED).permutation(total), total // HELD_OUT_PART
+    return np.sort(order[:count] if is_held_out else order[count:])
+
+
+def read_table(path: Path, settings: CsvParameters, guard: "CsvGuard | None" = None) -> Split:
     """Read a whole file; raise `DataError` if it is too large, empty or not a table of numbers."""
     from fedjob_client.data.csv_cells import read_examples  # noqa: PLC0415 - pyarrow, only after a fork
 
     with naming(str(path)):
-        return read_examples(path, settings)
+        return read_examples(path, settings, guard)
 
 
 def _matched(train: Split, test: Split) -> list[Split]:

@@ -18,7 +18,7 @@ class Disclosure(Message):
     max_parameter_ratio: Annotated[float, Field(gt=0)] = 0.33
     """With Newton: most parameters for each training row."""
     allow_small_groups: bool = False
-    """With Newton: take part although a class or category has fewer than `min_cell` rows, whose sums are then sent."""
+    """Take part although a class or category has fewer than `min_cell` rows, which a job can then single out."""
 
 
 OWN_CLIENT: Final = Disclosure(min_rows=1, max_parameter_ratio=1e9, allow_small_groups=True)

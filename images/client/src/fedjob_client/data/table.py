@@ -14,7 +14,9 @@ TableClasses: TypeAlias = Annotated[
     either("the number of classes, 2 to 1000, or the list of their names"),
 ]
 ClassWeights: TypeAlias = Annotated[
-    Literal["Balanced"] | dict[str, Annotated[float, Field(gt=0, le=1e6)]] | None,
+    Literal["Balanced"]
+    | dict[Annotated[str, Field(coerce_numbers_to_str=True)], Annotated[float, Field(gt=0, le=1e6)]]
+    | None,
     either("Balanced, or a weight above 0 for each class"),
 ]
 
@@ -37,7 +39,7 @@ class TableParameters(FileFormat):
     """Columns with categories, although they look like numbers, identifiers or text."""
     numeric: Cells = ()
     """Columns with numbers, although they look like identifiers or dates."""
-    reference: dict[str, Cell] = Field(default={}, max_length=2000)
+    reference: dict[Annotated[str, Field(coerce_numbers_to_str=True)], Cell] = Field(default={}, max_length=2000)
     """By category: the value that the others are compared with; absent: the first in order."""
     missing: Literal["Fill", "Drop"] = "Fill"
     """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""

@@ -2,9 +2,21 @@
 
 from typing import Final
 
+from pydantic.alias_generators import to_camel
+
+from fedjob_client.data._offer import Offer, OfferedData
+from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.parameters import read_parameters
+from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import RefusedError, SettingsError
-from fedjob_client.site.offers import CSV, check_csv_parameters, format_for, merged_parameters, table_parameters
+from fedjob_client.site.offers import (
+    CSV,
+    OUTCOME,
+    check_csv_parameters,
+    format_for,
+    merged_parameters,
+    table_parameters,
+)
 from fedjob_client.site.policy import BUILT_IN, Site
 from fedjob_client.site.records import with_record_demand
 from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS
@@ -74,7 +86,34 @@ def _data(site: Site, wanted: ClientConfig) -> DataConfig:
     merge = table_parameters if reader == TABLE and site.statistics is not None else merged_parameters
     parameters = merge(data.name, data.parameters, entry.model_extra or {})
     update = {"name": reader, "path": entry.path, "parameters": parameters}
+    if reader in (CSV, TABLE):
+        return OfferedData.model_construct(**dict(data) | update, offer=_offer(site, wanted))
     return _limited(data.model_copy(update=update))
+
+
+def _offer(site: Site, wanted: ClientConfig) -> Offer:
+    name = wanted.data.name
+    own, asked = (
+        {to_camel(key): value for key, value in each.items() if value is not None}
+        for each in (site.data[name].model_extra or {}, wanted.data.parameters)
+    )
+    named = [own[key] for key in (*OUTCOME, "categorical", "numeric", "features") if key in own]
+    label = own.get("event", own.get("label"))
+    return Offer(
+        own=frozenset(own),
+        chosen=frozenset(asked.keys() - own.keys()),
+        columns=frozenset(name_key(cell) for each in named for cell in (each if isinstance(each, list) else [each])),
+        label_place=label if type(label) is int else None,
+        min_cell=_min_cell(site, name),
+        has_custom_trainer=wanted.trainer is not None,
+    )
+
+
+def _min_cell(site: Site, name: str) -> int:
+    if name in site.require.record_privacy:  # the noise hides small groups, and a refusal would tell of them
+        return 1
+    limits = site.statistics or (Disclosure() if site.require.secure_aggregation else None)
+    return 1 if limits is None or limits.allow_small_groups else limits.min_cell
 
 
 def _check_width(model: ModelConfig) -> None:

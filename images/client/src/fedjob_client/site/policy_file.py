@@ -14,7 +14,7 @@ from fedjob_client.errors import SettingsError
 from fedjob_client.site.offers import declared_format
 from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile
 from fedjob_protocol.builtin import DATA_SETS, MODELS
-from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_problem
+from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_parts, url_problem
 from fedjob_protocol.tables.summary import TABLE
 from fedjob_protocol.yaml_files import BoundedLoader, fail_at, read_text, yaml_errors
 
@@ -90,7 +90,8 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
     """Check an entry, and make its paths absolute."""
     entry, reader = site.data[name], declared_format(site, name)
     own = entry.model_extra or {}
-    for given in (entry.path, *map(own.get, TEST_PATHS)):
+    # A custom trainer may open any other URL in testPath itself.
+    for given in (entry.path, *(own[key] for key in TEST_PATHS if is_object_url(str(own.get(key))))):
         if isinstance(given, str) and (problem := url_problem(given)):
             raise SettingsError(f"{file}: data.{name}: {problem}")
     # Without statistics, "table" may be a name that a custom trainer knows.
@@ -107,8 +108,7 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
 
 def _test_path(given: str, file: Path) -> str:
     """Return the file beside the policy; if there is none, the path stays relative to the current folder."""
-    beside = (file.parent / given).resolve()
-    if is_object_url(given) or not beside.exists():
+    if url_parts(given) or not (beside := (file.parent / given).resolve()).exists():
         return given
     if Path(given).exists() and not beside.samefile(given):
         _log.warning("%s: testPath is %s, not the file of that name in the current folder", file, beside)

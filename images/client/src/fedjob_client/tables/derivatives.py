@@ -1,15 +1,16 @@
 """A site's sums for a step of Newton's method, and the limits on them."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 import numpy as np
 
+from fedjob_client.data._groups import singles_out
+from fedjob_client.data._offer import small_groups_rule
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.models.cox import PartialLikelihood
 from fedjob_client.trainer import Params
-from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.fit import MAX_PARAMETERS
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Outcome
@@ -40,7 +41,9 @@ def derivatives(train: Split, at: Array, preparation: Preparation) -> Params:
     return found | {"loss": np.array(weights @ own), "score": residuals @ x, "information": information}
 
 
-def check_disclosure(rows: int, parameters: int, columns: Iterable[tuple[str, Array]], limits: Disclosure) -> None:
+def check_disclosure(
+    rows: int, parameters: int, columns: Iterable[tuple[str, Array]], limits: Disclosure, small: Collection[str] = ()
+) -> None:
     """Refuse sums from which rows could be computed. The message names every rule, so one change of the policy does.
 
     Args:
@@ -48,6 +51,7 @@ def check_disclosure(rows: int, parameters: int, columns: Iterable[tuple[str, Ar
         parameters: Coefficients of the model.
         columns: Inputs and outcome, each with the key of its column.
         limits: The site's.
+        small: Keys of further columns that have small groups.
 
     Raises:
         RefusedError: A limit of the site forbids them.
@@ -60,17 +64,9 @@ def check_disclosure(rows: int, parameters: int, columns: Iterable[tuple[str, Ar
     if parameters > limits.max_parameter_ratio * rows:
         found = f"{parameters} parameters are more than {limits.max_parameter_ratio:g} times this site's {rows} rows"
         rules.append(f"statistics.maxParameterRatio: {found}")
-    small = (
-        () if limits.allow_small_groups else {key for key, values in columns if _singles_out(values, limits.min_cell)}
-    )
+    if not limits.allow_small_groups:
+        small = {*small, *(key for key, values in columns if singles_out(values, limits.min_cell))}
     if small:
-        found = f"fewer than {limits.min_cell} rows have some value of {shortened(sorted(small), 5)}"
-        rules.append(f"statistics.allowSmallGroups: {found}, and Newton would send their sums")
+        rules.append(small_groups_rule(small, limits.min_cell))
     if rules:
         raise RefusedError(f"{'; '.join(rules)}; use fewer columns, or state the exception in the site's policy")
-
-
-def _singles_out(values: Array, cell: int) -> bool:
-    """Return whether few rows have some code, or differ from the usual number."""
-    counts = np.unique(values, return_counts=True)[1]
-    return len(counts) > 1 and bool((len(values) - counts.max() if values.dtype.kind == "f" else counts.min()) < cell)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import numpy as np
 
+from fedjob_client.data._offer import Offer, offer_of
 from fedjob_client.data.csv_table import SPLIT_SEED
 from fedjob_client.data.dataset import Array, path_of, random_generator
 from fedjob_client.data.downloads import local_data
@@ -76,9 +77,10 @@ class SiteTable:
         results = Results() if shared is None else shared.of(config).once((model, kinds), Results)
         self.config = config = local_data(config)
         self.settings = table_settings(config)
+        self._offer = offer_of(config)
         _check_settings(self.settings, model)
         table, self.design = results.once(
-            "table", lambda: _read(path_of(config), self.settings, model, kinds or Wanted())
+            "table", lambda: _read(path_of(config), self.settings, model, kinds or Wanted(), self._offer)
         )
         self.features = [
             item for key, item in table.columns.items() if key not in (self.design.label, self.design.time)
@@ -96,7 +98,10 @@ class SiteTable:
         train = test = self._labelled(table)
         without_label = table.rows - len(train.numbers)
         if self.settings.test_path is not None:
-            test = self._labelled(read_table(Path(self.settings.test_path), self.settings, _like(table)))
+            like = _like(table)
+            if self._offer is not None:  # the first file has settled the kinds
+                like = replace(self._offer.limited(like), released=None)
+            test = self._labelled(read_table(Path(self.settings.test_path), self.settings, like))
             without_label += test.table.rows - len(test.numbers)
         else:
             is_held_out = np.zeros(table.rows, dtype=bool)
@@ -130,16 +135,32 @@ class SiteTable:
         label = label if design.outcome is Outcome.VALUES else as_category(label)
         outcome = label if design.positive is None else as_yes_or_no(label, design.positive)
         rows = Rows(table=table, label=label, outcome=outcome, numbers=np.flatnonzero(~gaps(label)))
-        allowed, problem = design.classes, "is not in data.parameters.classes; correct it, or add it there"
         if design.time is not None:
             time = column_of(table, design.time, "for the time")
             rows = rows.complete([design.time])
             rows.refuse(time, time.values[rows.numbers] < 0, "is a negative time; correct it")
             if design.positive is None:
-                allowed, problem = (NO, YES), "is neither yes nor no; list the events in data.parameters.positive"
-        if allowed is not None:
-            rows.refuse(label, ~np.isin(label.levels, allowed)[label.values[rows.numbers]], problem)
+                _refuse_others(rows, (NO, YES), "is neither yes nor no; list the events in data.parameters.positive")
+        if self._offer is None:
+            self.check_classes(rows)
         return rows
+
+    def check_classes(self, *parts: Rows) -> None:
+        """Raise `ClientError` unless ``classes`` lists each label once.
+
+        A member calls this after the rule on small groups, since the error would answer a guess at a rare label.
+        """
+        design = self.design
+        if design.classes is None:
+            return
+        if len(set(design.classes)) < len(design.classes):
+            raise SettingsError("data.parameters.classes: two entries mean the same label; remove one")
+        for rows in parts if design.time is None or design.positive is not None else ():
+            _refuse_others(rows, design.classes, "is not in data.parameters.classes; correct it, or add it there")
+
+
+def _refuse_others(rows: Rows, allowed: tuple[str, ...], problem: str) -> None:
+    rows.refuse(rows.label, ~np.isin(rows.label.levels, allowed)[rows.label.values[rows.numbers]], problem)
 
 
 def _divided(train: Rows, test: Rows, scheme: PartitionConfig) -> tuple[Parts, Parts]:
@@ -172,7 +193,9 @@ def _keys(names: Iterable[Cell | None]) -> frozenset[str]:
     return frozenset(name_key(name) for name in names if name is not None)
 
 
-def _read(path: Path, settings: TableParameters, model: str | None, kinds: Wanted) -> tuple[Table, Design]:
+def _read(
+    path: Path, settings: TableParameters, model: str | None, kinds: Wanted, offer: Offer | None
+) -> tuple[Table, Design]:
     named = settings.label if settings.event is None else settings.event
     has_classes = model not in (None, "linear") or bool(settings.positive or settings.classes)
 
@@ -183,7 +206,7 @@ def _read(path: Path, settings: TableParameters, model: str | None, kinds: Wante
             categorical=kinds.categorical | _keys([*settings.categorical, label if has_classes else None]),
             numeric=kinds.numeric | _keys([*settings.numeric, settings.time, label if model == "linear" else None]),
         )
-        return read_table(path, settings, wanted)
+        return read_table(path, settings, offer.limited(wanted) if offer else wanted)
 
     table = read(named)
     if named is None or (isinstance(named, int) and name_key(named) not in table.keys and 0 <= named < len(table.keys)):
@@ -213,8 +236,6 @@ def _design(settings: TableParameters, label: Column, *, has_classes: bool) -> D
 
     given = range(settings.classes) if isinstance(settings.classes, int) else settings.classes
     classes = None if given is None else tuple(map(key_of, given))
-    if classes is not None and len(set(classes)) < len(classes):
-        raise SettingsError("data.parameters.classes: two entries mean the same label; remove one")
     weights = settings.class_weights if isinstance(settings.class_weights, dict) else {}
     return Design(
         outcome=Outcome.SURVIVAL if settings.time is not None else Outcome.CLASSES if has_classes else Outcome.VALUES,

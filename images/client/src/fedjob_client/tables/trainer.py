@@ -1,7 +1,7 @@
 """Stands in for the trainer of a table, which can only be created once a model says how rows become examples."""
 
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import cache, cached_property
 from typing import Any
@@ -9,11 +9,14 @@ from typing import Any
 import numpy as np
 
 from fedjob_client.cuda.driver import cuda_available
+from fedjob_client.data._offer import offer_of
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.reader import load_libraries
+from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ArchitectureError, ColumnError, DataError
-from fedjob_client.tables.cells import gaps
+from fedjob_client.tables._small_groups import small_groups
+from fedjob_client.tables.cells import as_category, column_of
 from fedjob_client.tables.declared import (
     blank_summary,
     declared_features,
@@ -23,7 +26,7 @@ from fedjob_client.tables.declared import (
 )
 from fedjob_client.tables.derivatives import check_disclosure, derivatives
 from fedjob_client.tables.preprocessing import examples, needed, substitutions, wanted_by
-from fedjob_client.tables.site_table import SiteTable
+from fedjob_client.tables.site_table import Rows, SiteTable
 from fedjob_client.tables.statistics import check_rows, summarise, usable
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol.config import ClientConfig, Device, Role
@@ -54,6 +57,7 @@ class TableTrainer:
         self._config, self._context, self._make, self.limits = config, context, make, limits
         self.model_name = None if config.trainer else config.model.name
         self.is_newton = config.newton
+        self._offer = offer_of(config.data)
         self.preparation: Preparation | None = None
         self.dataset: Dataset | None = None
         self._trainer: Trainer | None = None
@@ -64,7 +68,7 @@ class TableTrainer:
             self.site  # noqa: B018 - reports errors at the start
         if config.role is Role.TRAINER:
             self.num_examples = self.summary(Question()).rows
-            if self.is_newton and context.is_member:  # the job waits for a site that refuses now, but not in a round
+            if context.is_member or self._offer:  # the job waits for a site that refuses now, but not in a round
                 self._check_own_columns()
 
     def __getattr__(self, name: str) -> Any:
@@ -130,10 +134,7 @@ class TableTrainer:
             count_classes=lambda: len(preparation.classes) if has_classes else None,
         )
         if self._config.role is Role.TRAINER:
-            check_rows(len(dataset.train), self.limits)
-            if self.is_newton:
-                parameters = len(preparation.terms) + (preparation.design.time is None)
-                check_disclosure(len(dataset.train), parameters, _groups(dataset, preparation), self.limits)
+            self._check_model(preparation, rows()[0], dataset)
             for line in substitutions(self.site.train.table, preparation, fills=not self.site.design.drops_missing):
                 _log.info("%s", line)
         device = Device.CPU if self.is_newton else self._context.device
@@ -154,10 +155,30 @@ class TableTrainer:
     def _check_own_columns(self) -> None:
         columns = usable(self.site)
         train, _ = self.site.used(column.key for column in columns)
-        cells = {item.key: item.values[train.numbers[~gaps(item)[train.numbers]]] for item in [*columns, train.outcome]}
         told = {item.key: len(item.levels) + item.has_rare - 1 for item in self.summary(Question()).columns}
         inputs = sum(1 if item.kind is Kind.NUMBER else max(told[item.key], 0) for item in columns)
-        check_disclosure(len(train.numbers), inputs + (self.site.design.time is None), cells.items(), self.limits)
+        self._check_limits(train, inputs, columns)
+        self.site.check_classes(self.site.train, self.site.test)
+
+    def _check_model(self, preparation: Preparation, train: Rows, dataset: Dataset) -> None:
+        """Check the columns as the model uses them: the server writes it, and need not follow the survey."""
+        inputs = len(preparation.terms)
+        has_rule = self._offer is not None and self._offer.min_cell > 1
+        if has_rule:
+            found = ((item, column_of(train.table, item.key, "that the model needs")) for item in needed(preparation))
+            self._check_limits(
+                train, inputs, (as_category(column) if item.levels else column for item, column in found)
+            )
+        check_rows(len(dataset.train), self.limits)
+        if has_rule or self.is_newton:
+            self._check_limits(train, inputs, (), _groups(dataset, preparation))
+
+    def _check_limits(
+        self, train: Rows, inputs: int, columns: Iterable[Column], prepared: Iterable[tuple[str, Array]] = ()
+    ) -> None:
+        parameters = inputs + (self.site.design.time is None) if self.is_newton else 0
+        small = small_groups(self.site, train, columns, self._offer) if self._offer else ()
+        check_disclosure(len(train.numbers), parameters, prepared, self.limits, small)
 
     @property
     def prepared(self) -> Trainer:

@@ -69,7 +69,9 @@ class _Text:
                     return
 
 
-def read_delimited(content: bytes, settings: FileFormat, expected: frozenset[str], notes: list[str]) -> Grid:
+def read_delimited(
+    content: bytes, settings: FileFormat, expected: frozenset[str], notes: list[str], *, allows_short_rows: bool = False
+) -> Grid:
     """Return the cells of a text file; raise `DataError`."""
     content, delimiter = as_utf8(content, settings.encoding, notes), settings.delimiter
     if hint := _HINT.match(content):
@@ -82,7 +84,7 @@ def read_delimited(content: bytes, settings: FileFormat, expected: frozenset[str
         raise DataError(f"data.parameters.delimiter: {delimiter!r} cannot separate cells; leave it out")
     text = _Text(content, delimiter)
     layout = find_layout(list(text.sample(settings.header or 0)), settings, expected, notes)
-    columns, first = _columns(text, layout), layout.body[0].line
+    columns, first = _columns(text, layout, allows_short_rows=allows_short_rows), layout.body[0].line
     return Grid(
         names=layout.names and _fitted(layout.names, len(columns)),
         columns=columns,
@@ -134,8 +136,10 @@ def _used(cells: Sequence[str]) -> int:
     return next((place for place in range(len(cells), 0, -1) if cells[place - 1].strip()), 0)
 
 
-def _columns(text: _Text, layout: Layout) -> list[Arrow]:
+def _columns(text: _Text, layout: Layout, *, allows_short_rows: bool) -> list[Arrow]:
     first, (width, _) = layout.body[0].line, _usual_width(layout.body)
+    if allows_short_rows and not layout.names:
+        width = max(len(row.cells) for row in layout.body)
     fewest, most = (_used(layout.names), len(layout.names)) if layout.names else (width, width)
     check_limit(max(width, most), MAX_FILE_COLUMNS, "columns", "expected one example in each line")
     start = max((end.end() for end in islice(_LINE_END.finditer(text.content), first - 1)), default=0)
@@ -150,7 +154,7 @@ def _columns(text: _Text, layout: Layout) -> list[Arrow]:
             columns = _parse(memoryview(text.content)[start:], text.delimiter, width, block, has_quotes=has_quotes)
             if all(cells.unique().to_pylist() == [""] for cells in columns[most:]):
                 return columns[:most]
-    evened = io.StringIO()
+    evened, fewest = io.StringIO(), 0 if allows_short_rows else fewest
     writer = csv.writer(evened)
     for line, cells in text.rows(first):
         if len(cells) != most and (used := _used(cells)) and (used > most or len(cells) < fewest):

@@ -17,15 +17,18 @@ pa.enable_signal_handlers(False)  # it would replace ours while it reads
 
 def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
     """Return the cells of a file, and add the guesses to ``notes``; raise `DataError` without the file's name."""
+    form = settings
+    if settings.columns and not wanted.trusts_names:  # unlike names, numbers never mark a row as the header
+        form = settings.model_copy(update={"columns": tuple(range(len(settings.columns)))})
     try:
         content = _content(source) if isinstance(source, Path) else source
         most = MAX_FILE_BYTES if isinstance(source, Path) else min(MAX_FILE_BYTES, upload_limit(len(content)))
         if content.startswith(b"PK\x03\x04"):
-            grid = read_workbook(content, most, settings, wanted.expected, notes)
+            grid = read_workbook(content, most, form, wanted.expected, notes)
         elif content.startswith(b"PAR1\x15"):
             grid = read_parquet(content, most, wanted)
         else:
-            grid = read_delimited(content, settings, wanted.expected, notes)
+            grid = read_delimited(content, form, wanted.expected, notes, allows_short_rows=wanted.allows_short_rows)
         return tidied(grid, settings, notes)
     except (OSError, pa.ArrowException) as error:
         raise DataError(f"cannot be read: {one_line(error)}") from None

@@ -32,6 +32,8 @@ class Grid:
     line_of: Callable[[int], int]
     suggests_commas: bool = False
     """True if the file looks as if it was saved where decimal commas are usual."""
+    names_in_file: Sequence[str] | None = None
+    """The names before ``columns`` was applied."""
 
     @property
     def rows(self) -> int:
@@ -84,6 +86,7 @@ def tidied(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
         end = max(used[-1] + 1, min(len(given or ()), len(grid.columns)))
         used = list(range(0 if end == len(given or ()) else used[0], end))
     grid = replace(grid, names=names and [names[at] for at in used], columns=[grid.columns[at] for at in used])
+    grid = replace(grid, names_in_file=grid.names)
     if given is not None and names is not None and settings.header is None:
         notes.append("the file has a header, which is used instead of data.parameters.columns (data.parameters.header)")
     elif given is not None:

@@ -22,7 +22,7 @@ class FileFormat(Message):
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
     decimal: Literal[".", ","] | None = None
     encoding: Annotated[str, Field(max_length=40)] | None = None
-    sheet: Annotated[str, Field(max_length=253)] | None = None
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     missing_values: Cells | None = None
     """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
 
@@ -38,6 +38,12 @@ class Wanted:
     """If set, all other columns are ignored."""
     categorical: frozenset[str] = frozenset()
     numeric: frozenset[str] = frozenset()
+    released: frozenset[str | int] | None = None
+    """If set, only columns with these keys or positions may be used although they seem to identify rows."""
+    trusts_names: bool = True
+    """False if `FileFormat.columns` is not from the file's owner. It then decides neither header nor kinds."""
+    allows_short_rows: bool = False
+    """True if rows of a text file may end early, because the caller refuses empty cells in the columns that it uses."""
 
     def includes(self, key: str) -> bool:
         """Return whether a column is read."""

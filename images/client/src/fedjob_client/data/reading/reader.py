@@ -3,6 +3,7 @@
 import importlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,7 @@ from fedjob_client.data.reading.limits import check_limit
 from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.data.reading.table import Table
 from fedjob_client.errors import DataError
-from fedjob_protocol.tables.summary import MAX_COLUMNS, MAX_NOTES, Kind
+from fedjob_protocol.tables.summary import MAX_COLUMNS, MAX_NOTES, UNUSABLE, Kind
 
 if TYPE_CHECKING:
     from fedjob_client.data.reading.grid import Grid
@@ -50,6 +51,7 @@ def naming(source: str) -> Iterator[None]:
 
 
 def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
+    from fedjob_client.data.reading._identifying import refuse_identifying  # noqa: PLC0415
     from fedjob_client.data.reading.columns import Columns  # noqa: PLC0415
 
     keys = tuple(name_key(grid.name(place)) for place in range(len(grid.columns)))
@@ -62,8 +64,12 @@ def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, note
             )
     check_limit(len(places), MAX_COLUMNS, "columns", "list some in data.parameters.ignore, or use the data set csv")
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
+    check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
+    check(place for key, place in places.items() if key in kinds)
     read = Columns(grid, settings, notes).read_all({place: kinds.get(key) for key, place in places.items()})
     columns = dict(zip(places, read, strict=True))
+    if not wanted.trusts_names:
+        check(places[key] for key, column in columns.items() if key not in kinds and column.kind not in UNUSABLE)
     return Table(
         source=source,
         rows=grid.rows,

@@ -1,0 +1,53 @@
+"""The terms on which a site offers a file to a job. Must not import NumPy: the site's policy makes them."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from pydantic import Field
+
+from fedjob_client.data.reading.options import Wanted
+from fedjob_protocol.config import DataConfig
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.wire import Message
+
+
+class Offer(Message):
+    """Tells the site's settings from the job's, which may be guesses about the rows."""
+
+    own: frozenset[str]
+    """Parameters that the policy sets."""
+    chosen: frozenset[str]
+    """Parameters that only the job sets."""
+    columns: frozenset[str]
+    """Keys of the columns that the policy names. Jobs may use them, whatever they look like."""
+    label_place: int | None
+    """The label's position, if the policy gives one."""
+    min_cell: int
+    """Fewest rows in a class or category."""
+    has_custom_trainer: bool
+
+    def limited(self, wanted: Wanted) -> Wanted:
+        """Return hints with which a job can neither make a row the header, nor use a column that identifies rows."""
+        return replace(
+            wanted,
+            expected=wanted.expected & self.columns,
+            released=frozenset({*self.columns, *(() if self.label_place is None else [self.label_place])}),
+            trusts_names="columns" not in self.chosen,
+        )
+
+
+class OfferedData(DataConfig):
+    """A member's file with its terms, which so reach every reader. A server cannot send this field."""
+
+    offer: Offer = Field(exclude=True)
+
+
+def offer_of(data: DataConfig) -> Offer | None:
+    """Return the terms of a member's file; ``None`` for data that the job's owner has."""
+    return data.offer if isinstance(data, OfferedData) else None
+
+
+def small_groups_rule(keys: Iterable[str], cell: int) -> str:
+    """Return the reason to refuse columns with small groups. It names no value."""
+    found = f"fewer than {cell} rows have some value of {shortened(sorted(keys), 5)}"
+    return f"statistics.allowSmallGroups: {found}, and the job could show these rows"

@@ -1,0 +1,48 @@
+"""Find the columns by which a job could single out rows of a member's table.
+
+The result never depends on whether a value that the job names is among the rare ones: a refusal would confirm it.
+"""
+
+from collections.abc import Iterable
+
+import numpy as np
+
+from fedjob_client.data._groups import singles_out
+from fedjob_client.data._offer import Offer
+from fedjob_client.data.dataset import Array
+from fedjob_client.data.reading.table import Column
+from fedjob_client.tables.cells import gaps
+from fedjob_client.tables.site_table import Rows, SiteTable
+from fedjob_protocol.tables.summary import Outcome
+
+
+def small_groups(site: SiteTable, train: Rows, inputs: Iterable[Column], offer: Offer) -> set[str]:
+    """Return the keys of those inputs and outcomes that have a small group in the training rows."""
+    if offer.min_cell == 1:
+        return set()
+    design = site.design
+    columns = [*inputs, train.outcome, *([] if design.time is None else [train.table.columns[design.time]])]
+    found = {column.key for column in columns if _has_small_group(column, train.numbers, offer.min_cell)}
+    if design.outcome is not Outcome.VALUES and _could_pick_rare_label(site, train, offer):
+        found.add(design.label)
+    return found
+
+
+def _has_small_group(column: Column, rows: Array, cell: int) -> bool:
+    values = column.values[rows[~gaps(column)[rows]]]
+    return 0 < len(values) < min(cell, len(rows)) or singles_out(values, cell)
+
+
+def _could_pick_rare_label(site: SiteTable, train: Rows, offer: Offer) -> bool:
+    """Return whether the job is unsafe for some choice of the rare labels, given the common ones."""
+    label, positive = train.label, site.design.positive
+    counts = zip(label.levels, np.bincount(label.values[train.numbers]).tolist(), strict=False)
+    common = {level: rows for level, rows in counts if rows >= offer.min_cell}
+    if common.keys() >= {*label.levels, *site.test.label.levels}:
+        return False
+    if positive is None or "classes" in offer.chosen:
+        return True
+    if "positive" not in offer.chosen:
+        return False
+    has_both_sides = len({level in positive for level in common}) == 2
+    return not has_both_sides or 2 * sum(common.values()) < len(train.numbers)
