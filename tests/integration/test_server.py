@@ -466,3 +466,30 @@ def test_clients_connect_with_tls_and_only_to_the_server_whose_certificate_they_
         untrusting.wait_for_log("certificate verify failed")
         assert server.train()[1]["clients"] == 1
         assert server.wait_for_session(1).state == "Complete"
+
+
+@pytest.mark.slow
+def test_only_the_members_of_the_manifest_take_part_in_a_session(tmp_path: Path):
+    names, certificate = ["hill", "bay"], str(make_certificate(tmp_path))
+    for name in names:
+        (tmp_path / name).write_text(f"key-of-{name}", encoding="utf-8")
+    spec = {"rounds": 1, "model": {"name": "softmax"}, "data": {"name": "digits"}, "privacy": {"tls": True}}
+    groups = [{"name": "sites", "external": {"members": names}}]
+    file = str(write_manifest(tmp_path, manifest("named", clientGroups=groups, **spec)))
+    with (
+        serving(
+            tmp_path / "served", file, "--tls-cert", certificate, authority=certificate, FEDJOB_MEMBER_TOKENS="."
+        ) as server,
+        ExitStack() as stack,
+    ):
+        stranger = ("POST", "/clients", b'{"boot_id": "stranger"}')
+        assert server.call(*stranger)[0] == 401
+        for name in reversed(names):
+            assert "a session needs 2" in server.train()[1]["detail"]
+            token = {"FEDJOB_REGISTRATION_TOKEN": f"key-of-{name}"}
+            (client,) = stack.enter_context(hand_started(tmp_path, server.url, 1, "--server-ca", certificate, **token))
+            client.wait_for_log(f"as client {names.index(name)}")
+        server.train_a_round()
+        assert [each.name for each in server.session(1).rounds()[1].contributors] == names
+        assert server.call(*stranger)[0] == 401
+    assert "TLS to members" in fedjob("describe", server.session(1).path, cwd=tmp_path).stdout

@@ -13,8 +13,9 @@ from fedjob._engine.listening import join_command, open_listening, public_url
 from fedjob._engine.loop import execute
 from fedjob._engine.packing import packed
 from fedjob._engine.preloading import preload
-from fedjob._engine.preparation import check_resumed, created, resumed
+from fedjob._engine.preparation import check_resumed, created, resumed, with_certificate
 from fedjob._engine.runner import Runner
+from fedjob._engine.security import TLS_CERT_VARIABLE
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.code import MODULES_FOLDER, Code
 from fedjob._local.downloads import fetch_missing
@@ -68,6 +69,7 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
     """Run a valid job to its end."""
     wanted = with_code_digest(wanted, plan.code)
     listening = open_listening(wanted, plan.listen, plan.environment)
+    wanted = with_certificate(wanted, has_one=bool(listening and plan.environment.get(TLS_CERT_VARIABLE)))
     with listening or nullcontext(), _claimed(wanted, plan) as folder:
         code_path = plan.code.write(folder.path / MODULES_FOLDER)
         wanted = packed(wanted, folder.load() if plan.resume else None, code_path)

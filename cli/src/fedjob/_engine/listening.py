@@ -124,11 +124,16 @@ def open_listening(
         raise ManifestError([Problem(f"spec.clientGroups[{min(external)}].external", message)])
     if external:
         check_registration(address[0], [*external.values()], environment)
+    check_certificate(job, address[0], environment)
+    return open_address(*address, option=option("--listen"), environment=environment)
+
+
+def check_certificate(job: FederatedJob, host: str, environment: Mapping[str, str]) -> None:
+    """Raise `UsageError` if a job demands TLS, and other machines could reach it without."""
     if has_tls(job.spec) and not environment.get(TLS_CERT_VARIABLE):
         try:
-            check_reach(address[0], "", is_insecure=False)
+            check_reach(host, "", is_insecure=False)
         except CannotListenError as error:
-            problem = f"spec.privacy demands TLS, but there is no certificate to listen on {address[0]} with"
+            problem = f"spec.privacy demands TLS, but there is no certificate to listen on {host} with"
             remedy = f"give one with {option('--tls-cert')}, or listen on 127.0.0.1 behind a proxy that adds TLS"
             raise UsageError(f"{problem}; {remedy}") from error
-    return open_address(*address, option=option("--listen"), environment=environment)

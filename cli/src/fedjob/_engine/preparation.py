@@ -9,6 +9,7 @@ from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.resumable import check_resumable
 from fedjob._observer import observer
+from fedjob._results.privacy import CERTIFICATE_ANNOTATION
 from fedjob_operator.adapters.local import JobFile
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.rules import immutable_changes
@@ -17,6 +18,21 @@ from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import is_finished
 from fedjob_protocol.process import utc_now
+
+
+def with_certificate(job: FederatedJob, *, has_one: bool) -> FederatedJob:
+    """Return a job that records whether its address has a certificate."""
+    notes = {name: text for name, text in job.metadata.annotations.items() if name != CERTIFICATE_ANNOTATION}
+    notes |= {CERTIFICATE_ANNOTATION: "true"} if has_one else {}
+    return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": notes})})
+
+
+def note_lost_certificate(wanted: FederatedJob, folder: RunFolder) -> None:
+    """Record it if a run that began with a certificate goes on without one."""
+    job = folder.load()
+    is_lost = CERTIFICATE_ANNOTATION in job.metadata.annotations.keys() - wanted.metadata.annotations.keys()
+    if is_lost and not is_finished(job.status):
+        JobFile(folder.job_file).create(with_certificate(job, has_one=False))
 
 
 def created(wanted: FederatedJob, folder: RunFolder, home: Path, code: Path | None = None) -> FederatedJob:
@@ -77,6 +93,7 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
 
 def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
     """Return the job of an existing run, with the changes of the manifest."""
+    note_lost_certificate(wanted, folder)
     job = folder.load()
     if job.status.phase is Phase.FAILED:
         observer().notify("note: a failed run is not resumed; this was its result")

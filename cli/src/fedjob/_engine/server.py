@@ -7,6 +7,7 @@ address is always open; on Windows each opens it again.
 
 import asyncio
 import json
+import os
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
@@ -17,13 +18,16 @@ from typing import Final, NoReturn
 from pydantic import ValidationError
 
 from fedjob._engine.front import keep_aggregator, send_report
-from fedjob._engine.listening import check_registration, open_address, public_url
+from fedjob._engine.listening import check_certificate, check_registration, open_address, public_url
 from fedjob._engine.loop import execute
-from fedjob._engine.preparation import created
+from fedjob._engine.preparation import created, note_lost_certificate, with_certificate
+from fedjob._engine.security import TLS_CERT_VARIABLE
 from fedjob._engine.sessions import (
     DEFAULT_FOLDER,
     ServerOptions,
+    check_budget,
     check_sessions,
+    external_of,
     session_job,
     session_summary,
     session_template,
@@ -32,24 +36,30 @@ from fedjob._errors import FedjobError, ManifestError, file_errors
 from fedjob._local.folder import RunFolder
 from fedjob._local.http import request
 from fedjob._local.processes import start_predictor
+from fedjob._manifest.reading import with_layout
 from fedjob._observer import inform, observer, warn
 from fedjob_operator.adapters.local import LocalPods, LocalSettings, leader_folder
+from fedjob_operator.api.resolve import min_clients, num_clients
 from fedjob_operator.api.rules import spec_problems, training_problems
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import server_config
+from fedjob_operator.core.clients import external_groups
 from fedjob_protocol import routes
 from fedjob_protocol.concurrency import background, wait_while
 from fedjob_protocol.forkserver import ForkServer
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.reasons import NO_QUORUM
 from fedjob_protocol.registration import (
+    EXTERNAL_GROUPS_VARIABLE,
     MAX_HISTORY,
+    MEMBER_TOKENS_VARIABLE,
     SessionInstruction,
     SessionReport,
     SessionState,
     SessionSummary,
     TrainingRequest,
+    members_variable,
 )
 from fedjob_protocol.system import IS_UNIX
 
@@ -80,7 +90,7 @@ class SessionServer:
         assert settings.listening is not None
         self._url = public_url(settings.listening, settings.environment)
         root, _, port = self._url.rpartition(":")
-        self._others = [f"{root}:{int(port) + index}" for index in range(1, options.replicas)]
+        self._others = [f"{root}:{int(port) + index}" for index in range(1, template.spec.aggregator.replicas)]
         """URLs of the other aggregators, which only run during a session."""
         self.urls = [self._url, *self._others]
         self._history: list[SessionSummary] = []
@@ -112,6 +122,7 @@ class SessionServer:
         with self._programs:
             if self._history and self._history[-1].ended is None:
                 inform(f"resuming session {len(self._history)}")
+                note_lost_certificate(self._template, self._session(len(self._history)))
                 await asyncio.gather(self._train(), self._load_model(self._history[:-1]))
             while True:
                 await self._wait_for_request()
@@ -142,7 +153,7 @@ class SessionServer:
             await asyncio.sleep(1.0)
             with suppress(FedjobError, ValueError):
                 listed = json.loads(await request(self._url + routes.REGISTER_PATH, "the aggregator"))["clients"]
-                if sum(client["state"] == "connected" for client in listed) >= self._options.min_clients:
+                if sum(client["state"] == "connected" for client in listed) >= min_clients(self._template.spec):
                     await asyncio.sleep(self._template.spec.join_wait_seconds)
                     await request(self._url + routes.TRAINING_PATH, "the aggregator", body={})
 
@@ -180,7 +191,8 @@ class SessionServer:
     def _create(self, wanted: TrainingRequest, *, clients: int) -> None:
         number, last = len(self._history) + 1, self._last_model(self._history)
         model = None if last is None else last[1]
-        places = max(clients, self._options.places, self._options.min_clients)
+        check_budget(self._template, (self._session(each.number).load() for each in self._history))
+        places = max(clients, num_clients(self._template.spec))
         job = session_job(self._template, wanted, places=places, model=None if wanted.new_model else model)
         if problems := [*spec_problems(job.spec), *training_problems(job.spec)]:
             raise ManifestError(problems)
@@ -255,7 +267,7 @@ class SessionServer:
         """Report to the aggregator when something changes, and at least every `REPORT_SECONDS`."""
         while True:
             self._changed.clear()
-            for index in range(self._options.replicas):
+            for index in range(len(self.urls)):
                 if (instruction := await self._report(index=index)) and instruction.stops:
                     self._stopped.set()
             await wait_while(lambda: not self._changed.is_set(), self._changed, REPORT_SECONDS)
@@ -278,6 +290,15 @@ class SessionServer:
         return instruction
 
 
+def _member_variables(template: FederatedJob) -> dict[str, str]:
+    """Return the variables with which every aggregator of a server admits only the named members."""
+    groups = external_groups(with_layout(template))
+    if groups is None or not external_of(template).members:
+        return {}
+    tokens = Path(os.environ.get(MEMBER_TOKENS_VARIABLE, "")).resolve()
+    return {EXTERNAL_GROUPS_VARIABLE: groups.model_dump_json(by_alias=True), members_variable(0): str(tokens)}
+
+
 @contextmanager
 def open_server(options: ServerOptions, forks: ForkServer) -> Iterator[SessionServer]:
     """Lock the folder and open the address of a server.
@@ -286,22 +307,24 @@ def open_server(options: ServerOptions, forks: ForkServer) -> Iterator[SessionSe
         FedjobError: If the manifest, the folder or the address cannot be used.
     """
     environment = options.security.environment()
-    check_registration(options.host, (), environment)
-    template = session_template(options)
+    template = with_certificate(session_template(options), has_one=bool(environment.get(TLS_CERT_VARIABLE)))
+    check_registration(options.host, [external_of(template)], environment)
+    check_certificate(template, options.host, environment)
     folder = RunFolder(options.folder or DEFAULT_FOLDER)
     home = options.file.resolve().parent if options.file else Path.cwd()
     with (
         folder.prepare(lambda: check_sessions(template, folder)),
         open_address(options.host, options.port, option="--port", environment=environment) as listening,
     ):
-        least = 0 if options.places else options.min_clients
+        least = 0 if options.places else min_clients(template.spec)
+        places = num_clients(template.spec)
         settings = LocalSettings(
             folder=folder.path.resolve(),
             trainer_path=str(home),
             forks=forks,
-            environment=environment,
+            environment=environment | _member_variables(template),
             listening=listening,
-            sessions=("--sessions", f"--session-clients={least}", f"--session-places={options.places}"),
+            sessions=("--sessions", f"--session-clients={least}", f"--session-places={places}"),
             members_folder=folder.path.resolve(),
         )
         yield SessionServer(template, folder, settings, options)

@@ -1,6 +1,8 @@
 """The jobs of a server's sessions."""
 
 import json
+import os
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, takewhile
 from pathlib import Path
@@ -9,19 +11,23 @@ from typing import Any, Final
 from pydantic import ValidationError
 
 from fedjob._engine.security import Security
+from fedjob._engine.session_sizes import session_sizes
 from fedjob._errors import ManifestError, UsageError
 from fedjob._local.folder import RunFolder
 from fedjob._local.resumable import check_resumable
-from fedjob._manifest.checks import problems_here
+from fedjob._manifest.checks import flower_notes, problems_here
 from fedjob._manifest.reading import load_manifest
+from fedjob._observer import inform
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import clients_per_round, over_select
-from fedjob_operator.api.rules import spec_problems
+from fedjob_operator.api.rules import local_notes, spec_problems
+from fedjob_operator.api.spec import External
 from fedjob_operator.api.types import Phase, dump
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.registration import (
+    REGISTRATION_TOKEN_VARIABLE,
     SessionSummary,
     TrainingRequest,
 )
@@ -36,11 +42,13 @@ _DEFAULT: Final[dict[str, Any]] = {
         "model": {"name": "mlp", "parameters": {"hiddenSizes": [64]}},
         "data": {"name": "digits", "partition": {"scheme": "IID"}},
         "training": {"epochs": 5, "batchSize": 16, "learningRate": 0.1},
-        "clientGroups": [{"name": "clients", "replicas": 1}],
+        "clientGroups": [{"name": "clients", "external": {}}],
         "objective": {"metric": "accuracy", "mode": "Max"},
     },
 }
 """The job without a manifest: handwritten digits, which need no files."""
+_OF_PODS: Final = ("replicas", "maxReplicas", "clientsPerPod", "image", "gpus", "volumeClaimTemplates", "template")
+"""Fields of a group that are about clients which a job starts itself."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,10 +61,10 @@ class ServerOptions:
     host: str
     port: int
     rounds: int | None
-    replicas: int
+    replicas: int | None
     places: int
     starts_when_ready: bool
-    min_clients: int
+    min_clients: int | None
     clients_per_round: int | str | None
     join_wait_seconds: int | None
     late_joiners: str | None
@@ -72,34 +80,70 @@ def session_template(options: ServerOptions) -> FederatedJob:
     if options.file is None and options.overrides:
         raise UsageError("--set changes a manifest, but none is given")
     given = load_manifest(options.file, options.overrides) if options.file else FederatedJob.from_document(_DEFAULT)
-    document = dump(given)
-    spec = document["spec"]
-    groups = spec["clientGroups"]
-    if len(groups) > 1:
+    if len(given.spec.client_groups) > 1:
         message = "a server needs exactly one client group, which describes all registered clients"
         raise ManifestError([Problem("spec.clientGroups", message)])
-    about = {name: groups[0][name] for name in ("name", "trainer", "device", "data") if name in groups[0]}
-    spec["clientGroups"] = [{**about, "external": {"minClients": max(options.places, options.min_clients)}}]
-    spec["minClients"] = options.min_clients
-    spec["roundPolicy"] = {"deadlineSeconds": 600, **spec.get("roundPolicy", {}), "minReports": options.min_clients}
-    spec["rounds"] = options.rounds or spec["rounds"]
-    spec["aggregator"] = {**spec.get("aggregator", {}), "replicas": options.replicas}
-    if options.clients_per_round is not None:
-        spec["roundPolicy"]["clientsPerRound"] = options.clients_per_round
-    if options.join_wait_seconds is not None:
-        spec["joinWaitSeconds"] = options.join_wait_seconds
-    if options.late_joiners is not None:
-        spec["lateJoiners"] = options.late_joiners.capitalize()
     try:
-        job = FederatedJob.from_document(document)
+        job = _served(given, options)
     except ValidationError as error:
         raise ManifestError([Problem("fedjob server", error.errors()[0]["msg"])]) from error
     # Each session limits the number of participants to its places.
     policy = job.spec.round_policy.model_copy(update={"clients_per_round": None, "over_select": 0})
     sized = job.spec.model_copy(update={"round_policy": policy})
-    if problems := [*spec_problems(sized), *problems_here(job)]:
+    if problems := [*spec_problems(sized), *problems_here(job), *_unmet(given, job)]:
         raise ManifestError(problems)
+    for note in _notes(given):
+        inform(f"note: {note}")
     return job
+
+
+def _served(given: FederatedJob, options: ServerOptions) -> FederatedJob:
+    """Return the job of a manifest with the options of the command, and with a group that registers."""
+    document = dump(given)
+    spec = document["spec"]
+    sizes = session_sizes(given.spec, places=options.places, min_clients=options.min_clients)
+    group = {name: value for name, value in spec["clientGroups"][0].items() if name not in _OF_PODS}
+    spec["clientGroups"] = [_with_places(group, sizes.places)]
+    spec["roundPolicy"] |= _given({"minReports": sizes.min_reports, "clientsPerRound": options.clients_per_round})
+    spec["aggregator"] |= _given({"replicas": options.replicas})
+    spec |= _given(
+        {
+            "minClients": sizes.min_clients,
+            "rounds": options.rounds,
+            "joinWaitSeconds": options.join_wait_seconds,
+            "lateJoiners": options.late_joiners and options.late_joiners.capitalize(),
+        }
+    )
+    return FederatedJob.from_document(document)
+
+
+def _with_places(group: dict[str, Any], places: int) -> dict[str, Any]:
+    return {**group, "external": {**group.get("external", {}), "minClients": places}}
+
+
+def external_of(job: FederatedJob) -> External:
+    """Return the settings of the clients that register for a job with one group."""
+    return job.spec.client_groups[0].external or External()
+
+
+def _unmet(given: FederatedJob, served: FederatedJob) -> Iterator[Problem]:
+    """Yield the demands of a manifest that the sessions would not meet."""
+    external, reports = external_of(given), given.spec.round_policy.min_reports or 0
+    if external.token_secret_ref and not external.members and not os.environ.get(REGISTRATION_TOKEN_VARIABLE):
+        message = f"a server reads no Secret, so anyone could register; put its token in {REGISTRATION_TOKEN_VARIABLE}"
+        yield Problem("spec.clientGroups[0].external.tokenSecretRef", message)
+    if reports > (chosen := clients_per_round(served.spec)):
+        message = f"{reports}, but a round may select only {chosen}; raise --clients-per-round or --places"
+        yield Problem("spec.roundPolicy.minReports", message)
+
+
+def _notes(given: FederatedJob) -> list[Problem]:
+    """Return the fields that describe pods and volumes, of which a server has none."""
+    group = dump(given.spec.client_groups[0])
+    notes = {note.path: "is ignored by `fedjob server`" for note in local_notes(given)}
+    hint = "is ignored by `fedjob server`, which starts no clients; it waits for external.minClients, or --min-clients"
+    notes |= {f"spec.clientGroups[0].{name}": hint for name in _OF_PODS if group.get(name)}
+    return [*(Problem(path, message) for path, message in notes.items()), *flower_notes(given)]
 
 
 def session_job(template: FederatedJob, request: TrainingRequest, *, places: int, model: Path | None) -> FederatedJob:
@@ -122,7 +166,7 @@ def session_job(template: FederatedJob, request: TrainingRequest, *, places: int
     wanted = None if request.num_train_samples is None else request.num_train_samples * places
     if samples := _given({"maxTrainSamples": wanted, "maxTestSamples": request.num_validation_samples}):
         spec["data"] = {**spec.get("data", {"name": "own"}), **samples}
-    spec["clientGroups"] = [{**spec["clientGroups"][0], "external": {"minClients": places}}]
+    spec["clientGroups"] = [_with_places(spec["clientGroups"][0], places)]
     if model is not None:
         spec["model"]["initFrom"] = {"file": str(model)}
     policy = spec["roundPolicy"]
@@ -178,8 +222,29 @@ def check_sessions(template: FederatedJob, folder: RunFolder) -> None:
     jobs = [(session, session.load()) for session in takewhile(lambda each: each.job_file.exists(), sessions)]
     for session, job in jobs[-1:]:
         _check_model(template, session)
+        if job.status.phase not in TERMINAL:
+            _check_protection(template, job, session)
         if job.status.phase is not Phase.FAILED:
             check_resumable(session.path, job)
+
+
+def check_budget(template: FederatedJob, earlier: Iterable[FederatedJob]) -> None:
+    """Raise `ManifestError` if a session has drawn on the privacy budget, which the next one would get anew."""
+
+    def has_budget(job: FederatedJob) -> bool:
+        return job.spec.privacy is not None and job.spec.privacy.differential is not None
+
+    if has_budget(template) and any(has_budget(job) and job.status.rounds.committed > 0 for job in earlier):
+        message = "covers one session, which this server has run; to spend it again, start with another --dir"
+        raise ManifestError([Problem("spec.privacy.differential.maxEpsilon", message)])
+
+
+def _check_protection(template: FederatedJob, job: FederatedJob, folder: RunFolder) -> None:
+    """Refuse to resume a session with other members or another privacy than the manifest has."""
+    members = external_of(job).members
+    if (members and members != external_of(template).members) or template.spec.privacy not in (None, job.spec.privacy):
+        found = f"{folder.path} is unfinished, and differs from the manifest in external.members or privacy"
+        raise UsageError(f"{found}; finish or stop it with its own manifest, or use another --dir")
 
 
 def _check_model(template: FederatedJob, folder: RunFolder) -> None:

@@ -2,13 +2,16 @@
 
 import math
 from dataclasses import asdict, dataclass, replace
-from typing import Any
+from typing import Any, Final
 
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.privacy import settings
+
+CERTIFICATE_ANNOTATION: Final = "fedjob.dev/served-with-tls"
+"""Marks a job on one machine whose address had a certificate at every start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,6 +93,8 @@ def privacy_line(job: FederatedJob) -> str:
     """Return the protection of a job in one line; empty if it has none."""
     found, wants_tls = privacy_of(job), job.spec.privacy is not None and job.spec.privacy.has_tls
     loopback = "loopback in place of TLS" if wants_tls and not found.tls else ""
+    if loopback and CERTIFICATE_ANNOTATION in job.metadata.annotations:
+        loopback = "TLS to members"
     return "; ".join(filter(None, (spending_text(found), features_text(found), loopback)))
 
 
