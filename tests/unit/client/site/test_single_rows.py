@@ -200,6 +200,8 @@ def test_a_guess_at_a_cell_does_not_make_its_row_the_header(tmp_path, name):
     assert member.answer({"label": "K-0"}).replace("k-0", "k-x") == member.answer({"label": "K-x"}) != "accepted"
     if name == "table":
         assert member.join({"columns": ["K-0", "a", "b"], "heldOut": 0}, "linear").num_examples == len(ROWS)
+    else:
+        assert len({member.answer({"label": cell, "features": ["0"]}, "linear") for cell in ("9", "8")}) == 1
 
 
 @pytest.mark.parametrize("name", ["table", "csv"])

@@ -50,9 +50,10 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     if isinstance(settings.classes, tuple):
         wanted = replace(wanted, categorical=frozenset({name_key(names[label])}))
     refuse_identifying(grid, [label, *features], form, wanted, ("label", "features"))
+    x = matrix(grid, features, form, notes)
     if guard and settings.classes is not None:
         guard.check_classes(grid, label)
-    x, y = matrix(grid, features, form, notes), _targets(grid, label, settings, form, notes)
+    y = _targets(grid, label, settings, form, notes)
     if guard:
         guard.check_examples(grid, features, label, x, y, has_classes=settings.classes is not None)
     has_names = grid.names is not None
