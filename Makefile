@@ -132,8 +132,9 @@ test-api: $(VENV)/.dev ## Run the tests on a real API server (etcd and kube-apis
 test-platforms: $(VENV)/.dev $(TRAEFIK) ## Run the tests with Kueue and other platforms (needs Go, helm, KUBEBUILDER_ASSETS, and micromamba or TRAEFIK=PATH)
 	TRAEFIK="$(abspath $(TRAEFIK))" $(BIN)/python -m pytest tests/platforms $(ARGS)
 
-test-crd: $(VENV)/.dev ## Run the CRD's part of test-api
-	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api/test_crd_*.py $(ARGS)
+test-crd: $(VENV)/.dev ## Run the quick part of test-api: the CRD, the releases' objects, and the login beside kubectl
+	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api/test_crd_*.py tests/api/test_released.py \
+	  tests/api/test_login_like_kubectl.py $(ARGS)
 
 test-adapters: $(ADAPTERS)/.dev ## Run the PyTorch and Flower tests in a separate environment (5 GB; all: QUICK=)
 	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal $(QUICK) tests/adapters $(ARGS)

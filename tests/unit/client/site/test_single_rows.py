@@ -176,6 +176,15 @@ def test_a_model_cannot_ask_for_a_value_that_the_manifest_could_not(tmp_path, co
     assert len(answers) == 1
 
 
+@pytest.mark.parametrize("path", ["masked", "private"])
+def test_a_model_cannot_add_a_column_to_those_of_the_accepted_job(tmp_path, path):
+    trainer = Member(tmp_path, "stage").join({"label": "ill", "classes": [0, 1]}, **PATHS[path])
+    accepted = {"design": trainer.site.design, "classes": ("0", "1")}
+    trainer.prepare(Preparation(features=(Feature(key="pulse"),), **accepted))
+    with pytest.raises(ClientError, match=r"'stage', which privacy\.columns lacks"):
+        trainer.prepare(Preparation(features=(Feature(key="pulse"), Feature(key="stage")), **accepted))
+
+
 def test_csv_follows_the_rule_on_small_groups_of_a_policy(tmp_path):
     member = Member(tmp_path, "ward", entry={"name": "csv"})
     jobs = [{"label": "ward", "classes": ["east", "west", last]} for last in ("attic", "cellar")]

@@ -12,6 +12,7 @@ from fedjob_client.cuda.driver import cuda_available
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ArchitectureError, ColumnError, DataError
@@ -125,6 +126,8 @@ class TableTrainer:
         """
         if preparation == self.preparation:
             return
+        if self._declared and self._config.role is Role.TRAINER:
+            self._check_declared(preparation)
         has_classes = preparation.design.outcome is Outcome.CLASSES
         dtype = np.float32 if has_classes and not self.is_newton else np.float64
         rows = cache(lambda: self._fitting(preparation).used(feature.key for feature in preparation.features))
@@ -140,6 +143,12 @@ class TableTrainer:
         device = Device.CPU if self.is_newton else self._context.device
         self._trainer = self._make(replace(self._context, dataset=dataset, preparation=preparation, device=device))
         self.preparation, self.dataset = preparation, dataset
+
+    def _check_declared(self, preparation: Preparation) -> None:
+        """Refuse inputs beyond those of the accepted job: the server writes the model, and could add any."""
+        declared = {name_key(column.name) for column in self._declared}
+        if others := sorted({feature.key for feature in preparation.features} - declared):
+            raise ColumnError(f"the model uses the column {others[0]!r}, which privacy.columns lacks; list it there")
 
     def _fitting(self, preparation: Preparation) -> SiteTable:
         """Return the table, after the checks that a site which missed the survey still needs."""
