@@ -4,8 +4,10 @@ SHELL := /bin/sh
 VENV := .venv
 BIN := $(VENV)/bin
 ADAPTERS := .venv-adapters
+# Tests also wait for their processes, so two cores keep three workers busy.
+WORKERS ?= $(if $(filter 1 2,$(shell getconf _NPROCESSORS_ONLN)),3,4)
 # Run tests in parallel, with work stealing. These tests must not reach your cluster.
-PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses auto --maxprocesses 4 --dist worksteal
+PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses $(WORKERS) --dist worksteal
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"

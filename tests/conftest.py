@@ -53,6 +53,8 @@ def _launcher(request: pytest.FixtureRequest) -> Iterator[None]:
     """Fork our programs, also those that fixtures start."""
     is_wanted = HAS_FORK_SERVER and not request.config.getoption("--cold")
     with closing(Launcher()) as launcher, forking(launcher if is_wanted else None):
+        if is_wanted:
+            launcher.start()  # not within a test, which would count it among its children
         yield
 
 

@@ -146,4 +146,4 @@ def test_errors_are_one_line_and_nothing_is_created(cluster, home, call, tmp_pat
     absent = call("watch", "nobody")
     assert absent.returncode == 1
     (line,) = absent.stderr.splitlines()
-    assert 'a job on a cluster: federatedjobs.fedjob.dev "nobody" not found' in line
+    assert 'a job on a cluster: federatedjobs.fedjob.dev "nobody" not found in context ' in line

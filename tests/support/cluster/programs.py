@@ -11,6 +11,7 @@ from typing import Any
 
 import aiohttp
 
+from fedjob_protocol.process import compiled_code_folder
 from tests.support.expansion import expand
 
 Document = dict[str, Any]
@@ -77,7 +78,6 @@ def environment(container: Document, secrets: dict[str, Document], sandbox: Sand
     for item in container.get("env", []):
         declared[item["name"]] = expand(item["value"], declared) if "value" in item else _value(item, secrets)
     values |= {name: sandbox.localised(value) for name, value in declared.items()}
-    values.pop("NUMBA_CACHE_DIR", None)  # all programs share the kernels that are compiled beside the source
     home = sandbox.folder / "home"
     home.mkdir(exist_ok=True)
     return values | {
@@ -85,6 +85,7 @@ def environment(container: Document, secrets: dict[str, Document], sandbox: Sand
         "FEDJOB_TERMINATION_LOG": str(sandbox.termination_log),
         "FEDJOB_LIFELINE": "stdin",
         "HOME": str(home),
+        "NUMBA_CACHE_DIR": str(compiled_code_folder(os.environ)),  # shared, so that kernels are compiled once
         "PYTHONUNBUFFERED": "1",
     }
 

@@ -16,13 +16,22 @@ import warnings
 from contextlib import suppress
 from pathlib import Path
 
+from fedjob_client.settings import prepare_environment
 from fedjob_protocol.forkserver import PR_SET_PDEATHSIG, PROGRAM_MODULES
 from tests.support.forks.starts import Launcher, forking
 
 PRELOADED = (
     *PROGRAM_MODULES,
     "fedjob._cli.commands.root",
+    "fedjob._api.job",
+    "fedjob._cli.predict",
     "fedjob._cli.run",
+    "fedjob._cli.study",
+    "fedjob_client.data.reading.delimited",
+    "fedjob_client.data.reading.parquet",
+    "fedjob_client.data.reading.workbook",
+    "pandas",  # pyarrow imports it if it is installed
+    "pyarrow.pandas_compat",
     "fedjob._cli.server",
     "fedjob_client.tables.trainer",
     "fedjob_operator.service",
@@ -38,6 +47,7 @@ APPLIED_LATER = ("PYTHONPATH", "PYTHONIOENCODING", "PYTHONUNBUFFERED")
 
 def main():
     gc.disable()
+    prepare_environment(os.environ)
     for module in PRELOADED:
         importlib.import_module(module)
     gc.freeze()

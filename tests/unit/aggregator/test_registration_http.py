@@ -36,9 +36,9 @@ async def poll(api, boot="boot-1", *, received=(), wait=0, token=None, is_leavin
     return (await api.call("PUT", f"/v1/clients?wait={wait}", json=body, headers=headers))[:2]
 
 
-async def waiting_poll(api):
+async def waiting_poll(api, seconds=20):
     """Start a long poll, and return its task once the server holds it."""
-    task = asyncio.create_task(poll(api, wait=20))
+    task = asyncio.create_task(poll(api, wait=seconds))
     await async_wait_until(lambda: api.service.registrations.relay._polls, "the poll's arrival")
     return task
 
@@ -110,7 +110,7 @@ async def test_a_request_that_no_member_takes_is_refused(api):
 
 async def test_a_leaving_member_is_absent_at_once_even_if_its_last_poll_ends_later(api):
     await register(api)
-    last = await waiting_poll(api)
+    last = await waiting_poll(api, seconds=3)
     assert (await poll(api, is_leaving=True))[0] == 200
     assert (await last)[0] == 200
     assert [client["state"] for client in (await api.get("/clients"))["clients"]] == ["lost"]

@@ -148,7 +148,7 @@ class Cluster:
                 response = send()
             with closing(response):
                 if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-                    raise _refusal(url, response.status, response.read(1 << 16))
+                    raise _refusal(url, response.status, response.read(1 << 16), self.location)
                 for warning in response.headers.getlist("Warning"):
                     warn(f"warning: {warning.removeprefix('299 - ')}")
                 yield response
@@ -158,7 +158,7 @@ class Cluster:
             raise ClusterError(message, reason=UNREACHABLE) from error
 
 
-def _refusal(url: str, status: int, raw: bytes) -> ClusterError:
+def _refusal(url: str, status: int, raw: bytes, location: str) -> ClusterError:
     try:
         answer = parsed(raw)
     except ClusterError:
@@ -167,6 +167,8 @@ def _refusal(url: str, status: int, raw: bytes) -> ClusterError:
     if status == HTTPStatus.NOT_FOUND and url.startswith(f"/{JOBS.prefix}") and not answer.get("details"):
         message = f"the cluster has no {RESOURCE}; install the Helm chart, and check it with `fedjob doctor`"
         return ClusterError(message, reason="NotInstalled")
+    if status == HTTPStatus.NOT_FOUND and url.startswith(f"/{JOBS.prefix}"):
+        message = f"{message} in {location}"
     if status == HTTPStatus.UNAUTHORIZED:
         message = f"the cluster does not accept your credentials ({message}); log in again"
     may_pass = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.TOO_MANY_REQUESTS

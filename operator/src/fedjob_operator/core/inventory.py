@@ -297,7 +297,7 @@ def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
 
 
 def _member_pod(member: Member, aggregator: PodView | None) -> PodView:
-    message = f"it left, or was silent for {LOST_SECONDS:g} s"
+    message = f"it left, its token was removed or replaced, or it was silent for {LOST_SECONDS:g} s"
     gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
     if member.mismatch is not None:
         gone = Cause(reason=Reason.PROTOCOL_MISMATCH, message=member.mismatch)

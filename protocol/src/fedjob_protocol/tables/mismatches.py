@@ -165,7 +165,8 @@ def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
 
 def _left_out(column: BySite) -> str:
     kind = next((part.kind for part in column.values() if part.kind in UNUSABLE), Kind.EMPTY)
-    hint = "" if kind is Kind.EMPTY else "; to use it, list it in data.parameters.categorical or numeric"
+    remedy = "to use it, list it in data.parameters.categorical or numeric (a member does that in its policy)"
+    hint = "" if kind is Kind.EMPTY else f"; {remedy}"
     where = _sites(column, lambda part: part.kind is kind)
     return f"column {_name(column)} is left out: it has {_WORDS[kind]} at {where}{hint}"
 
