@@ -133,6 +133,7 @@ def _scalar(plain: Schema) -> dict[str, Any]:
     if plain.get("format") == "date-time":
         shape["maxLength"] = _MAX_TIME_LENGTH
     if plain.get("x-kubernetes-int-or-string"):
+        shape.pop("type", None)
         shape["anyOf"] = [{"type": "integer"}, {"type": "string"}]
     return shape
 

@@ -5,7 +5,12 @@ import re
 
 from tests.support.repository import DISTRIBUTIONS
 
-ADAPTER_MODULES = ("fedjob_client.torch", "fedjob_client.flower", "fedjob_client.cuda.networks")
+ADAPTER_MODULES = (
+    "fedjob_client.torch",
+    "fedjob_client.flower",
+    "fedjob_client.cuda.networks",
+    "fedjob_client.differential.pytorch",
+)
 
 
 def defined_names(checkout):

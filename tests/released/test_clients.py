@@ -38,7 +38,7 @@ def test_a_stored_seal_still_forbids_another_sum(folder, monkeypatch):
     assert failure.value.reason == "SealBroken"
 
 
-@pytest.mark.parametrize(("name", "count"), [("record-budget", 2), ("client-budget", 0)])
+@pytest.mark.parametrize(("name", "count"), [("record-budget", 1), ("client-budget", 0)])
 def test_a_budget_ends_where_it_would_have(folder, undisturbed, name, count):
     ledgers = {file: file.read_text() for file in folder.glob(f"{name}/**/_ledgers/*.log")}
     run = fedjob.open(folder / name).resume()

@@ -77,7 +77,7 @@ class Laptop(ExitStack):
 
     def fedjob(self, *arguments: object, **variables: str) -> Command:
         """Start a command of fedjob."""
-        return self.python("-m", "fedjob", *arguments, **variables)
+        return self.python("-P", "-m", "fedjob", *arguments, **variables)
 
 
 def fetch(url: str, body: object = None, *, token: str = "") -> str:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final, Literal
 
 from tests.faults.api.gather import gather
@@ -36,6 +37,8 @@ class Case:
     """How operators reach pods; calls can be disturbed only on their way through the API server."""
     waits: bool = False
     """Whether most of the run is waiting."""
+    has_rivals: bool = False
+    """Whether its operators have a Lease each, and have to wait for each other however busy the machine is."""
 
     def __str__(self) -> str:
         """Return the kind of case, which ``--subset`` samples by."""
@@ -109,6 +112,8 @@ class Campaign:
     def _run(self, case: Case) -> Outcome:
         with ExitStack() as stack:
             run = Run(self._stage, case.job, case.reach, stack)
+            if case.has_rivals:
+                run.variables["PYTHONPATH"] = str(Path(__file__).with_name("patient"))
             run.start_operator()
             case.arm(run)
             if not run.is_submitted:

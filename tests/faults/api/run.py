@@ -93,6 +93,8 @@ class Run:
         self.stage = stage
         self.cluster = stage.cluster
         self.which = which
+        self.variables: dict[str, str] = {}
+        """Further environment variables of its operators."""
         self.namespace = stage.namespace()
         self.folder = stage.folder / "runs" / self.namespace
         self.folder.mkdir(parents=True)
@@ -134,7 +136,7 @@ class Run:
         proxy.before = lambda call: self._intercept(call, "before")
         proxy.after = lambda call: self._intercept(call, "after")
         operators = Operators(self.cluster, self.folder)
-        operator = operators.start(self.namespace, proxy=proxy, beside=beside, reach=self._reach)
+        operator = operators.start(self.namespace, proxy=proxy, beside=beside, reach=self._reach, **self.variables)
         self.operators.append(operator)
         self._stack.callback(operator.kill)
         return operator

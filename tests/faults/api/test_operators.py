@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from fedjob_operator.core.decide import RIVAL_SECONDS
 from tests.faults.api.campaign import Case, moments
 from tests.faults.api.run import ALL, SOME
 from tests.support.cluster.jobs import hold, release
@@ -38,6 +39,20 @@ def two_that_share(run):
 def two_apart(run):
     run.start_operator()
     run.happened.append("there are two operators with a Lease each")
+
+
+def late_rival(run):
+    """The operator of the pods returns from its pause late, as on a busy machine."""
+    hold(run.folder, 2)
+    run.submit()
+    run.until_training(2)
+    run.operator.process.suspend()
+    two_apart(run)
+    wait_until(lambda: patches(run.proxies[1]), "the rival's claim")
+    release(run.folder, 2)
+    time.sleep(RIVAL_SECONDS + 2)  # the length of the fault
+    run.operator.process.resume()
+    run.at_end(lambda: [f"the rival sent {call}" for call in run.proxies[1].calls if call.verb == "delete"])
 
 
 def creates_pod(call, role=""):
@@ -103,8 +118,14 @@ CASES = [
         for job in (ALL, SOME)
     ),
     *(Case(fault_class="two operators with one Lease", job=job, arm=two_that_share, waits=True) for job in (ALL, SOME)),
-    *(Case(fault_class="two operators with a Lease each", job=job, arm=two_apart, waits=True) for job in (ALL, SOME)),
-    Case(fault_class="two operators split the pods", job=SOME, arm=split_pods, waits=True),
+    *(
+        Case(fault_class="two operators with a Lease each", job=job, arm=two_apart, waits=True, has_rivals=True)
+        for job in (ALL, SOME)
+    ),
+    Case(fault_class="two operators split the pods", job=SOME, arm=split_pods, waits=True, has_rivals=True),
+    Case(
+        fault_class="two operators with a Lease each", job=ALL, name="late", arm=late_rival, waits=True, has_rivals=True
+    ),
     *(
         Case(
             fault_class="paused operator wakes up",

@@ -202,6 +202,7 @@ class Operators:
         access: Access | None = None,
         own_namespace: str | None = None,
         reach: str = "direct",
+        **variables: str,
     ) -> OperatorProcess:
         """Start an operator.
 
@@ -212,6 +213,7 @@ class Operators:
             access: Credentials; the administrator's by default.
             own_namespace: Namespace of its Lease and key; created if omitted.
             reach: Route to pods: ``direct``, or ``api-proxy``, which uses the proxy.
+            variables: Further environment variables.
         """
         number = next(_NUMBERS)
         own = own_namespace or (beside.own_namespace if beside else None)
@@ -224,7 +226,7 @@ class Operators:
             own,
             self._folder / f"operator-{number}",
             namespaces=namespaces,
-            variables={"FEDJOB_OPERATOR_REACH": reach},
+            variables={"FEDJOB_OPERATOR_REACH": reach, **variables},
         )
         self._operators.append(operator)
         operator.start()

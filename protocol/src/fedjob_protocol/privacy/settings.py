@@ -15,7 +15,9 @@ MAX_PARTIES: Final = 100
 
 Cell: TypeAlias = Annotated[str, Strict(), Field(min_length=1, max_length=253)]
 # A CRD has no other union of types that CEL can compare.
-_WORD_OR_CODE: Final = WithJsonSchema({"x-kubernetes-int-or-string": True, "minLength": 1, "maxLength": 253})
+_WORD_OR_CODE: Final = WithJsonSchema(
+    {"type": ["integer", "string"], "x-kubernetes-int-or-string": True, "minLength": 1, "maxLength": 253}
+)
 
 
 def _value_text(value: object) -> object:
