@@ -5,7 +5,8 @@ import signal
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 
 import numpy as np
 import pytest
@@ -70,6 +71,21 @@ def test_sigterm_stops_the_aggregator_cleanly_during_a_poll_and_an_upload(tmp_pa
         assert program.process.wait(timeout=WAIT_SECONDS) == 0
         poll.join()
         connection.close()
+
+
+def test_a_connection_that_was_accepted_just_before_sigterm_gets_its_answer(tmp_path):
+    patient = "from fedjob_protocol import http_server; http_server.GRACE_SECONDS = 600"
+    with (
+        aggregator(tmp_path / "data", **running_first(tmp_path, patient)) as program,
+        socket.create_connection(program.address) as new,
+        closing(HTTPConnection(*program.address)) as used,
+    ):
+        used.request("GET", "/v1/state")
+        used.getresponse().read()
+        program.process.send_signal(signal.SIGTERM)
+        assert used.sock.recv(1) == b"", "idle connections are closed"
+        new.sendall(b"GET /v1/state HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        assert new.recv(12) == b"HTTP/1.1 200"
 
 
 @pytest.mark.slow

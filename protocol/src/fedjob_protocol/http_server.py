@@ -99,6 +99,15 @@ class BoundedProtocol(HttpToolsProtocol):
         if self.cycle.more_body:  # answered early: uvicorn drops the rest of the body
             self.watch(LINGER_SECONDS)
 
+    @override
+    def shutdown(self) -> None:
+        """Let a new connection send its request: `fedjob server` changes its aggregator while callers connect."""
+        close = super().shutdown
+        if self.cycle:
+            close()
+        else:
+            self.loop.call_later(GRACE_SECONDS / 2, close)
+
     def watch(self, seconds: float | None) -> None:
         """Abort the connection after this many seconds; ``None`` removes the limit."""
         if self._timer is not None:

@@ -122,7 +122,8 @@ def test_every_field_is_described_and_bounded_for_a_crd(model):
         assert field.get("description") or "$ref" in field, where  # the referenced model has one
         choices = [choice for choice in field.get("anyOf", [field]) if choice.get("type") != "null"]
         if "x-kubernetes-int-or-string" in json.dumps(field):
-            assert '"pattern"' in json.dumps(field), where
+            assert '"maxLength"' in json.dumps(field), where
+            assert '"pattern"' in json.dumps(field) or model.__name__ == "DeclaredColumn", where  # it takes any text
             continue
         assert len(choices) == 1, f"{where} is a union"
         assert_bounded(choices[0], where)

@@ -15,7 +15,7 @@ HTTPTOOLS = "uvicorn.protocols.http.httptools_impl"
 USES = [
     (SERVERS, f"{HTTPTOOLS}:HttpToolsProtocol", "connections cycle expect_100_continue flow headers loop parser scope"),
     (SERVERS, f"{HTTPTOOLS}:HttpToolsProtocol", "on_message_begin on_headers_complete on_body on_message_complete"),
-    (SERVERS, f"{HTTPTOOLS}:HttpToolsProtocol", "on_response_complete send_400_response transport"),
+    (SERVERS, f"{HTTPTOOLS}:HttpToolsProtocol", "on_response_complete send_400_response shutdown transport"),
     (SERVERS, f"{HTTPTOOLS}:RequestResponseCycle", "body disconnected keep_alive message_event more_body"),
     (SERVERS, f"{HTTPTOOLS}:RequestResponseCycle", "response_complete waiting_for_100_continue"),
     (SERVERS, "uvicorn:Server", "capture_signals lifespan server_state servers shutdown startup"),
