@@ -16,7 +16,7 @@ PHASES = {
     "uploaded": ("upload", "after", 2),
 }
 """Point, side and call by phase. All but the first are in round 2."""
-SHARES = (0.0, 0.1, 0.3, 0.5)
+SHARES = (0.1, 0.3, 0.5)
 SECONDS_TO_WAIT = 5
 """Deadline of rounds that close without one of the clients."""
 IMPATIENT = ALL_OF_THREE.policy(deadlineSeconds=SECONDS_TO_WAIT, minReports=2)
