@@ -14,7 +14,7 @@ import pytest
 
 from fedjob_protocol.forkserver import PROGRAM_MODULES, ForkServer, Invocation
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="programs are forked on Linux only")
+pytestmark = [pytest.mark.cold, pytest.mark.skipif(sys.platform != "linux", reason="programs are forked on Linux only")]
 
 PROGRAM = """
 import json, os, random, sys, time
