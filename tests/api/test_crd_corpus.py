@@ -11,6 +11,7 @@ import pytest
 from fedjob._errors import ManifestError
 from fedjob._manifest.reading import load_manifest
 from fedjob_operator.api.types import dump
+from fedjob_operator.api.v1alpha1 import FederatedJob
 from tests.support.cluster.apiserver import ApiServer
 from tests.support.repository import ROOT
 from tests.unit.controller.api_samples import document
@@ -96,6 +97,16 @@ def test_an_invalid_manifest_is_refused_by_both_naming_the_field(refused, path):
         load_manifest(path)
     (problem,) = caught.value.problems
     assert SERVER_MESSAGES.get(path.stem, problem.path) in refused.refusal(path)
+
+
+def test_numbers_as_categories_are_stored_as_numbers_and_read_as_text(api_server, namespace):
+    job = dump(load_manifest(CORPUS / "valid/privacy.yaml")) | {"metadata": {"name": "codes"}}
+    job["spec"]["privacy"]["columns"] = [{"name": 7, "categories": [1, 2, "other"]}]
+    path = f"/apis/fedjob.dev/v1alpha1/namespaces/{namespace}/federatedjobs?dryRun=All"
+    stored = api_server.request("POST", path, job).ok()
+    assert stored["spec"] == job["spec"]
+    (column,) = FederatedJob.from_document(stored).spec.privacy.columns
+    assert (column.name, column.categories) == ("7", ("1", "2", "other"))
 
 
 def test_no_invalid_manifest_is_accepted(refused):

@@ -14,4 +14,3 @@ spec:
     columns:
     - {name: age, mean: 50, scale: 12.5}
     - {name: sex, categories: [f, m]}
-    - {name: 2031, categories: [1, 2, more]}
