@@ -451,8 +451,9 @@ spec:
                 type: object
                 properties:
                   name:
-                    description: A built-in strategy (FedAdagrad, FedAdam, FedAvg, FedAvgM, FedProx, FedYogi, Krum, Median,
-                      MultiKrum, Newton, TrimmedMean), or one of a package in the aggregator's image. Default FedAvg.
+                    description: A built-in strategy (FedAdagrad, FedAdam, FedAvg, FedAvgM, FedNova, FedProx, FedYogi, Krum,
+                      Median, MultiKrum, Newton, Scaffold, TrimmedMean), or one of a package in the aggregator's image. Default
+                      FedAvg.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1
@@ -550,19 +551,93 @@ spec:
                         maximum: 0.5
                     x-kubernetes-preserve-unknown-fields: true
                     default: {}
+                  traits:
+                    description: 'The traits of your own algorithm, which the operator never imports. `fedjob run` and `fedjob
+                      submit` fill them in. Default: those of a strategy that takes a mean.'
+                    type: object
+                    properties:
+                      trains:
+                        description: It calls the clients' trainers. Otherwise it computes sums of their tables, on the CPU.
+                          Default true.
+                        type: boolean
+                        default: true
+                      hasSiteCode:
+                        description: Clients run a part of it. Otherwise they send a plain update, and need not know it. Default
+                          true.
+                        type: boolean
+                        default: true
+                      needsAllSites:
+                        description: Every client takes part in every step. Default false.
+                        type: boolean
+                        default: false
+                      stopsItself:
+                        description: It decides when it is done, and the job fails if `spec.rounds` ends before that. Default
+                          false.
+                        type: boolean
+                        default: false
+                      readsEachSite:
+                        description: It reads the answers of single sites, not only their totals. Default false.
+                        type: boolean
+                        default: false
+                      keepsMemory:
+                        description: Clients keep arrays of it between rounds. Default false.
+                        type: boolean
+                        default: false
+                      needsSgd:
+                        description: It corrects or counts the steps of the local training, which must be those of SGD. Default
+                          false.
+                        type: boolean
+                        default: false
+                      fitsRegression:
+                        description: It estimates the coefficients of the regression in `spec.model`. Default false.
+                        type: boolean
+                        default: false
+                    x-kubernetes-validations:
+                    - rule: self.trains == oldSelf.trains
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .trains
+                    - rule: self.hasSiteCode == oldSelf.hasSiteCode
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .hasSiteCode
+                    - rule: self.needsAllSites == oldSelf.needsAllSites
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .needsAllSites
+                    - rule: self.stopsItself == oldSelf.stopsItself
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .stopsItself
+                    - rule: self.readsEachSite == oldSelf.readsEachSite
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .readsEachSite
+                    - rule: self.keepsMemory == oldSelf.keepsMemory
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .keepsMemory
+                    - rule: self.needsSgd == oldSelf.needsSgd
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .needsSgd
+                    - rule: self.fitsRegression == oldSelf.fitsRegression
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      fieldPath: .fitsRegression
                 x-kubernetes-validations:
-                - rule: '!has(self.parameters.beta1) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                - rule: '!has(self.parameters.beta1) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
+                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.beta1
-                - rule: '!has(self.parameters.beta2) || !(self.name in [''FedAdagrad'', ''FedAvg'', ''FedAvgM'', ''FedProx'',
-                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                - rule: '!has(self.parameters.beta2) || !(self.name in [''FedAdagrad'', ''FedAvg'', ''FedAvgM'', ''FedNova'',
+                    ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.beta2
                 - rule: '!has(self.parameters.byzantine) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedProx'', ''FedYogi'', ''Median'', ''Newton'', ''TrimmedMean''])'
+                    ''FedNova'', ''FedProx'', ''FedYogi'', ''Median'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.byzantine
@@ -570,23 +645,23 @@ spec:
                   message: is required for this strategy
                   reason: FieldValueRequired
                   fieldPath: .parameters.byzantine
-                - rule: '!has(self.parameters.clipNorm) || !(self.name in [''Krum'', ''Median'', ''MultiKrum'', ''Newton'',
-                    ''TrimmedMean''])'
+                - rule: '!has(self.parameters.clipNorm) || !(self.name in [''FedNova'', ''Krum'', ''Median'', ''MultiKrum'',
+                    ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.clipNorm
-                - rule: '!has(self.parameters.flowerArithmetic) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'',
-                    ''Median'', ''Newton''])'
+                - rule: '!has(self.parameters.flowerArithmetic) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
+                    ''Krum'', ''Median'', ''Newton'', ''Scaffold''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.flowerArithmetic
-                - rule: '!has(self.parameters.momentum) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedProx'',
-                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                - rule: '!has(self.parameters.momentum) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedNova'',
+                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.momentum
                 - rule: '!has(self.parameters.mu) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                    ''FedNova'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.mu
@@ -595,27 +670,27 @@ spec:
                   reason: FieldValueRequired
                   fieldPath: .parameters.mu
                 - rule: '!has(self.parameters.ridge) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''TrimmedMean''])'
+                    ''FedNova'', ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.ridge
                 - rule: '!has(self.parameters.select) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''Newton'', ''TrimmedMean''])'
+                    ''FedNova'', ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.select
-                - rule: '!has(self.parameters.serverLearningRate) || !(self.name in [''FedAvg'', ''FedProx'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                - rule: '!has(self.parameters.serverLearningRate) || !(self.name in [''FedAvg'', ''FedNova'', ''FedProx'',
+                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.serverLearningRate
-                - rule: '!has(self.parameters.tau) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                - rule: '!has(self.parameters.tau) || !(self.name in [''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'', ''Krum'',
+                    ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.tau
                 - rule: '!has(self.parameters.trimFraction) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
-                    ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton''])'
+                    ''FedNova'', ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold''])'
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   fieldPath: .parameters.trimFraction
@@ -640,6 +715,10 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   fieldPath: .parameters
+                - rule: has(self.traits) == has(oldSelf.traits)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .traits
                 default:
                   name: FedAvg
                   weighting: Examples

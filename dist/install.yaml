@@ -1673,9 +1673,9 @@ spec:
                   name:
                     default: FedAvg
                     description: A built-in strategy (FedAdagrad, FedAdam, FedAvg,
-                      FedAvgM, FedProx, FedYogi, Krum, Median, MultiKrum, Newton,
-                      TrimmedMean), or one of a package in the aggregator's image.
-                      Default FedAvg.
+                      FedAvgM, FedNova, FedProx, FedYogi, Krum, Median, MultiKrum,
+                      Newton, Scaffold, TrimmedMean), or one of a package in the aggregator's
+                      image. Default FedAvg.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -1762,6 +1762,85 @@ spec:
                         type: number
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  traits:
+                    description: 'The traits of your own algorithm, which the operator
+                      never imports. `fedjob run` and `fedjob submit` fill them in.
+                      Default: those of a strategy that takes a mean.'
+                    properties:
+                      fitsRegression:
+                        default: false
+                        description: It estimates the coefficients of the regression
+                          in `spec.model`. Default false.
+                        type: boolean
+                      hasSiteCode:
+                        default: true
+                        description: Clients run a part of it. Otherwise they send
+                          a plain update, and need not know it. Default true.
+                        type: boolean
+                      keepsMemory:
+                        default: false
+                        description: Clients keep arrays of it between rounds. Default
+                          false.
+                        type: boolean
+                      needsAllSites:
+                        default: false
+                        description: Every client takes part in every step. Default
+                          false.
+                        type: boolean
+                      needsSgd:
+                        default: false
+                        description: It corrects or counts the steps of the local
+                          training, which must be those of SGD. Default false.
+                        type: boolean
+                      readsEachSite:
+                        default: false
+                        description: It reads the answers of single sites, not only
+                          their totals. Default false.
+                        type: boolean
+                      stopsItself:
+                        default: false
+                        description: It decides when it is done, and the job fails
+                          if `spec.rounds` ends before that. Default false.
+                        type: boolean
+                      trains:
+                        default: true
+                        description: It calls the clients' trainers. Otherwise it
+                          computes sums of their tables, on the CPU. Default true.
+                        type: boolean
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .trains
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.trains == oldSelf.trains
+                    - fieldPath: .hasSiteCode
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.hasSiteCode == oldSelf.hasSiteCode
+                    - fieldPath: .needsAllSites
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.needsAllSites == oldSelf.needsAllSites
+                    - fieldPath: .stopsItself
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.stopsItself == oldSelf.stopsItself
+                    - fieldPath: .readsEachSite
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.readsEachSite == oldSelf.readsEachSite
+                    - fieldPath: .keepsMemory
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.keepsMemory == oldSelf.keepsMemory
+                    - fieldPath: .needsSgd
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.needsSgd == oldSelf.needsSgd
+                    - fieldPath: .fitsRegression
+                      message: cannot be changed
+                      reason: FieldValueForbidden
+                      rule: self.fitsRegression == oldSelf.fitsRegression
                   weighting:
                     default: Examples
                     description: 'Weight of an update in a mean: Examples (its number
@@ -1777,20 +1856,20 @@ spec:
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.beta1) || !(self.name in [''FedAvg'',
-                    ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
-                    ''Newton'', ''TrimmedMean''])'
+                    ''FedAvgM'', ''FedNova'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
+                    ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                 - fieldPath: .parameters.beta2
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.beta2) || !(self.name in [''FedAdagrad'',
-                    ''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
-                    ''Newton'', ''TrimmedMean''])'
+                    ''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'', ''Krum'', ''Median'',
+                    ''MultiKrum'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                 - fieldPath: .parameters.byzantine
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.byzantine) || !(self.name in [''FedAdagrad'',
-                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedProx'', ''FedYogi'',
-                    ''Median'', ''Newton'', ''TrimmedMean''])'
+                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
+                    ''FedYogi'', ''Median'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                 - fieldPath: .parameters.byzantine
                   message: is required for this strategy
                   reason: FieldValueRequired
@@ -1799,25 +1878,29 @@ spec:
                 - fieldPath: .parameters.clipNorm
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
-                  rule: '!has(self.parameters.clipNorm) || !(self.name in [''Krum'',
-                    ''Median'', ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                  rule: '!has(self.parameters.clipNorm) || !(self.name in [''FedNova'',
+                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'',
+                    ''TrimmedMean''])'
                 - fieldPath: .parameters.flowerArithmetic
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.flowerArithmetic) || !(self.name in
-                    [''FedAvg'', ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'', ''Newton''])'
+                    [''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'', ''Krum'',
+                    ''Median'', ''Newton'', ''Scaffold''])'
                 - fieldPath: .parameters.momentum
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.momentum) || !(self.name in [''FedAdagrad'',
-                    ''FedAdam'', ''FedAvg'', ''FedProx'', ''FedYogi'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                    ''FedAdam'', ''FedAvg'', ''FedNova'', ''FedProx'', ''FedYogi'',
+                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'',
+                    ''TrimmedMean''])'
                 - fieldPath: .parameters.mu
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.mu) || !(self.name in [''FedAdagrad'',
-                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedYogi'', ''Krum'', ''Median'',
-                    ''MultiKrum'', ''Newton'', ''TrimmedMean''])'
+                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedYogi'',
+                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton'', ''Scaffold'',
+                    ''TrimmedMean''])'
                 - fieldPath: .parameters.mu
                   message: is required for this strategy
                   reason: FieldValueRequired
@@ -1826,32 +1909,34 @@ spec:
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.ridge) || !(self.name in [''FedAdagrad'',
-                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedProx'', ''FedYogi'',
-                    ''Krum'', ''Median'', ''MultiKrum'', ''TrimmedMean''])'
+                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
+                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Scaffold'',
+                    ''TrimmedMean''])'
                 - fieldPath: .parameters.select
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.select) || !(self.name in [''FedAdagrad'',
-                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedProx'', ''FedYogi'',
-                    ''Krum'', ''Median'', ''Newton'', ''TrimmedMean''])'
+                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
+                    ''FedYogi'', ''Krum'', ''Median'', ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                 - fieldPath: .parameters.serverLearningRate
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.serverLearningRate) || !(self.name in
-                    [''FedAvg'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
+                    [''FedAvg'', ''FedNova'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
                     ''Newton'', ''TrimmedMean''])'
                 - fieldPath: .parameters.tau
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.tau) || !(self.name in [''FedAvg'',
-                    ''FedAvgM'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
-                    ''Newton'', ''TrimmedMean''])'
+                    ''FedAvgM'', ''FedNova'', ''FedProx'', ''Krum'', ''Median'', ''MultiKrum'',
+                    ''Newton'', ''Scaffold'', ''TrimmedMean''])'
                 - fieldPath: .parameters.trimFraction
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden
                   rule: '!has(self.parameters.trimFraction) || !(self.name in [''FedAdagrad'',
-                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedProx'', ''FedYogi'',
-                    ''Krum'', ''Median'', ''MultiKrum'', ''Newton''])'
+                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
+                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Newton'',
+                    ''Scaffold''])'
                 - fieldPath: .name
                   message: cannot be changed
                   reason: FieldValueForbidden
@@ -1873,6 +1958,10 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   rule: self.parameters == oldSelf.parameters
+                - fieldPath: .traits
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.traits) == has(oldSelf.traits)
               suspend:
                 default: false
                 description: Delete all pods until this is false again. A round that

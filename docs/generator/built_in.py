@@ -10,11 +10,13 @@ import sys
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
-from pkgutil import iter_modules
+from pkgutil import iter_modules, resolve_name
 from types import ModuleType
 from typing import Any, Final
 
+from fedjob_protocol.algorithms._traits import AVERAGING, ROBUST_AVERAGING
 from fedjob_protocol.declaration import DECLARATION, Declaration
+from fedjob_protocol.strategies.strategy import RobustStrategy
 
 ROOT: Final = Path(__file__).parents[2]
 TABLES: Final = {
@@ -86,11 +88,22 @@ def built_in() -> str:
         "from collections.abc import Mapping\n",
         "from pkgutil import resolve_name\n",
         "from typing import Any, Final\n",
+        "from fedjob_protocol.algorithms import Traits\n",
         "from fedjob_protocol.wire import Message\n",
     }
     tables.append(f"DATA_SETS_WITH_PATH: Final = frozenset({sorted(with_path)})\n")
+    tables.append(f"TRAITS: Final[Mapping[str, Traits]] = {{{''.join(sorted(_traits()))}}}\n")
     parts = [HEAD, *sorted(excerpt.imports), *excerpt.texts.values(), TABLE.replace("ROWS", "".join(rows)), *tables]
     return _formatted("".join(parts))
+
+
+def _traits() -> Iterator[str]:
+    """Yield an entry of a dict for each strategy and algorithm."""
+    for declaration, place in _declared(TABLES["STRATEGIES"]):
+        kind = resolve_name(place)
+        traits = getattr(kind, "traits", ROBUST_AVERAGING if issubclass(kind, RobustStrategy) else AVERAGING)
+        fields = ", ".join(f"{name}={value}" for name, value in traits.model_dump(exclude_defaults=True).items())
+        yield f'"{declaration.name}": Traits({fields}),'
 
 
 def _declared(package: str) -> Iterator[tuple[Declaration, str]]:

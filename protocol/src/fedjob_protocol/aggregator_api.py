@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field, model_validator
 
+from fedjob_protocol.algorithms import Result, Traits
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.privacy.secure_api import Roster
 from fedjob_protocol.privacy.settings import Privacy, Spending
@@ -190,6 +191,8 @@ class StrategySettings(Message):
     name: Name = "FedAvg"
     """A member of `fedjob_protocol.builtin.STRATEGIES`, or a strategy installed in the aggregator."""
     parameters: dict[str, Any] = Field(default_factory=dict)
+    traits: Traits | None = Field(default=None, exclude_if=is_absent)
+    """Of an algorithm that is not built in, as the manifest declares them."""
 
 
 class ModelReference(Message):
@@ -256,6 +259,8 @@ class RoundSpec(Message):
     max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
     survey: TableSurvey | None = Field(default=None, exclude_if=is_absent)
     """In round 0 of a job on tables, for its record."""
+    num_clients: int | None = Field(default=None, ge=1, exclude_if=is_absent)
+    """Clients of the job, for an algorithm that runs at the sites and may leave some out. Default: the participants."""
     has_hosts: bool = Field(default=False, exclude_if=is_absent)
     """True if participants share a program, which may upload their partial sum."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
@@ -485,7 +490,11 @@ class RoundRecord(Answer):
     description: ModelDescription | None = Field(default=None, exclude_if=is_absent)
     """In round 0, if the trainer describes its tensors."""
     fit: Fit | None = Field(default=None, exclude_if=is_absent)
-    """With the strategy Newton."""
+    """If the algorithm fits a regression."""
+    conclusion: ShortText | None = Field(default=None, exclude_if=is_absent)
+    """The algorithm's message, if it completes the job with this round."""
+    results: tuple[Result, ...] | None = Field(default=None, exclude_if=is_absent)
+    """What the algorithm reports."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     """With differential privacy: the most that any client has spent in this job, up to this round."""
     seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)

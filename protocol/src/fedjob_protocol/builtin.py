@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from pydantic import Field, field_validator
 
+from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.declaration import (
     MAX_COMPARED,
     ComparingParameters,
@@ -71,6 +72,12 @@ class NewtonParameters(Message):
 
     ridge: Annotated[Number, Field(ge=0, le=1e12)] = 0.0
     """Penalty: this times half the sum of the squared coefficients of the standardised inputs (Newton)."""
+
+
+class ScaffoldParameters(Message):
+    """``strategy.parameters`` of Scaffold."""
+
+    server_learning_rate: ServerLearningRate = 1.0
 
 
 class TrimmedMeanParameters(Message):
@@ -263,12 +270,14 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "FedAdam": (AdaptiveParameters, "fedjob_protocol.strategies.adaptive:FedAdam"),
     "FedAvg": (MeanParameters, "fedjob_protocol.strategies.fedavg:FedAvg"),
     "FedAvgM": (FedAvgMParameters, "fedjob_protocol.strategies.fedavg:FedAvgM"),
+    "FedNova": (NoParameters, "fedjob_protocol.strategies.fednova:FedNova"),
     "FedProx": (FedProxParameters, "fedjob_protocol.strategies.fedavg:FedProx"),
     "FedYogi": (AdaptiveParameters, "fedjob_protocol.strategies.adaptive:FedYogi"),
     "Krum": (ComparingParameters, "fedjob_protocol.strategies.krum:Krum"),
     "Median": (NoParameters, "fedjob_protocol.strategies.trimmed_mean:Median"),
     "MultiKrum": (MultiKrumParameters, "fedjob_protocol.strategies.krum:MultiKrum"),
     "Newton": (NewtonParameters, "fedjob_protocol.strategies.newton:Newton"),
+    "Scaffold": (ScaffoldParameters, "fedjob_protocol.strategies.scaffold:Scaffold"),
     "TrimmedMean": (TrimmedMeanParameters, "fedjob_protocol.strategies.trimmed_mean:TrimmedMean"),
     "cnn": (CnnParameters, "fedjob_client.models.cnn:Cnn"),
     "cox": (NoParameters, "fedjob_client.models.cox:CoxRegression"),
@@ -301,3 +310,18 @@ STRATEGIES: Final = _parameters("fedjob_protocol.strategies")
 MODELS: Final = _parameters("fedjob_client.models")
 DATA_SETS: Final = _parameters("fedjob_client.data")
 DATA_SETS_WITH_PATH: Final = frozenset(["csv", "npz", "table"])
+TRAITS: Final[Mapping[str, Traits]] = {
+    "FedAdagrad": Traits(has_site_code=False),
+    "FedAdam": Traits(has_site_code=False),
+    "FedAvg": Traits(has_site_code=False),
+    "FedAvgM": Traits(has_site_code=False),
+    "FedNova": Traits(needs_sgd=True),
+    "FedProx": Traits(has_site_code=False),
+    "FedYogi": Traits(has_site_code=False),
+    "Krum": Traits(has_site_code=False, reads_each_site=True),
+    "Median": Traits(has_site_code=False, reads_each_site=True),
+    "MultiKrum": Traits(has_site_code=False, reads_each_site=True),
+    "Newton": Traits(trains=False, needs_all_sites=True, stops_itself=True, fits_regression=True),
+    "Scaffold": Traits(keeps_memory=True, needs_sgd=True),
+    "TrimmedMean": Traits(has_site_code=False, reads_each_site=True),
+}

@@ -4,14 +4,17 @@ The operator (or ``fedjob run``) passes a `ClientConfig` to each client in the e
 """
 
 from enum import StrEnum
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from pydantic import Field
 
-from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
+from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
+from fedjob_protocol.algorithms import Traits
+from fedjob_protocol.algorithms._declared import traits_of
 from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.csv_columns import CsvColumns
 from fedjob_protocol.privacy.settings import Privacy
+from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.wire import (
     Amount,
     ClientIndex,
@@ -184,13 +187,32 @@ class ClientConfig(Message):
     epochs: int | None = Field(default=None, ge=1)
     """Epochs per round, for the policy of a member's site."""
     newton: bool = Field(default=False, exclude_if=is_absent)
-    """True if a training is to send the sums for a step of Newton's method."""
+    """The released way to name the algorithm Newton."""
+    algorithm: StrategySettings | None = Field(default=None, exclude_if=is_absent)
+    """Any other algorithm with code for the sites. An older client refuses the field, and so the job."""
     columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
     """For a model server of ``csv``: the columns of the model."""
     hosts: int | None = Field(default=None, ge=1, le=100_000, exclude_if=is_absent)
     """For a host: the number of its clients. The other fields describe the first one."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
     """Secure sums and differential privacy. An older client refuses the field, and so the job."""
+
+    @property
+    def site_algorithm(self) -> StrategySettings:
+        """The algorithm as far as a client needs it. All strategies that take plain updates are the same to it."""
+        return self.algorithm or (StrategySettings(name=NEWTON) if self.newton else StrategySettings())
+
+    @property
+    def traits(self) -> Traits:
+        """The traits of `site_algorithm`."""
+        settings = self.site_algorithm
+        return traits_of(settings.name, settings.traits)
+
+    @staticmethod
+    def naming(settings: StrategySettings) -> dict[str, Any]:
+        """Return the fields that name an algorithm, in the form that the oldest client with it knows."""
+        is_released = settings.name == NEWTON or not traits_of(settings.name, settings.traits).has_site_code
+        return {"newton": settings.name == NEWTON, "algorithm": None if is_released else settings}
 
     def of_client(self, index: int) -> "ClientConfig":
         """Return the configuration that one of a host's clients would have in a process of its own."""

@@ -43,9 +43,14 @@ MOVED: Final = {
     "fedjob.tracking": "._results.tracking",
     "fedjob_aggregator.aggregation.accumulator": "fedjob_protocol.accumulator",
     "fedjob_aggregator.aggregation.clipping": "fedjob_protocol.clipping",
+    "fedjob_aggregator.aggregation.elements": "fedjob_protocol.algorithms._tensors",
     "fedjob_aggregator.aggregation.folding": (
-        ".aggregation.spooling .aggregation.elements .aggregation.next_model fedjob_protocol.clipping"
+        "._released .aggregation.spooling .aggregation.elements .aggregation.next_model fedjob_protocol.clipping"
     ),
+    "fedjob_aggregator.aggregation.next_model": "._released",
+    "fedjob_aggregator.aggregation.spooling": "._released",
+    "fedjob_aggregator.aggregation.strategy_loader": "fedjob_protocol.algorithms._loading",
+    "fedjob_aggregator.aggregation.summing": "._released",
     "fedjob_aggregator.http.forwarding": ".http.proxy",
     "fedjob_aggregator.registrations": ".members.registry .members.groups .members.relay",
     "fedjob_aggregator.service": ".service.rounds",
@@ -69,6 +74,7 @@ MOVED: Final = {
     "fedjob_client.service": ".program.service",
     "fedjob_client.task_machine": ".tasks.machine",
     "fedjob_client.task_runner": ".tasks.runner",
+    "fedjob_client.tasks.trainer_thread": "._lifecycle.loaded",
     "fedjob_client.training": ".local.training",
     "fedjob_client.transfer": ".tasks.transfer .local.encoding .local.model_files",
     "fedjob_client.trial": ".checks.trial",

@@ -62,7 +62,7 @@ class Reason(StrEnum):
     ROUNDS_COMPLETED = "RoundsCompleted", "All rounds are committed."
     TARGET_REACHED = "TargetReached", "The objective reached `stop.target`."
     NO_IMPROVEMENT = "NoImprovement", "The objective did not improve for `stop.patienceRounds` evaluations."
-    CONVERGED = "Converged", "The strategy Newton has found the estimates."
+    CONVERGED = "Converged", "The algorithm has its result, such as the estimates of Newton."
     PRIVACY_BUDGET_SPENT = "PrivacyBudgetSpent", "Another round could exceed the budget of differential privacy."
     CLIENTS_READY = "ClientsReady", "Enough clients are ready."
     AGGREGATOR_READY = "AggregatorReady", "The aggregator is ready."
@@ -458,7 +458,7 @@ class Reason(StrEnum):
     )
     NOT_CONVERGED = (
         "NotConverged",
-        "Newton's estimates were still changing in the last round.",
+        "An algorithm that stops by itself, such as Newton, had no result in the last round.",
         "Start a new job with more `rounds`, or with `strategy.parameters.ridge`.",
     )
     INITIAL_MODEL_LOST = (

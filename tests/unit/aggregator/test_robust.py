@@ -322,7 +322,7 @@ OFFERED = {
 
 @pytest.fixture(autouse=True)
 def _offered(monkeypatch):
-    monkeypatch.setattr("fedjob_aggregator.aggregation.strategy_loader.offered", lambda: OFFERED)
+    monkeypatch.setattr("fedjob_protocol.algorithms._loading.offered", lambda: OFFERED)
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_aggregator.aggregation.strategy_loader import load
 from fedjob_protocol.aggregator_api import StrategySettings, checkpoint_name
-from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES, implementation
+from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES, TRAITS, implementation
 from fedjob_protocol.declaration import DECLARATION, ComparingParameters, MeanParameters
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy
@@ -25,7 +25,7 @@ def test_built_in_locations_match_the_generated_table(name: str):
     assert getattr(implementation(name), DECLARATION).name == name
 
 
-@pytest.mark.parametrize("name", [name for name in STRATEGIES if name != "Newton"])
+@pytest.mark.parametrize("name", [name for name in STRATEGIES if not TRAITS[name].has_site_code])
 def test_strategies_work_with_their_defaults(name: str):
     required = {field: 1 for field, value in STRATEGIES[name].model_fields.items() if value.is_required()}
     strategy = load(StrategySettings(name=name, parameters=required))

@@ -10,7 +10,7 @@ from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import ManifestError, UsageError
 from fedjob._observer import option
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import client_privacy, has_tls, is_newton
+from fedjob_operator.api.resolve import client_privacy, has_tls, traits
 from fedjob_operator.api.spec import External
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.builtin import DATA_SETS
@@ -99,7 +99,8 @@ def _own_data(job: FederatedJob) -> str:
     groups = [group for group in job.spec.client_groups if group.external is not None]
     data = [group.data if group.data is not None and group.data.name else job.spec.data for group in groups]
     names = {found.name for found in data if found is not None and found.name}
-    if is_newton(job.spec) or "table" in names or client_privacy(job.spec):  # only a policy allows or demands these
+    # Only a policy allows or demands these.
+    if not traits(job.spec).trains or "table" in names or client_privacy(job.spec):
         return " --site site.yaml"
     return "".join(f" --data {name}=FILE" for name in sorted(names - {*DATA_SETS}))
 

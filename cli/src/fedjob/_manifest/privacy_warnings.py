@@ -6,10 +6,10 @@ from fedjob_operator.api.resolve import (
     clients_per_round,
     group_capacity,
     group_size,
-    is_newton,
     is_secure,
     min_clients,
     num_clients,
+    traits,
 )
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.core.budget import RESTART_WARNING, settings_of
@@ -23,7 +23,7 @@ def privacy_warnings(spec: FederatedJobSpec) -> Iterator[str]:
             "the parties of the secure sums can change, and the difference of two rounds can then show one party's "
             f"update; to avoid it, remove {', '.join(causes)}"
         )
-    if is_secure(spec) and spec.strategy.weighting is not Weighting.UNIFORM and not is_newton(spec):
+    if is_secure(spec) and spec.strategy.weighting is not Weighting.UNIFORM and traits(spec).trains:
         yield (
             "the secure sums are weighted by examples, and unequal weights can show one party's update if its values "
             "are small; to avoid it, set spec.strategy.weighting to Uniform"

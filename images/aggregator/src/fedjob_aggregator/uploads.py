@@ -19,6 +19,7 @@ import numpy as np
 import numpy.typing as npt
 from pydantic import BaseModel, ConfigDict, Field, Json
 
+from fedjob_aggregator.aggregation._totals import masked_bytes
 from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator.rounds.machine import Attempt, TaskReference, weight
@@ -27,20 +28,20 @@ from fedjob_aggregator.sum_uploads import MaskedVerifier, SumVerifier, check_dig
 from fedjob_protocol import sums
 from fedjob_protocol.accumulator import Kernels, largest_value
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
+from fedjob_protocol.algorithms._layout import Layout
 from fedjob_protocol.description import DESCRIPTION_KEY, description_of
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
 from fedjob_protocol.fixed_point import LARGEST, MAX_LARGE, fitting
 from fedjob_protocol.partial_sums import MAX_ENTRY_BYTES, SUM_BYTES, SUM_MEDIA_TYPE, SumEntry
-from fedjob_protocol.privacy.masks import WIDE_BYTES
 from fedjob_protocol.privacy.secure_api import MASKED_MEDIA_TYPE
 from fedjob_protocol.routes import EXAMPLES_HEADER, SAFETENSORS_MEDIA_TYPE
-from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.tables.preparation import PREPARATION_KEY, preparation_of
 from fedjob_protocol.tensors import (
     ALIGNMENT,
     LENGTH_BYTES,
     MAX_HEADER_BYTES,
     Digest,
+    DType,
     Header,
     TensorSchema,
     compare_schema,
@@ -205,21 +206,30 @@ class InitialCheck:
 
 
 class SumsCheck:
-    """Requires the sums of Newton's method, within the range that can be added."""
+    """Requires float64 tensors within the range that can be added; ``weighted`` checks float32 ones after them."""
 
-    limit = math.inf
-
-    def __init__(self, expected: TensorSchema) -> None:
+    def __init__(self, expected: TensorSchema, weighted: DeltaCheck | None = None) -> None:
         self.max_header_bytes = max_header_bytes(expected)
-        self._expected = expected
+        self._expected, self._weighted = expected, weighted
+        self._end = sum(spec.nbytes for spec in expected.tensors if spec.dtype is DType.F64)
+
+    @property
+    def limit(self) -> float:
+        """As `DeltaCheck.limit`."""
+        return self._weighted.limit if self._weighted else math.inf
 
     def header(self, header: Header) -> None:
         """Refuse unexpected tensors."""
         compare_schema(self._expected, header.schema)
+        if any(place.spec.dtype is DType.F64 and place.end > self._end for place in header.placements):
+            raise Refusal(ErrorCode.MALFORMED_WEIGHTS, "an F32 tensor comes before an F64 one; put those first")
 
     def values(self, header: Header, begin: int, data: memoryview) -> None:
         """Refuse bad values; ``begin`` is an offset in the data section."""
-        values = np.frombuffer(data, dtype="<f8")
+        size = max(self._end - begin, 0)
+        if self._weighted and len(data) > size:
+            self._weighted.values(header, begin + size, data[size:])
+        values = np.frombuffer(data[:size], dtype="<f8")
         for element in np.flatnonzero(~(np.abs(values) <= sums.LARGEST))[:1].tolist():
             name, index = _where(header, begin + 8 * element)
             raise Refusal(ErrorCode.VALUE_OUT_OF_RANGE, f"the sum {name} has the value {values[element]} at {index}")
@@ -440,15 +450,24 @@ class UploadReceiver:
         self._incoming: dict[int | range, Incoming] = {}
         self._delta: TensorSchema | None = None
         self._max_delta_bytes = 0
-        self.sums: TensorSchema | None = None
-        """Tensors of an upload for the strategy Newton."""
+        self._masked_bytes = 0
+        self._has_exact_sums = False
 
     def expect(self, tensors: TensorSchema) -> None:
-        """Prepare for updates of this model."""
-        self._delta = tensors.as_delta()
-        self._max_delta_bytes = LENGTH_BYTES + max_header_bytes(self._delta) + self._delta.total_bytes
-        self._area.expect(self._max_delta_bytes)
-        self._kernels.prepare(self._delta.total_bytes)
+        """Prepare for updates of this model, before a round says what it asks for."""
+        self._expect(tensors.as_delta())
+        self._masked_bytes, self._has_exact_sums = SUM_BYTES * (tensors.elements + 1), False
+
+    def expect_answers(self, layout: Layout) -> None:
+        """Prepare for the uploads of a round."""
+        self._expect(layout.schema)
+        self._masked_bytes, self._has_exact_sums = sum(masked_bytes(layout)), bool(layout.exact.tensors)
+
+    def _expect(self, upload: TensorSchema) -> None:
+        if upload != self._delta:
+            self._delta, self._max_delta_bytes = upload, LENGTH_BYTES + max_header_bytes(upload) + upload.total_bytes
+            self._area.expect(self._max_delta_bytes)
+            self._kernels.prepare(upload.total_bytes)
 
     def stop_all(self, refusal: Refusal) -> None:
         """Cancel all uploads in progress and answer with this refusal."""
@@ -464,7 +483,6 @@ class UploadReceiver:
             Refusal: A header or the body is wrong, or the upload was interrupted.
         """
         most = attempt.spec.max_model_bytes if attempt.round == 0 else self._max_delta_bytes
-        most += self.sums.total_bytes if self.sums else 0
         length, examples = _check_headers(headers, most)
         async with self._turn(client, incoming):
             started = time.monotonic()
@@ -511,12 +529,11 @@ class UploadReceiver:
         Raises:
             Refusal: A header or the length is wrong, or the upload was interrupted.
         """
-        assert self._delta is not None
-        wide = self.sums if attempt.spec.strategy.name == NEWTON else None
-        expected = WIDE_BYTES * (wide.elements + 1) if wide else SUM_BYTES * (self._delta.elements + 1)
+        expected = self._masked_bytes
         length, _ = _check_headers(headers, expected, MASKED_MEDIA_TYPE)
         if length != expected:
-            raise Refusal(ErrorCode.WRONG_SHAPE, f"the masked input has {length} bytes, the model needs {expected}")
+            detail = f"the masked input has {length} bytes, round {attempt.round} needs {expected}"
+            raise Refusal(ErrorCode.WRONG_SHAPE, detail)
         async with self._turn(party, incoming):
             _, staged = await self._verified(headers.digest, MaskedVerifier(), length, body, incoming)
         return MaskedUpload(staged=staged)
@@ -543,10 +560,9 @@ class UploadReceiver:
     def _check(self, spec: RoundSpec, examples: int) -> Check:
         if self._delta is None:
             return InitialCheck()
-        if spec.strategy.name == NEWTON and self.sums is not None:
-            return SumsCheck(self.sums)
         limit = fitting(weight(spec, examples), len(spec.participants), spec.scale_bits)
-        return DeltaCheck(self._delta, self._kernels.current, limit)
+        check = DeltaCheck(self._delta, self._kernels.current, limit)
+        return SumsCheck(self._delta, check) if self._has_exact_sums else check
 
     async def _verified(
         self, digest: str, verifier: BodyVerifier[Content_co], length: int, body: RequestBody, incoming: Incoming

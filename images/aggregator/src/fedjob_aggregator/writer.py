@@ -14,24 +14,26 @@ from typing import Final, TypeVar
 
 import numpy as np
 
+from fedjob_aggregator.aggregation._totals import AttemptTotals
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
 from fedjob_aggregator.aggregation.budget import ClientBudget
 from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
-from fedjob_aggregator.aggregation.folding import Folding
-from fedjob_aggregator.aggregation.next_model import UnusableModelError, initial_data
-from fedjob_aggregator.aggregation.spooling import Spooling
+from fedjob_aggregator.aggregation.folding import WeightedSums
+from fedjob_aggregator.aggregation.next_model import files_of, initial_data, step_from
+from fedjob_aggregator.aggregation.spooling import Spool
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round
-from fedjob_aggregator.aggregation.summing import Summing
 from fedjob_aggregator.rounds.machine import AddSum, Attempt, Fold, weight
 from fedjob_aggregator.rounds.views import make_record
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError
+from fedjob_protocol.algorithms._averaging import Averaging, as_algorithm
+from fedjob_protocol.algorithms._step import NextCheckpoint, RoundStep
 from fedjob_protocol.description import description_of
-from fedjob_protocol.privacy.masks import MasksError
+from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.routes import __version__
-from fedjob_protocol.strategies.newton import Newton
-from fedjob_protocol.strategies.strategy import RobustStrategy, Strategy
+from fedjob_protocol.strategies.strategy import Strategy
 
 FINGERPRINT: Final = {
     "aggregator": __version__,
@@ -52,15 +54,28 @@ class Writer:
         self._kernels = kernels
         self._wall_clock = wall_clock
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="writer")
-        self._updates: Folding | Spooling | Summing | None = None
+        self._step: RoundStep | None = None
+        self._totals: AttemptTotals | None = None
         self._initial: VerifiedUpload | None = None
         self.budget = ClientBudget(store)
-        self._is_final: bool | None = False
-        """Whether the sums are unmasked and have their noise; ``None`` if that has failed halfway."""
         self._num_waiting = 0
         """Steps that the thread has not finished."""
 
-    def start_attempt(self, spec: RoundSpec) -> "asyncio.Future[None]":
+    def next_step(self, spec: RoundSpec, strategy: Strategy | Algorithm) -> RoundStep | None:
+        """Return the algorithm's step from a round's base; ``None`` if there is no such model, as in round 0.
+
+        Raises:
+            Refusal: ``bad-request``: the algorithm cannot take it; ``storage-full``: the base cannot be read.
+        """
+        base = self._store.find(str(spec.base.round)) if spec.base else None
+        try:
+            return step_from(self._store, as_algorithm(strategy), self._store.last_round + 1, base) if base else None
+        except AlgorithmError as error:
+            raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
+        except OSError as error:
+            raise Refusal(ErrorCode.STORAGE_FULL, f"the checkpoint cannot be read: {error}") from error
+
+    def start_attempt(self, spec: RoundSpec, step: RoundStep | None = None) -> "asyncio.Future[None]":
         """Start without updates.
 
         Raises:
@@ -68,8 +83,8 @@ class Writer:
             OSError: There is no disk space for the spool.
         """
         self._drop_initial()
-        strategy = load_for_round(spec)
-        return self._sum(lambda: self._reset(strategy, spec))
+        step = step or self.next_step(spec, load_for_round(spec))
+        return self._sum(lambda: self._reset(step, spec))
 
     def fold(self, upload: VerifiedUpload, fold: Fold) -> "asyncio.Future[None]":
         """Add an update; in round 0, keep it as the initial model.
@@ -90,8 +105,8 @@ class Writer:
         """
 
         def add() -> None:
-            assert isinstance(self._updates, Folding)
-            self._updates.add_sum(upload, weight=command.weight)
+            assert self._totals is not None
+            self._totals.add_sum(upload, weight=command.weight)
 
         return self._sum(add)
 
@@ -103,8 +118,8 @@ class Writer:
         """
 
         def add() -> None:
-            assert isinstance(self._updates, Folding | Summing)
-            self._updates.add_masked(upload)
+            assert self._totals is not None
+            self._totals.add_masked(upload)
 
         return self._sum(add)
 
@@ -132,8 +147,8 @@ class Writer:
     def stop(self) -> None:
         """Start nothing further; the current step continues."""
         self._thread.shutdown(wait=False, cancel_futures=True)
-        if self._updates is not None:
-            self._updates.stop()
+        if self._totals is not None:
+            self._totals.updates.stop()
 
     def _finished(self, _future: object) -> None:
         self._num_waiting -= 1
@@ -142,7 +157,7 @@ class Writer:
         """Run a step on the sums: at once if it is short and no other step is waiting."""
         tensors = self._store.tensors
         is_large = tensors is not None and 4 * tensors.elements >= SMALL_MODEL_BYTES
-        if self._num_waiting or is_large or isinstance(self._updates, Summing):
+        if self._num_waiting or is_large or (self._step and self._step.algorithm.traits.has_site_code):
             return self.perform(action)
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         try:
@@ -159,56 +174,56 @@ class Writer:
 
     # In the thread, or on the event loop while the thread is idle
 
-    def _reset(self, strategy: Strategy | Newton, spec: RoundSpec) -> None:
-        self._is_final = False
-        tensors = self._store.tensors
-        if tensors is None:
+    def _reset(self, step: RoundStep | None, spec: RoundSpec) -> None:
+        self._step = step
+        if step is None:
             return
-        if isinstance(strategy, Newton):
+        layout, sums = step.layout, self._totals.updates if self._totals else None
+        if layout.keeps_updates:
             self._drop()
-            self._updates = Summing(self._store, strategy)
+            self._totals = AttemptTotals(layout, Spool(self._store.staging_folder, layout.weighted))
             return
-        if isinstance(strategy, RobustStrategy):
+        if not isinstance(sums, WeightedSums) or sums.schema != layout.weighted:
             self._drop()
-            self._updates = Spooling(self._store, tensors, strategy)
-            return
-        if not isinstance(self._updates, Folding) or self._updates.schema != tensors:
-            self._drop()
-            self._updates = Folding(self._store, tensors, self._kernels)
-        self._updates.start(strategy, spec.scale_bits, differential(spec.privacy, PrivacyUnit.CLIENT))
+            sums = WeightedSums(layout.weighted, self._kernels)
+        clip_norm = step.algorithm.strategy.clip_norm if isinstance(step.algorithm, Averaging) else None
+        sums.reset(spec.scale_bits, clip_norm, differential(spec.privacy, PrivacyUnit.CLIENT))
+        self._totals = AttemptTotals(layout, sums)
 
     def _add(self, upload: VerifiedUpload, fold: Fold) -> None:
-        assert self._updates is not None
-        self._updates.add(upload, client=fold.client, weight=fold.weight)
+        assert self._totals is not None
+        self._totals.add(upload, client=fold.client, weight=fold.weight)
 
     def _drop_spool(self) -> None:
-        if isinstance(self._updates, Spooling):  # the memory of sums is used again
+        if self._totals and self._totals.layout.keeps_updates:  # the memory of sums is used again
             self._drop()
 
     def _drop(self) -> None:
-        if self._updates is not None:
-            self._updates.stop()
-            self._updates = None
+        if self._totals is not None:
+            self._totals.updates.stop()
+            self._totals = None
 
-    def _finalise(self, attempt: Attempt) -> None:
-        """Unmask the sums and add the noise. A commit that is tried again must not repeat them."""
-        if self._is_final is None:
-            raise UnusableModelError("the sums were lost while they were unmasked, or got their noise")
-        if self._is_final or not isinstance(self._updates, Folding | Summing):
-            return
-        self._is_final = None
-        if attempt.parties is not None:
-            total = sum(weight(attempt.spec, update.examples) for update in attempt.folded.values())
-            try:
-                self._updates.unmask(attempt.parties.seeds, weight=total)
-            except MasksError as error:
-                raise UnusableModelError(str(error)) from error
-        if isinstance(self._updates, Folding):
-            self._updates.add_noise(attempt.spec.clients_per_round)
-        self._is_final = True
+    def _next_checkpoint(self, attempt: Attempt) -> NextCheckpoint:
+        assert self._step is not None
+        assert self._totals is not None
+        spec, traits = attempt.spec, self._step.algorithm.traits
+        weights = {client: weight(spec, update.examples) for client, update in sorted(attempt.folded.items())}
+        seeds = attempt.parties.seeds if attempt.parties else None
+        self._totals.finalise(seeds, weight=sum(weights.values()), clients_per_round=spec.clients_per_round)
+        if traits.needs_all_sites and not traits.trains:
+            self._check_rows(sum(update.examples for update in attempt.folded.values()))
+        return self._step.finish(self._totals.read(weights, spec.num_clients or len(spec.participants)))
+
+    def _check_rows(self, rows: int) -> None:
+        first = self._store.log.record(0)
+        surveyed = sum(site.summary.rows for site in first.survey.sites) if first and first.survey else rows
+        if surveyed != rows:
+            change = f"the sites have {rows} rows, but had {surveyed} in the survey"
+            raise AlgorithmError(f"{change}: a table has changed; start a new job")
 
     def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
         started = time.monotonic()
+        checkpoint = self._next_checkpoint(attempt) if attempt.round else None
 
         def record(info: CheckpointInfo) -> RoundRecord:
             return make_record(
@@ -217,25 +232,19 @@ class Writer:
                 committed_at=self._wall_clock(),
                 commit_seconds=time.monotonic() - started,
                 fingerprint=FINGERPRINT,
-                judgements=[] if self._updates is None or attempt.round == 0 else self._updates.judgements,
-                fit=self._updates.fit if isinstance(self._updates, Summing) else None,
+                judgements=[] if self._totals is None or attempt.round == 0 else self._totals.judgements,
+                fit=checkpoint.state.fit if checkpoint else None,
+                conclusion=checkpoint.state.conclusion if checkpoint else None,
+                results=checkpoint.results if checkpoint else (),
                 description=description_of(self._initial.header.metadata) if self._initial else None,
                 spending=self.budget.spending(attempt.spec, attempt.round, attempt.folded),
             )
 
-        tensors, wanted = self._store.tensors, attempt.spec.base
-        if tensors is None:
+        if checkpoint is None:
             assert self._initial is not None
             data, extra = initial_data(self._initial), inheritable(self._initial.header.metadata)
             return self._store.commit(attempt.round, self._initial.header.schema, data, record, term=term, extra=extra)
-        assert wanted is not None
-        base = self._store.find(str(wanted.round))
-        assert base is not None
-        assert base.digest == wanted.digest
-        assert self._updates is not None
-        self._finalise(attempt)
-        data, state = self._updates.next_model(attempt.round, base)
-        extra = self._updates.metadata if isinstance(self._updates, Summing) else {}
+        (data, state), tensors, base = files_of(checkpoint), checkpoint.model.schema, attempt.spec.base
         return self._store.commit(
-            attempt.round, tensors, data, record, term=term, state=state, base=wanted, extra=extra
+            attempt.round, tensors, data, record, term=term, state=state, base=base, extra=checkpoint.metadata
         )

@@ -11,6 +11,7 @@ from typing import Final
 import aiohttp
 from starlette.datastructures import Headers
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.host.routes import host_router
 from fedjob_client.host.service import Host, LoadedHost
 from fedjob_client.program.lab import Lab
@@ -20,7 +21,6 @@ from fedjob_client.program.service import Service
 from fedjob_client.secure.routes import secure_router
 from fedjob_client.settings import Settings
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.transfer import open_session
 from fedjob_protocol import routes
 from fedjob_protocol.concurrency import background

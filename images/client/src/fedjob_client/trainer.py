@@ -47,6 +47,9 @@ class TrainConfig(TrainingConfig):
     """
     check_cancelled: Callable[[], None] = _ignore
     """Call it regularly in long epochs. It raises `Cancelled` like `on_epoch`."""
+    correction: Mapping[str, Any] | None = None
+    """Set by algorithms that rely on the steps of SGD, such as Scaffold and FedNova: arrays by tensor name, perhaps
+    none, to add to the gradient before every step. The update then needs `Update.step_sizes`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +75,9 @@ class Update:
     """Number of training examples. It is the weight of the update in the mean; with 0 the arrays are ignored."""
     metrics: Mapping[str, float] = field(default_factory=dict)
     """Training metrics for the round log."""
+    step_sizes: Mapping[str, float] | None = None
+    """With `TrainConfig.correction`, for each tensor that the optimizer steps: how far a constant gradient of 1 would
+    have moved it. Without momentum, that is the sum of the learning rates of all steps."""
 
     def __post_init__(self) -> None:
         if (self.params is None) == (self.delta is None):

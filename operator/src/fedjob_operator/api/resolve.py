@@ -13,18 +13,18 @@ too. Here r is the round (the first is 1), R the number of rounds, and L the spe
 import math
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Any, Final, TypeAlias
 
 from pydantic import Field
 
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
 from fedjob_operator.api.status import LayoutEntry
 from fedjob_operator.api.types import ClientPods, EvaluationMode, NumRounds, count_of
-from fedjob_protocol.aggregator_api import MAX_EXAMPLES
+from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings
+from fedjob_protocol.algorithms import Traits
+from fedjob_protocol.algorithms._declared import traits_of
 from fedjob_protocol.builtin import STRATEGIES
-from fedjob_protocol.declaration import MeanParameters
 from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
-from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.tables.summary import TABLE
 from fedjob_protocol.wire import Message, Number
 
@@ -97,9 +97,26 @@ def is_secure(spec: FederatedJobSpec) -> bool:
     return secure_aggregation(spec.privacy) is not None
 
 
+def traits(spec: FederatedJobSpec) -> Traits:
+    """Return the traits of the job's algorithm."""
+    return traits_of(spec.strategy.name, spec.strategy.traits)
+
+
+def strategy_settings(spec: FederatedJobSpec) -> StrategySettings:
+    """Return the job's algorithm, as the programs get it."""
+    return StrategySettings(
+        name=spec.strategy.name, parameters=dict(spec.strategy.parameters), traits=spec.strategy.traits
+    )
+
+
+def built_in_parameter(strategy: Strategy, name: str, default: Any = None) -> Any:
+    """Return a parameter of a built-in strategy. In one of the user's, the name may mean something else."""
+    return strategy.parameters.get(name, default) if strategy.name in STRATEGIES else default
+
+
 def is_newton(spec: FederatedJobSpec) -> bool:
     """Return whether the job is an exact regression."""
-    return spec.strategy.name == NEWTON
+    return traits(spec).fits_regression
 
 
 def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
@@ -111,15 +128,15 @@ def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     """Return who evaluates: the clients instead of an evaluator if only they have tables."""
     has_data = spec.evaluation.data is not None or (spec.data is not None and spec.data.path is not None)
-    if spec.evaluation.modes and not has_data and (is_newton(spec) or reads_table(spec, spec.client_groups[0])):
+    if spec.evaluation.modes and not has_data and (not traits(spec).trains or reads_table(spec, spec.client_groups[0])):
         return (EvaluationMode.CLIENTS,)
     return spec.evaluation.modes
 
 
 def takes_mean(strategy: Strategy) -> bool:
     """Return whether a strategy computes a mean of the updates, as custom ones do, and so trusts its clients."""
-    parameters = STRATEGIES.get(strategy.name)
-    return parameters is None or strategy.name == NEWTON or issubclass(parameters, MeanParameters)
+    declared = traits_of(strategy.name, strategy.traits)
+    return declared.has_site_code or not declared.reads_each_site
 
 
 def weight_limit(strategy: Strategy, announced: Iterable[int | None]) -> int | None:

@@ -38,11 +38,12 @@ from fedjob_operator.api.types import (
     WhenDeleted,
 )
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, Acknowledgement, Weighting
+from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.config import DataOverride, DataSpec, Device, ModelConfig
 from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.training import TrainingSettings
-from fedjob_protocol.wire import Amount, FreeForm, Identifier, Message, Number, Path, Whole
+from fedjob_protocol.wire import Amount, FreeForm, Identifier, Message, Number, Path, Whole, is_absent
 
 
 class JobCheckpoint(Message):
@@ -130,6 +131,9 @@ class Strategy(Message):
     """With weighting by examples: maximum weight of an update. Default: no further limit."""
     parameters: StrategyParameters = Field(default={})
     """Parameters of the strategy. Default: those of the strategy."""
+    traits: Traits | None = Field(default=None, exclude_if=is_absent)
+    """The traits of your own algorithm, which the operator never imports. `fedjob run` and `fedjob submit` fill them
+    in. Default: those of a strategy that takes a mean."""
 
 
 class Objective(Message):

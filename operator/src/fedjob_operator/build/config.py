@@ -1,6 +1,6 @@
 """The configuration that client programs and the aggregator are started with."""
 
-from fedjob_operator.api.resolve import client_privacy, is_newton, reads_table
+from fedjob_operator.api.resolve import client_privacy, reads_table, strategy_settings
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
@@ -67,7 +67,7 @@ def client_config(
         model_digest=model_digest,
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.epochs if group.external else None,
-        newton=is_newton(spec),
+        **ClientConfig.naming(strategy_settings(spec)),
         privacy=None if is_evaluator else client_privacy(spec),
         hosts=len(hosted) if as_host and (hosted := hosted_clients(job, role, index)) else None,
     )

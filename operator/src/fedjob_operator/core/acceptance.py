@@ -9,7 +9,7 @@ from typing import Final
 
 from fedjob_operator.api.privacy_rules import dropped_privacy, privacy_problems
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import is_newton, layout, num_clients
+from fedjob_operator.api.resolve import layout, num_clients, traits
 from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType
@@ -169,8 +169,9 @@ def _layout_problems(job: FederatedJob) -> list[Problem]:
             problems.append(Problem(path, f'group "{group.name}" was added after the job was accepted; remove it'))
         elif group.external is None and (group.replicas or 0) > count:
             problems.append(Problem(f"{path}.replicas", f"{group.replicas} is more than maxReplicas ({count})"))
-        elif is_newton(job.spec) and group.external is None and (group.replicas or 0) < count:
-            problems.append(Problem(f"{path}.replicas", f"Newton needs all {count} clients in each step; restore it"))
+        elif traits(job.spec).needs_all_sites and group.external is None and (group.replicas or 0) < count:
+            message = f"{job.spec.strategy.name} needs all {count} clients in each step; restore it"
+            problems.append(Problem(f"{path}.replicas", message))
     return problems
 
 

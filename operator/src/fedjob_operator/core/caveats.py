@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob_operator.api.resolve import is_newton, takes_mean
+from fedjob_operator.api.resolve import takes_mean, traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator.api.types import ObjectiveMode
@@ -81,7 +81,7 @@ def _limited(job: FederatedJob, examples: Mapping[int, int], limit: float) -> st
 
 def non_finite_loss(spec: FederatedJobSpec, record: RoundRecord) -> str | None:
     """Return which loss of a round is not finite. That of the training counts only if none was evaluated."""
-    if is_newton(spec):  # it judges its own fit
+    if not traits(spec).trains:  # it judges its own fit
         return None
     objective = spec.objective.metric if spec.objective and spec.objective.mode is ObjectiveMode.MIN else None
 

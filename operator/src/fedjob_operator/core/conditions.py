@@ -4,7 +4,7 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import Final
 
-from fedjob_operator.api.resolve import has_on_demand_pods, is_newton, min_clients, min_reports, num_clients
+from fedjob_operator.api.resolve import has_on_demand_pods, min_clients, min_reports, num_clients, traits
 from fedjob_operator.api.status import AggregatorStatus, Condition, FederatedJobStatus, Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -235,8 +235,9 @@ def quorum_remedy(job: FederatedJob, available: int) -> str:
     settings = [f"{name}: {available}" for name, count in needed.items() if count > available]
     if not has_external(job) or not settings or not available:
         return ""
-    if is_newton(spec):
-        return "strategy Newton needs all sites; to go on without one, start a new job that does not list it"
+    if traits(spec).needs_all_sites:
+        remedy = "to go on without one, start a new job that does not list it"
+        return f"strategy {spec.strategy.name} needs all sites; {remedy}"
     return f"the job continues when they return; a new job with {' and '.join(settings)} would go on without them"
 
 

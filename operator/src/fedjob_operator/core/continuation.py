@@ -14,14 +14,13 @@ from fedjob_operator.core.actions import ReadRounds
 from fedjob_operator.core.adoption import adopted
 from fedjob_operator.core.conditions import aggregator_status, failed, finish, is_finished, progressing
 from fedjob_operator.core.context import Context, Step
-from fedjob_operator.core.convergence import with_fit
+from fedjob_operator.core.convergence import concluded
 from fedjob_operator.core.divergence import diverges, recovered
 from fedjob_operator.core.selection import draw
 from fedjob_operator.core.stopping import completion
 from fedjob_operator.core.survey import recorded_survey
 from fedjob_protocol.aggregator_api import AggregatorState, RoundRecord
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.tables.fit import Fit
 
 
 def with_record(status: FederatedJobStatus, record: VolumeRecord) -> FederatedJobStatus:
@@ -57,7 +56,7 @@ def replay(context: Context, volume: KeptVolume) -> Step:
     if page.more and records and status.rounds.committed < last:
         return Step(status=status)
     status = status.model_copy(update={"volume": volume.model_copy(update={"round": last})})
-    if ended := _ended(context, status, records[-1].fit if records else None):
+    if ended := _ended(context, status, records[-1] if records else None):
         return Step(
             status=ended.model_copy(
                 update={"start_time": context.now, "startup": None, "aggregator": aggregator_status(context.job, pod)}
@@ -107,9 +106,9 @@ def _with_recovery(
     return (recovered(status, number=number, newest=True) if is_recovery else None) or status
 
 
-def _ended(context: Context, status: FederatedJobStatus, fit: Fit | None) -> FederatedJobStatus | None:
+def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | None) -> FederatedJobStatus | None:
     """Return the final status if there is nothing to train."""
-    if fit and is_finished(judged := with_fit(context, status, fit)):
+    if last and is_finished(judged := concluded(context, status, last)):
         return judged
     if done := completion(context.spec, status):
         lost = next((row.not_finite for row in status.recent_rounds[-1:]), None)

@@ -1,18 +1,32 @@
-"""End a job with the strategy Newton: it is complete only if it has converged."""
+"""End a job when its algorithm says so. One that stops by itself is complete only then."""
 
 from typing import Final
 
+from fedjob_operator.api.resolve import traits
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.core.conditions import finish
 from fedjob_operator.core.context import Context
+from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tables.fit import Fit, FitState
 
 _REMEDY: Final = "list columns in data.parameters.ignore, or set strategy.parameters.ridge, such as to 1"
 
 
+def concluded(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
+    """Return the status after a round that was adopted."""
+    if record.conclusion is not None:
+        return finish(status, failed=False, reason=Reason.CONVERGED, message=record.conclusion, now=context.now)
+    if record.fit is not None:
+        return with_fit(context, status, record.fit)
+    if traits(context.spec).stops_itself and record.round >= context.spec.rounds:
+        message = f"{context.spec.strategy.name} has no result after {record.round} rounds; raise spec.rounds"
+        return finish(status, failed=True, reason=Reason.NOT_CONVERGED, message=message, now=context.now)
+    return status
+
+
 def with_fit(context: Context, status: FederatedJobStatus, fit: Fit) -> FederatedJobStatus:
-    """Return the status after a step that was adopted."""
+    """Return the status after a step of a regression."""
     steps = status.rounds.committed
     match fit.state:
         case FitState.CONVERGED:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
-from fedjob_operator.api.resolve import has_on_demand_pods, is_newton, min_clients
+from fedjob_operator.api.resolve import has_on_demand_pods, min_clients, traits
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -210,7 +210,7 @@ def _next(context: Context, step: Step) -> Step:
         return step
     direction = context.seen.direction
     if done := completion(context.spec, step.status, direction):
-        if is_newton(context.spec):  # spec.rounds was lowered between two steps
+        if traits(context.spec).stops_itself:  # spec.rounds was lowered between two steps
             return failed(context, step.status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence")
         if lost := next((row.not_finite for row in step.status.recent_rounds[-1:]), None):
             return failed(context, step.status, Reason.DIVERGED, f"{lost} is not finite in the last round")

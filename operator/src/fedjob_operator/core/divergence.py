@@ -8,7 +8,7 @@ the job fails.
 from collections.abc import Mapping
 from typing import Final
 
-from fedjob_operator.api.resolve import is_newton
+from fedjob_operator.api.resolve import traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
     CommittedModel,
@@ -32,7 +32,7 @@ DEFAULT_LOSS: Final = "loss"
 
 def _loss_name(spec: FederatedJobSpec) -> str | None:
     """Return the metric that is watched for divergence: the objective's if less is better, else ``loss``."""
-    if spec.objective is None or is_newton(spec):
+    if spec.objective is None or not traits(spec).trains:
         return None
     return spec.objective.metric if spec.objective.mode is ObjectiveMode.MIN else DEFAULT_LOSS
 

@@ -8,18 +8,21 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from fedjob_operator.api.resolve import (
+    built_in_parameter,
     client_privacy,
     clients_per_round,
     has_on_demand_pods,
-    is_newton,
     is_secure,
     learning_rate,
     min_clients,
     min_reports,
+    num_clients,
+    strategy_settings,
     takes_mean,
+    traits,
     weight_limit,
 )
 from fedjob_operator.api.spec import FederatedJobSpec
@@ -42,7 +45,7 @@ from fedjob_operator.core.clients import (
 )
 from fedjob_operator.core.conditions import departed_members, failed, missing_clients, num_available, progressing
 from fedjob_operator.core.context import Context, Step
-from fedjob_operator.core.convergence import with_fit
+from fedjob_operator.core.convergence import concluded
 from fedjob_operator.core.csv_columns import intended_columns, with_columns
 from fedjob_operator.core.divergence import describe_divergence, recovered
 from fedjob_operator.core.evaluation import evaluate
@@ -63,7 +66,6 @@ from fedjob_protocol.aggregator_api import (
     Participant,
     RoundSpec,
     RoundView,
-    StrategySettings,
     Weighting,
 )
 from fedjob_protocol.client_api import (
@@ -490,7 +492,7 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
     status = with_overdue(context, adopted(context, record), current, record.failed)
     if status.best is None and (problem := missing_objective(context.spec, record)):
         return failed(context, status, Reason.INVALID_SPEC, problem)
-    return Step(status=status if record.fit is None else with_fit(context, status, record.fit))
+    return Step(status=concluded(context, status, record))
 
 
 # The failed attempt
@@ -584,8 +586,6 @@ def base_of_round(job: FederatedJob, number: int) -> ModelReference | None:
     return ModelReference(round=model.round, digest=model.digest) if model else None
 
 
-FEDPROX: Final = "FedProx"
-"""FedAvg on the server; clients need its parameter `mu` (Li et al., MLSys 2020, equation 2)."""
 MAX_LABEL_COUNTS: Final = 20_000
 """Maximum number of label counts, of all participants together, in the request that opens a round."""
 
@@ -610,7 +610,8 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         deadline_seconds=spec.round_policy.deadline_seconds,
         weighting=_weighting(spec),
         max_weight=current.max_weight,
-        strategy=StrategySettings(name=spec.strategy.name, parameters=dict(spec.strategy.parameters)),
+        strategy=strategy_settings(spec),
+        num_clients=num_clients(spec) if traits(spec).has_site_code and not traits(spec).needs_all_sites else None,
         expects_evaluation=is_due(spec, current.number) or budget.is_evaluated_as_last(context, current),
         max_model_bytes=spec.model.max_bytes,
         survey=pooled(context)[0] if is_init else None,
@@ -621,15 +622,20 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
 
 
 def _weighting(spec: FederatedJobSpec) -> Weighting:
-    if spec.strategy.name == "MultiKrum" and spec.strategy.parameters.get("flowerArithmetic"):
+    if (
+        built_in_parameter(spec.strategy, "flowerArithmetic")
+        and built_in_parameter(spec.strategy, "byzantine") is not None
+    ):
         return spec.strategy.weighting  # of the updates that it selects
-    return spec.strategy.weighting if takes_mean(spec.strategy) and not is_newton(spec) else Weighting.UNIFORM
+    return spec.strategy.weighting if takes_mean(spec.strategy) and traits(spec).trains else Weighting.UNIFORM
 
 
 def max_weight(context: Context, current: CurrentRound) -> int | None:
     """Return the largest number of examples that an update of the round counts with; ``None`` if there is no limit."""
     if current.number == 0 or _weighting(context.spec) is Weighting.UNIFORM:
         return None
+    if traits(context.spec).keeps_memory:  # a limit that follows the participants would change a client's weight
+        return context.spec.strategy.max_examples
     infos = [announced(context, index) for index in current.selected]
     return weight_limit(context.spec.strategy, [info.examples for info in infos if info])
 
@@ -654,7 +660,7 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
         pydantic.ValidationError: A parameter of the optimizer, of the schedule or of FedProx is invalid.
     """
     training, strategy = job.spec.training, job.spec.strategy
-    mu: Any = strategy.parameters.get("mu", 0.0) if strategy.name == FEDPROX else 0.0
+    mu = built_in_parameter(strategy, "mu", 0.0)  # Li et al., MLSys 2020, equation 2
     rate = learning_rate(job.spec, round_number)
     recovery = job.status.divergence.recovery if job.status.divergence else None
     if recovery and round_number >= recovery.round:

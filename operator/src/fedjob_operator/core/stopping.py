@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from fedjob_operator.api.resolve import is_newton
+from fedjob_operator.api.resolve import traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import (
     BestModel,
@@ -23,7 +23,7 @@ def improves(
     if spec.objective is None or spec.objective.metric not in metrics:
         return False
     value = metrics[spec.objective.metric]
-    if best is None or is_newton(spec):  # only its last model is the estimate
+    if best is None or traits(spec).stops_itself:  # only its last model is the estimate
         return True
     gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
     return gain > min_delta

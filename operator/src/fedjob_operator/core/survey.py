@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from hashlib import sha256
 from typing import Final
 
-from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, is_newton, min_clients
+from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, min_clients, traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
@@ -237,7 +237,8 @@ def _ask(
     left = tuple(sorted({*intent.clients, *(() if is_late else pods.ready)} - set(gone)))
     if len(left) >= min_clients(context.spec) and sealed_clients(status, Purpose.SURVEY, 0) is None:
         return Step(status=status.model_copy(update={"survey": intent.model_copy(update={"clients": left})}))
-    remedy = "Newton needs all sites" if is_newton(context.spec) else "a lower spec.minClients would let it go on"
+    remedy = "a lower spec.minClients would let it go on"
+    remedy = f"{context.spec.strategy.name} needs all sites" if traits(context.spec).needs_all_sites else remedy
     remedy = "" if has_external(context.job) else remedy  # every message of a job that waits for members has one
     parts = (f"the survey waits for {_named(context, gone)}", missing_clients(context), remedy)
     message = "; ".join(filter(None, parts))

@@ -53,6 +53,11 @@ def removal(seeds: Iterable[str]) -> Masks:
     return Masks(subtracted=tuple(map(bytes.fromhex, seeds)))
 
 
+def second_key(key: bytes) -> bytes:
+    """Return the key for the wide part of an input that also has an array, since a key makes one mask only."""
+    return derived(key, "mask/wide")
+
+
 def keystream(key: bytes) -> CipherContext:
     """Return the cipher whose output for zeros is a mask. A key makes one mask only, so the nonce is fixed."""
     return Cipher(algorithms.AES256(key), modes.CTR(bytes(16))).encryptor()

@@ -6,15 +6,17 @@ the standardised inputs, with the intercept last.
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Final, NamedTuple
+from typing import Annotated, Any, ClassVar, Final, NamedTuple
 
 import numpy as np
 from pydantic import Field
+from typing_extensions import override
 
+from fedjob_protocol.algorithms import AlgorithmError, Analysis, Channel, Site, State, Sum, Totals, Traits
 from fedjob_protocol.declaration import built_in
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.strategies.strategy import Floats
-from fedjob_protocol.tables.fit import Estimate, Fit, FitState
+from fedjob_protocol.tables.fit import MAX_PARAMETERS, Estimate, Fit, FitState
 from fedjob_protocol.tables.preparation import INTERCEPT, Preparation
 from fedjob_protocol.tables.summary import Outcome
 from fedjob_protocol.tensors import DType, TensorSchema, TensorSpec
@@ -65,8 +67,32 @@ def as_vector(params: Mapping[str, np.ndarray]) -> Floats:
 
 
 @built_in("Newton", NewtonParameters)
-class Newton(NewtonParameters):
+class Newton(NewtonParameters, Analysis):
     """Fit `linear`, `logistic` or `cox` to tables as if their rows were pooled, and stop at convergence."""
+
+    traits: ClassVar[Traits] = Traits(trains=False, needs_all_sites=True, stops_itself=True, fits_regression=True)
+
+    @override
+    def ask(self, state: State) -> Mapping[str, Channel]:
+        if state.preparation is not None:
+            shapes = {name: tensor.shape for name, tensor in state.model.items()}
+            weights = {"w": (len(state.preparation.terms),)}
+            if shapes in (weights, weights | {"b": (1,)}) and (size := len(as_vector(state.model))) <= MAX_PARAMETERS:
+                return {spec.name: Sum(spec.shape) for spec in sums_schema(size, state.preparation).tensors}
+        raise AlgorithmError("strategy Newton needs the data set table, and linear, logistic or cox")
+
+    @override
+    def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
+        return site.table.derivatives(state.model)
+
+    @override
+    def update(self, state: State, totals: Totals) -> State:
+        assert state.preparation is not None
+        before = Accepted.model_validate_json(state.notes["newton"]) if state.notes else None
+        coefficients, accepted, fit = self.step(as_vector(state.model), totals.values, before, state.preparation)
+        parts = dict(zip("wb", np.split(coefficients, [state.model["w"].size]), strict=True))
+        notes = {"newton": accepted.model_dump_json()} if accepted else {}
+        return state.replace(model={name: parts[name] for name in state.model}, notes=notes, fit=fit)
 
     def step(self, at: Floats, sums: Mapping[str, Floats], before: Accepted | None, preparation: Preparation) -> Step:
         """Return the next coefficients, given the sums of all sites at the current ones."""

@@ -58,6 +58,10 @@ class MeanStrategy(ABC):
             state: The next values of each array, rounded to the model's type.
         """
 
+    def change_of(self, tensor: str, mean: Floats, state: Mapping[str, Floats]) -> Floats:  # noqa: ARG002 - for subclasses
+        """Return the change, given also the name of the tensor that the elements belong to. Default: `change`."""
+        return self.change(mean, state)
+
 
 class Updates(Protocol):
     """All updates of a round, as a `RobustStrategy` sees them; in the order of the clients' indices."""
@@ -117,6 +121,10 @@ class RobustStrategy(ABC):
     def combine_weighted(self, values: Values, examples: Sequence[int]) -> Floats:  # noqa: ARG002 - for subclasses
         """Return the change, given also `Updates.examples` of the selected updates. Default: `combine`."""
         return self.combine(values)
+
+    def combine_of(self, tensor: str, values: Values, examples: Sequence[int]) -> Floats:  # noqa: ARG002 - for subclasses
+        """Return the change, given also the name of the tensor. Default: `combine_weighted`."""
+        return self.combine_weighted(values, examples)
 
     def review(self, distances: Floats) -> Mapping[int, Finding]:  # noqa: ARG002 - for those that have remarks
         """Return remarks on the selected updates, by position among them; none by default.

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 import numpy as np
 
@@ -12,10 +12,7 @@ from fedjob_aggregator.storage.disk import Sink
 from fedjob_protocol.accumulator import Values
 from fedjob_protocol.partial_sums import SumEntry
 from fedjob_protocol.strategies.strategy import Floats
-from fedjob_protocol.tensors import Header, TensorSchema
-
-BLOCK_ELEMENTS: Final = 1 << 17
-"""Elements of the next model that are computed at a time: 1 MiB of float64."""
+from fedjob_protocol.tensors import DType, Header
 
 Elements: TypeAlias = Callable[[int, int], Floats]
 """Return values of some consecutive elements, given the index of the first and their number."""
@@ -46,17 +43,8 @@ class MaskedUpload:
     staged: Sink
 
 
-def flat_begins(schema: TensorSchema) -> dict[str, int]:
-    """Return the index of the first element of each tensor."""
-    begins, begin = {}, 0
-    for spec in schema.tensors:
-        begins[spec.name] = begin
-        begin += spec.elements
-    return begins
-
-
 def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[int, Values]]:
-    """Yield the values of an update piece by piece, each with the index of its first element.
+    """Yield the float32 values of an update piece by piece, each with the index of its first element.
 
     Args:
         upload: An update with exactly the tensors of the model, in float32 and in any order.
@@ -67,7 +55,8 @@ def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[
     """
     data_begin = upload.header.data_begin
     # Tensors that follow one another in the file as well as in the model are read as one.
-    for _, run in groupby(upload.header.placements, lambda item: begins[item.spec.name] - item.begin // 4):
+    weighted = (item for item in upload.header.placements if item.spec.dtype is DType.F32)
+    for _, run in groupby(weighted, lambda item: begins[item.spec.name] - item.begin // 4):
         placements = list(run)
         begin = begins[placements[0].spec.name]
         for block in upload.staged.blocks(data_begin + placements[0].begin, data_begin + placements[-1].end):

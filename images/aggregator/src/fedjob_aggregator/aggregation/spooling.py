@@ -2,19 +2,20 @@
 
 import math
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import cached_property
+from pathlib import Path
 from typing import IO, Final
 
 import numpy as np
 
-from fedjob_aggregator.aggregation.elements import BLOCK_ELEMENTS, VerifiedUpload, flat_begins, pieces
-from fedjob_aggregator.aggregation.next_model import UnusableModelError, checked, named, next_data
-from fedjob_aggregator.storage.checkpoints import CheckpointStore
+from fedjob_aggregator.aggregation.elements import VerifiedUpload, pieces
 from fedjob_aggregator.storage.disk import read_blocks, write_all
 from fedjob_protocol.accumulator import Values
-from fedjob_protocol.aggregator_api import CheckpointInfo, Judgement
-from fedjob_protocol.strategies.strategy import Finding, Floats, RobustStrategy
+from fedjob_protocol.aggregator_api import Judgement
+from fedjob_protocol.algorithms._step import wrap_errors
+from fedjob_protocol.algorithms._tensors import BLOCK_ELEMENTS, flat_begins
+from fedjob_protocol.strategies.strategy import Finding, Floats
 from fedjob_protocol.tensors import TensorSchema
 
 VALUES_IN_MEMORY: Final = 1 << 21
@@ -22,7 +23,7 @@ VALUES_IN_MEMORY: Final = 1 << 21
 VALUE_BYTES: Final = 4
 
 
-class Spooling:
+class Spool:
     """Writes the updates of one attempt to an unnamed file, which no crash leaves behind.
 
     For strategies that look at all updates: once the round is closed, they see this object as `strategy.Updates`.
@@ -31,21 +32,15 @@ class Spooling:
         OSError: The file cannot be created.
     """
 
-    def __init__(self, store: CheckpointStore, schema: TensorSchema, strategy: RobustStrategy) -> None:
-        self._store = store
+    def __init__(self, folder: Path, schema: TensorSchema) -> None:
         self._begins = flat_begins(schema)
         self._elements = schema.elements
-        self._strategy = strategy
         self._file: IO[bytes] = tempfile.TemporaryFile(  # noqa: SIM115 - closed by `stop`
-            dir=store.staging_folder, buffering=0
+            dir=folder, buffering=0
         )
         self._rows: dict[int, int] = {}
         self._weights: dict[int, int] = {}
-        self._kept: list[int] = []
-        """Positions of the updates that the strategy selected."""
-        self._findings: dict[int, Finding] = {}
-        self._squares = np.zeros(0)
-        """Squared distance of each selected update from the change of the model, as far as that was computed."""
+        self.findings: dict[int, Finding] = {}
 
     def add(self, upload: VerifiedUpload, *, client: int, weight: int) -> None:
         """Add an update.
@@ -61,35 +56,10 @@ class Spooling:
             write_all(self._file.write, values.data.cast("B"))
         self._rows[client], self._weights[client] = spool_row, weight
 
-    def next_model(self, _round_number: int, base: CheckpointInfo) -> tuple[Iterator[memoryview], None]:
-        """Return the next model; as `Folding.next_model`."""
-        if len(self.clients) < (least := self._strategy.least_updates):
-            raise UnusableModelError(f"{len(self.clients)} clients have examples, but the strategy needs {least}")
-        with named(self._strategy):
-            selection = self._strategy.select(self)
-            self._kept, self._findings = sorted(set(selection.kept)), dict(selection.findings)
-        if not self._kept or not {*self._kept, *self._findings} <= set(range(len(self.clients))):
-            name = type(self._strategy).__name__
-            raise UnusableModelError(f"{name} selected {self._kept} of {len(self.clients)} updates")
-        self._squares = np.zeros(len(self._kept))
-        return next_data(self._store, base, self._change, self.block_elements), None
-
-    def _change(self, begin: int, count: int) -> Floats:
-        """Return the change of some consecutive elements."""
-        values = self.read(self._kept, begin, count)
-        examples = [self._weights[self.clients[position]] for position in self._kept]
-        with named(self._strategy):
-            combined = self._strategy.combine_weighted(values, examples)
-        change = checked(combined, count, self._strategy)
-        self._squares += np.square(values - change).sum(axis=1)
-        return change
-
     @property
     def judgements(self) -> list[Judgement]:
         """Updates that were rejected or that are outliers; complete once the data of the next model were read."""
-        with named(self._strategy):
-            remarks = self._strategy.review(np.sqrt(self._squares))
-            found = {self._kept[position]: finding for position, finding in remarks.items()} | self._findings
+        with wrap_errors(self):
             return [
                 # JSON has no infinite numbers
                 Judgement(
@@ -97,7 +67,7 @@ class Spooling:
                     verdict=finding.verdict,
                     evidence={name: value for name, value in finding.evidence.items() if math.isfinite(value)},
                 )
-                for position, finding in found.items()
+                for position, finding in self.findings.items()
             ]
 
     def stop(self) -> None:

@@ -32,6 +32,7 @@ RIGHTS: Final = MappingProxyType(
         ("GET", routes.FAILURES_PATH): (READER,),
         ("GET", routes.STATE_PATH): (),
         ("GET", routes.MODEL_PATH): (_CLIENTS, "evaluator/*", "server/*", READER, "model/{which}"),
+        ("GET", routes.MODEL_STATE_PATH): (_CLIENTS,),
         ("GET", routes.CLIENTS_PATH): (),
         ("POST", routes.CLIENTS_PATH): (),
         ("PUT", routes.CLIENTS_PATH): (_CLIENTS,),

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -12,11 +13,13 @@ from starlette.datastructures import Headers
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
+from fedjob_aggregator.aggregation.next_model import tensors_in
 from fedjob_aggregator.http.server import BODY_EXTENSION
 from fedjob_aggregator.service import Service
 from fedjob_aggregator.uploads import RequestBody, UploadHeaders
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import (
+    STATE_KEY,
     AggregatorState,
     EvaluationReport,
     FailureReport,
@@ -29,7 +32,9 @@ from fedjob_protocol.aggregator_api import (
     RoundSpec,
     RoundView,
     checkpoint_name,
+    state_name,
 )
+from fedjob_protocol.algorithms._checkpoint import SHARED_KEY
 from fedjob_protocol.credentials import named_range
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.http_application import (
@@ -246,6 +251,11 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
         kept = "only the newest, the previous and the best model are kept"
         raise Refusal(ErrorCode.NOT_FOUND, f"there is no model {name[:80]!r}: {kept}")
 
+    @router.get(routes.MODEL_STATE_PATH, **described(None, parameters=[which]))
+    async def read_model_state(request: Request) -> Response:
+        """Return the arrays that an algorithm has committed with a model, if it runs at the sites."""
+        return _shared_state(service, request)
+
     wait = parameter("wait", "query", "Seconds to wait while the round is open or being committed, at most 60.")
     settled = parameter(
         "settled", "query", "Wait only while exactly this number of participants has reported or failed."
@@ -283,6 +293,17 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
     async def read_state(_request: Request) -> Response:
         """Return the state of this aggregator."""
         return answer(service.overview())
+
+
+def _shared_state(service: Service, request: Request) -> Response:
+    name, store = request.path_params["which"], service.store
+    if (info := service.find(name)) is not None:
+        with suppress(FileNotFoundError):  # pruned in the meantime
+            _, metadata = tensors_in(store, checkpoint_name(info.round), info.bytes)
+            if SHARED_KEY in metadata:
+                headers = model_headers(metadata[STATE_KEY], info.round)
+                return file_response(store.folder / state_name(info.round), request, headers)
+    raise Refusal(ErrorCode.NOT_FOUND, f"there is no model {name[:80]!r} with a state for the sites")
 
 
 async def _initial_model(model: InitialModel, request: Request) -> Response:

@@ -18,6 +18,7 @@ from fedjob_protocol.aggregator_api import (
     Verdict,
     Weighting,
 )
+from fedjob_protocol.algorithms import Result
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.privacy.secure_api import seal_of
 from fedjob_protocol.privacy.settings import Spending, most_spent
@@ -93,6 +94,8 @@ def make_record(  # noqa: PLR0913 - the parts of a record
     fingerprint: dict[str, str],
     judgements: Iterable[Judgement] = (),
     fit: Fit | None = None,
+    conclusion: str | None = None,
+    results: tuple[Result, ...] = (),
     description: ModelDescription | None = None,
     spending: Spending | None = None,
 ) -> RoundRecord:
@@ -127,6 +130,8 @@ def make_record(  # noqa: PLR0913 - the parts of a record
         fingerprint=fingerprint,
         survey=spec.survey,
         fit=fit,
+        conclusion=conclusion,
+        results=results or None,
         description=description,
         spending=spending or most_spent(item.spending for item in contributors),
         seal=seal_of(attempt.parties.roster) if attempt.parties else None,

@@ -11,9 +11,7 @@ from datetime import datetime
 from typing import Any, Final, assert_never
 
 from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
-from fedjob_aggregator.aggregation.next_model import UnusableModelError
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round, sum_rule
-from fedjob_aggregator.aggregation.summing import expected_sums
 from fedjob_aggregator.members.registry import Registrations
 from fedjob_aggregator.metrics import MetricsRecorder
 from fedjob_aggregator.replica import Replica
@@ -73,6 +71,8 @@ from fedjob_protocol.aggregator_api import (
     RoundSpec,
     RoundView,
 )
+from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_protocol.algorithms._step import RoundStep
 from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.partial_sums import SumReceipt
@@ -80,7 +80,6 @@ from fedjob_protocol.privacy.identities import is_signed
 from fedjob_protocol.privacy.secure_api import ReadyReport, Seeds
 from fedjob_protocol.process import program_fields
 from fedjob_protocol.round import RoundState
-from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.wire import MAX_MESSAGE
 
 ACKNOWLEDGE_SECONDS: Final = 5.0
@@ -127,6 +126,8 @@ class RoundService:
         """Held by one request of the operator at a time."""
         self._offered: VerifiedUpload | VerifiedSum | MaskedUpload | None = None
         """The upload that was offered to the machine last, for the command that adds it."""
+        self._step: RoundStep | None = None
+        """The step of the round that was offered to the machine last, for the command that starts it."""
         self._deadline: asyncio.TimerHandle | None = None
         self._commit: asyncio.Task[None] | None = None
         if store.tensors is not None:
@@ -229,10 +230,9 @@ class RoundService:
             rule = None
             if round_number == self.state.committed + 1:
                 strategy = load_for_round(spec)  # may refuse it
-                rule = sum_rule(spec, strategy)
+                self._step = self._writer.next_step(spec, strategy)
+                rule = sum_rule(spec, strategy, self._step.layout if self._step else None)
                 self._writer.budget.check(spec, round_number)
-                if isinstance(strategy, Newton) and round_number > 0:
-                    self._receiver.sums = expected_sums(self.store)
             event = Open(round=round_number, spec=spec, now=time.monotonic(), at=self._wall_clock(), sum_rule=rule)
             await self._await_steps(self._apply(event))
             program_fields["round"] = round_number
@@ -524,7 +524,9 @@ class RoundService:
     def _start(self, attempt: Attempt) -> "asyncio.Future[None]":
         key = {"round": attempt.round, "attempt": attempt.spec.attempt}
         self._start_timer(attempt)
-        started = self._writer.start_attempt(attempt.spec)
+        if self._step is not None:
+            self._receiver.expect_answers(self._step.layout)
+        started = self._writer.start_attempt(attempt.spec, self._step)
         started.add_done_callback(lambda future: self._lost_if_failed(future, **key))
         return started
 
@@ -579,7 +581,7 @@ class RoundService:
             record = await self._writer.commit(attempt, term=term)
         except Exception as error:  # noqa: BLE001 - the sums are kept, and the view shows any error
             _log.exception("cannot commit round %d", attempt.round)
-            definitive = isinstance(error, UnusableModelError)
+            definitive = isinstance(error, AlgorithmError)
             message = str(error) if definitive else f"cannot write the checkpoint of round {attempt.round}: {error}"
             self._metrics.commits_failed.inc()
             key = {"round": attempt.round, "attempt": attempt.spec.attempt}

@@ -9,13 +9,13 @@ from typing import Final
 
 import xxhash
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.checks.leaks import Order, Outcome
 from fedjob_client.checks.module_state import digests_of, own_modules
 from fedjob_client.errors import explained
 from fedjob_client.host.clients import HostedClients
 from fedjob_client.local.training import delta_of, trained
 from fedjob_client.settings import Settings
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.tables.preparation import Preparation

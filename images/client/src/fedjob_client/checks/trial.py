@@ -24,7 +24,7 @@ from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.trial import LeakCheck, TrialOptions
 
 if TYPE_CHECKING:
-    from fedjob_client.tasks.trainer_thread import Loaded
+    from fedjob_client._lifecycle.loaded import Loaded
     from fedjob_client.trainer import Params
     from fedjob_protocol.tables.preparation import Preparation
 

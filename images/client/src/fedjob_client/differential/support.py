@@ -30,8 +30,9 @@ _methods: dict[int, Any] = {}
 
 def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
     """Raise `UnsupportedError` for a job that cannot have differential privacy, whatever the data."""
-    if config.newton:
-        raise UnsupportedError("privacy.differential: Newton sends exact sums; use another strategy")
+    if config.traits.has_site_code:
+        name = config.site_algorithm.name
+        raise UnsupportedError(f"privacy.differential: {name} sends exact sums; use another strategy")
     has_classes = config.trainer is None and config.model.name not in {"linear", "cox"}
     if unit is PrivacyUnit.RECORD:
         if config.model.exclude:

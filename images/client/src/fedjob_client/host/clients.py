@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.data.shared import SharedData
 from fedjob_client.host.generators import States, current_states, set_states
 from fedjob_client.host.keeper import Keeper, Observations
@@ -15,7 +16,6 @@ from fedjob_client.host.spare import Spare
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.tables.trainer import TableTrainer
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.tables.preparation import Preparation

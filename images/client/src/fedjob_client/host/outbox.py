@@ -11,7 +11,7 @@ from fedjob_client.host.partial_sum import PartialSum
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_protocol.aggregator_api import SumRule
-from fedjob_protocol.tensors import TensorSchema
+from fedjob_protocol.tensors import TensorSchema, parse_header
 
 SINGLES_BYTES: Final = 128 << 20
 """Memory for single updates that wait, and as much for those that are delivered."""
@@ -60,7 +60,7 @@ class Outbox:
         if client not in self.missing:
             return
         if self._rule is not None and tensors is not None and isinstance(result, EncodedUpdate):
-            target = self.open or PartialSum(tensors, self._rule)
+            target = self.open or PartialSum(parse_header(result.blocks[0], result.size).schema, self._rule)
             try:
                 is_added = target.add(client, result)
             except MemoryError:  # a part of the update may be in the sum

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.errors import one_line
 from fedjob_client.host.outbox import Outbox
 from fedjob_client.host.turns import Turns
@@ -16,7 +17,6 @@ from fedjob_client.local.training import TrainingProgress, trainer_backend
 from fedjob_client.tasks._giving_up import ATTEMPT_IS_OVER, upload_failure
 from fedjob_client.tasks.machine import Task, TrainerFailed, check_admission, pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.training import initial_for, train_for
 from fedjob_client.tasks.transfer import Transfer, TransferError, until_deadline
 from fedjob_protocol.client_api import Destination, InitTask, TaskState, TaskView
@@ -155,7 +155,9 @@ class HostRunner:
             assert task is not None
             assert task.posted.origin is not None
             try:
-                return await self._transfer.load(task.posted.origin, seconds=task.deadline - _now())
+                return await self._transfer.load(
+                    task.posted.origin, seconds=task.deadline - _now(), with_state=task.round > 0
+                )
             except TransferError as error:
                 self._download_problem = f"{_UNFETCHED}; last error: {error.message}"
                 if not error.retryable and task is self._task:

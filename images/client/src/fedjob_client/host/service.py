@@ -9,6 +9,7 @@ from functools import partial
 
 import aiohttp
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.host.answers import Answers
 from fedjob_client.host.clients import HostedClients
 from fedjob_client.host.runner import HostRunner
@@ -24,7 +25,6 @@ from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.evaluations import FETCH_SECONDS, evaluation_of, failed_evaluation
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol.client_api import ClientInfo, EvaluationView, SurveyView
 from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig

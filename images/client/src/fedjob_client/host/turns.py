@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.host.clients import HostedClients
 from fedjob_client.tasks.machine import TrainerFailed
-from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_client.tasks.trainer_thread import Worker
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
 from fedjob_protocol.host_api import BUSY_WITH
 from fedjob_protocol.tables.preparation import Preparation

@@ -1,6 +1,7 @@
 """Decode a model, from a download or from a file."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from fedjob_client.data.downloads import local_copy
@@ -22,6 +23,9 @@ class LoadedModel:
     """The round that committed it, if known."""
     params: Params
     preparation: Preparation | None = None
+    metadata: Mapping[str, str] = field(default_factory=dict)
+    arrays: Params | None = None
+    """Those of the algorithm's state, once they are fetched."""
 
 
 def read_model_file(path: str, digest: str | None) -> LoadedModel:
@@ -65,4 +69,6 @@ def decoded(data: Block, digest: str, round_number: int | None, *, is_checkpoint
         preparation = preparation_of(metadata)
     except ValueError:
         raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"the metadata {PREPARATION_KEY} are not valid") from None
-    return LoadedModel(digest=digest, round=round_number, params=dict(params), preparation=preparation)
+    return LoadedModel(
+        digest=digest, round=round_number, params=dict(params), preparation=preparation, metadata=metadata
+    )

@@ -9,6 +9,7 @@ training that is repeated after a crash gives the same bits.
 import os
 import shutil
 from collections.abc import Iterator, MutableMapping, Sequence
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, Final, TypeAlias, cast
@@ -139,8 +140,8 @@ class Personal:
         if update.delta is not None:
             trained = {name: (own[name] + array).astype(own[name].dtype) for name, array in trained.items()}
         self._save(config.round, {name: np.array(array, order="C") for name, array in trained.items()})
-        kind = "params" if update.params is not None else "delta"
-        return Update(**{kind: self.shared(arrays)}, num_examples=update.num_examples, metrics=update.metrics)
+        shared = self.shared(arrays)
+        return replace(update, delta=shared) if update.params is None else replace(update, params=shared)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Evaluate the whole model with this client's excluded tensors."""

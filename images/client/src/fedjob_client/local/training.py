@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
-from functools import cache, lru_cache
+from functools import cache, lru_cache, partial
 from pathlib import Path
 from typing import Any, Final, Literal
 
@@ -25,6 +25,7 @@ from fedjob_client.errors import (
     TrainerError,
     one_line,
 )
+from fedjob_client.local._site import ClientSite
 from fedjob_client.local.encoding import EncodedUpdate, encode_update, evenly_spaced
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.personal import Personal
@@ -34,8 +35,18 @@ from fedjob_client.randomness import privacy_source, secret_noise
 from fedjob_client.tables.preprocessing import continued
 from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update, check_shapes
-from fedjob_protocol.aggregator_api import MAX_EPOCH_METRICS, MAX_MACHINE_LENGTH, Notice, TrainingReport
+from fedjob_protocol.aggregator_api import (
+    MAX_EPOCH_METRICS,
+    MAX_MACHINE_LENGTH,
+    Notice,
+    StrategySettings,
+    TrainingReport,
+)
+from fedjob_protocol.algorithms import Training
+from fedjob_protocol.algorithms._averaging import as_algorithm
+from fedjob_protocol.algorithms._loading import load
 from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
+from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import Refusal, shortened
 from fedjob_protocol.metric_names import foremost, is_loss
 from fedjob_protocol.tensors import TensorSchema, compare_schema
@@ -126,22 +137,41 @@ def metrics_text(metrics: Mapping[str, float]) -> str:
 
 
 def train(
-    trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
+    trainer: Trainer,
+    base: LoadedModel,
+    round_number: int,
+    task: TrainTask,
+    progress: TrainingProgress,
+    job: ClientConfig | None = None,
+    folder: Path | None = None,
 ) -> EncodedUpdate:
-    """Train once.
+    """Answer a round of the job's algorithm; by default, train once. ``folder`` keeps the algorithm's memory.
 
     Raises:
         Cancelled: The training was cancelled.
         ClientError: The trainer returned no valid update.
         Exception: The trainer raised it.
     """
-    began = time.perf_counter()
     prepare(trainer, base.preparation)
-    if isinstance(trainer, TableTrainer) and trainer.is_newton:
-        sums = trainer.derivatives(base.params)
-        _log.info("round %d: summed score and information over %d rows", round_number, sums["rows"])
-        report = TrainingReport(train_seconds=round(time.perf_counter() - began, 6), machine=hardware("cpu"))
-        return encode_update(sums, int(sums["rows"]), report)
+    job = job or (trainer.config if isinstance(trainer, TableTrainer) else None)
+    algorithm = as_algorithm(load(job.site_algorithm if job else StrategySettings()))
+    train_once = partial(_train_once, trainer, base, round_number, task, progress)
+    site = ClientSite(trainer, base, train_once, index=job.index if job else 0, folder=folder)
+    update = site.answer(algorithm, round_number, hardware("cpu"))
+    if not algorithm.traits.trains:
+        _log.info("round %d: summed over %d rows", round_number, update.examples)
+    return update
+
+
+def _train_once(
+    trainer: Trainer,
+    base: LoadedModel,
+    round_number: int,
+    task: TrainTask,
+    progress: TrainingProgress,
+    correction: Params | None,
+) -> tuple[Training, TrainingReport]:
+    began = time.perf_counter()
     # Copies, because the delta is taken to the original arrays, and the trainer may change its arguments.
     params = {name: np.array(array) for name, array in base.params.items()}
     config = task.config
@@ -149,7 +179,11 @@ def train(
     settings = f"{config.epochs} epochs, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
     _log.info("round %d: training begins: %s", round_number, settings)
     given = TrainConfig(
-        **dict(config), round=round_number, on_epoch=progress.on_epoch, check_cancelled=progress.check_cancelled
+        **dict(config),
+        round=round_number,
+        on_epoch=progress.on_epoch,
+        check_cancelled=progress.check_cancelled,
+        correction=correction,
     )
     update = trained(trainer, params, given)
     seconds = time.perf_counter() - began
@@ -175,7 +209,18 @@ def train(
         epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
         machine=hardware(trainer_backend(trainer)),
     )
-    return encode_update(delta, int(update.num_examples), report)
+    sizes = {} if correction is None or not update.num_examples else _step_sizes(update, delta)
+    return Training(update=delta, examples=int(update.num_examples), metrics=metrics, step_sizes=sizes), report
+
+
+def _step_sizes(update: Update, delta: Params) -> dict[str, float]:
+    sizes = {name: float(size) for name, size in (update.step_sizes or {}).items() if name in delta}
+    if not sizes or not all(0 <= size < math.inf for size in sizes.values()):
+        raise TrainerError(
+            "the strategy relies on the steps of SGD, but train returned no valid step_sizes for the model's tensors; "
+            "add config.correction to each gradient and return them, or use a built-in model or TorchTrainer"
+        )
+    return {name: size for name, size in sizes.items() if size}
 
 
 def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:

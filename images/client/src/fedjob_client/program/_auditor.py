@@ -8,10 +8,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.site import BUILT_IN, AuditLog, Entry
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.tables.trainer import TableTrainer
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.transfer import TransferError
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import utc_now
@@ -28,7 +28,7 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
     """Return the fields that name a job, as the server sent it: a site's own parameters may hold passwords."""
     parameters, declared = asked.data.parameters, asked.privacy.columns if asked.privacy else None
     outcome = parameters.get("label", parameters.get("event"))
-    settings = {"data", "model", "newton", "epochs", "privacy", "seed"}
+    settings = {"data", "model", "newton", "algorithm", "epochs", "privacy", "seed"}
     return {
         "job": asked.job_name,
         "job_uid": asked.job_uid,

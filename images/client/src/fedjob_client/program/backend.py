@@ -24,8 +24,8 @@ def job_placement(config: ClientConfig, trainer: Trainer) -> Placement:
     """Return the placement of a trainer; before the survey of a table, the expected one."""
     if config.device is Device.CPU:
         return trainer_backend(trainer), None
-    if config.newton:
-        return "cpu", "the strategy Newton runs on the CPU only"
+    if not config.traits.trains:
+        return "cpu", f"the strategy {config.site_algorithm.name} runs on the CPU only"
     if config.trainer is None and config.role is not Role.TRAINER:
         return "cpu", "built-in models evaluate and predict on the CPU only"
     if isinstance(trainer, TableTrainer) and trainer.preparation is None:

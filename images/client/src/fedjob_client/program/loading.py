@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.csv_order import column_order
 from fedjob_client.data.disclosure import OWN_CLIENT
@@ -20,7 +21,6 @@ from fedjob_client.local.training import announced_examples
 from fedjob_client.program.backend import job_placement
 from fedjob_client.settings import Settings
 from fedjob_client.tables.trainer import TableTrainer
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
 from fedjob_client.trainer import ClientContext, Trainer, load_trainer, make_trainer
 from fedjob_protocol.client_api import ModelOrigin
@@ -100,8 +100,9 @@ class JobLoader:
         if not _has_table(config, self._model):
             with suppress(NotSurveyedError):  # which shows that a custom trainer means our data set by that name
                 trainer = make_for(context)
-                if config.newton:
-                    raise RefusedError("data: Newton needs a table; offer the file as one in the site's policy")
+                if not config.traits.trains:
+                    name = config.site_algorithm.name
+                    raise RefusedError(f"data: {name} needs a table; offer the file as one in the site's policy")
                 return trainer
         if context.disclosure is None:
             raise RefusedError(

@@ -13,6 +13,7 @@ from starlette.background import BackgroundTask
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.cuda.driver import cuda_available
 from fedjob_client.data.parameters import first_error
@@ -27,7 +28,7 @@ from fedjob_client.secure.routes import check_init, refuse_plain
 from fedjob_client.tables.prediction import predict_held_out, predict_rows, read_rows
 from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.tasks.runner import TaskRunner
-from fedjob_client.tasks.trainer_thread import Loaded, Result
+from fedjob_client.tasks.trainer_thread import Result
 from fedjob_client.trainer import Array
 from fedjob_protocol import routes
 from fedjob_protocol.client_api import (

@@ -10,6 +10,7 @@ from typing import Final
 
 import aiohttp
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.errors import ClientError, public_message
 from fedjob_client.local.personal import forget_old_jobs
@@ -29,7 +30,7 @@ from fedjob_client.tasks.evaluations import Evaluations
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.runner import TaskRunner
-from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_client.tasks.trainer_thread import Worker
 from fedjob_client.tasks.training import admit
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol.client_api import ClientInfo, ModelOrigin, SurveyTask, SurveyView

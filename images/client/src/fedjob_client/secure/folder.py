@@ -36,6 +36,7 @@ class _Stored(Message):
     form: Literal["array", "wide", "metrics"]
     spending: Spending | None
     checksum: str
+    wide_bytes: int = 0
 
 
 def kept_secret(folder: Path) -> bytes:
@@ -88,9 +89,9 @@ class PartyFolder:
         checksum = xxhash.xxh3_128_hexdigest(given.data)
         head = _Stored(
             context=given.context, terms=given.terms, examples=dict(given.examples), form=given.form,
-            spending=given.spending, checksum=checksum,
+            spending=given.spending, checksum=checksum, wide_bytes=given.wide_bytes,
         )  # fmt: skip
-        _write(self._update_file, [head.model_dump_json().encode(), b"\n", given.data])
+        _write(self._update_file, [head.model_dump_json(exclude_defaults=True).encode(), b"\n", given.data])
 
     def update(self, context: str, terms: str | None) -> Input | None:
         """Return the stored input, if it is whole and belongs to a context and to a site's terms."""
@@ -105,7 +106,13 @@ class PartyFolder:
         if xxhash.xxh3_128_hexdigest(data) != head.checksum:
             return None
         return Input(
-            context=context, terms=terms, examples=head.examples, form=head.form, data=data, spending=head.spending
+            context=context,
+            terms=terms,
+            examples=head.examples,
+            form=head.form,
+            data=data,
+            spending=head.spending,
+            wide_bytes=head.wide_bytes,
         )
 
     @cached_property

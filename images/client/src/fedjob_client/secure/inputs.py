@@ -7,7 +7,7 @@ from typing import Literal
 
 from fedjob_protocol.aggregator_api import SumRule
 from fedjob_protocol.privacy.masked_arrays import masked_array
-from fedjob_protocol.privacy.masks import Masks, masked_wide, wide_bytes
+from fedjob_protocol.privacy.masks import Masks, masked_wide, second_key, wide_bytes
 from fedjob_protocol.privacy.metric_sums import metric_layout
 from fedjob_protocol.privacy.secure_api import Ready
 from fedjob_protocol.privacy.settings import Spending
@@ -31,11 +31,24 @@ class Input:
     weights: SumRule | None = None
     """Set if the values are multiplied by weights."""
     blank: SiteSummary | None = None
+    wide_bytes: int = 0
+    """Length of the integers of 256 bits that follow an array."""
+
+    @property
+    def parts(self) -> tuple[bytes, bytes]:
+        """The integers of 64 bits, and those of 256 bits, of the input to a round."""
+        end = len(self.data) - self.wide_bytes if self.form == "array" else 0
+        return self.data[:end], self.data[end:]
 
     def masked(self, masks: Masks, roster: Sequence[Ready]) -> memoryview:
         """Return the bytes to send."""
         if self.form == "array":
-            return masked_array(self.data, masks).data.cast("B")
+            array, wide = self.parts
+            masked = masked_array(array, masks).data.cast("B")
+            if not wide:
+                return masked
+            second = Masks(added=(*map(second_key, masks.added),), subtracted=(*map(second_key, masks.subtracted),))
+            return memoryview(b"".join((masked, masked_wide(wide, second))))
         data = self.data
         if self.form == "metrics":
             figures = json.loads(data)

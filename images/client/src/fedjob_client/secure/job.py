@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.data.csv_order import ColumnOrder
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.secure.folder import KEY_FILE, PartyFolder, kept_secret
@@ -13,7 +14,7 @@ from fedjob_client.secure.party import Party
 from fedjob_client.settings import Settings
 from fedjob_client.site import Note, Site
 from fedjob_client.tasks.machine import TrainerFailed
-from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_client.tasks.trainer_thread import Worker
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import IDENTITY_VARIABLE
 from fedjob_protocol.csv_columns import hashed
@@ -83,7 +84,7 @@ class SecureJob:
     def context(self, purpose: Purpose, number: int, *task: object) -> str:
         """Return the digest of all that the parties of a sum must agree on."""
         config = self.config
-        job = config.job_uid, config.seed, config.model, config.newton, config.privacy
+        job = config.job_uid, config.seed, config.model, config.algorithm or config.newton, config.privacy
         return digest_of("context", *job, purpose, number, *task)
 
     def seed(self, number: int, client: int) -> int:
@@ -151,4 +152,7 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
     if rule is not None and config.model.exclude:
         found = "a server could spoil the personal layers of a site's peers, and so know their updates"
         raise RefusedError(f"require.secureAggregation: {found}; remove model.exclude")
+    if rule is not None and config.traits.keeps_memory:
+        found = "a server could spoil the memory that the algorithm keeps at a site's peers, and so know their updates"
+        raise RefusedError(f"require.secureAggregation: {found}; use a strategy without memory, such as FedAvg")
     return Party(config.index, identity, folder, secure.min_parties, rule)

@@ -2,13 +2,13 @@
 
 import json
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.errors import ColumnError
 from fedjob_client.secure.inputs import Input
 from fedjob_client.secure.job import SecureJob
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.evaluations import FETCH_SECONDS, evaluation_of
 from fedjob_client.tasks.machine import TrainerFailed
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol.client_api import EvaluationView
 from fedjob_protocol.privacy.masks import wide_bytes

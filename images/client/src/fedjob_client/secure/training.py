@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.differential.records import proof_of
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
@@ -19,7 +20,6 @@ from fedjob_client.site._outgoing import OTHER, Outgoing, training_in
 from fedjob_client.tasks._giving_up import ATTEMPT_IS_OVER, upload_failure
 from fedjob_client.tasks.machine import Task, TrainerFailed, check_admission
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.tasks.training import train_for
 from fedjob_client.tasks.transfer import Transfer, TransferError, until_deadline
 from fedjob_protocol.client_api import Destination, TaskState, TaskView
@@ -150,7 +150,7 @@ class SecureTraining:
     async def _train_all(self, task: Task, posted: SecureTrainTask) -> dict[int, TrainerFailed]:
         """Make the input that of the task's clients; return those that have failed."""
         assert posted.sum_rule is not None
-        is_newton, failures = self._job.config.newton, dict[int, TrainerFailed]()
+        failures = dict[int, TrainerFailed]()
         terms = self._job.terms(posted.columns)
         kept = self._input or await asyncio.to_thread(self._job.party.folder.update, self._context, terms)
         if kept is not None and not kept.examples.keys() <= posted.seeds.keys():
@@ -158,15 +158,17 @@ class SecureTraining:
         if kept is not None and not await asyncio.to_thread(fits, kept, posted.sum_rule):
             kept = None
         if kept is not None and kept is not self._input:
-            kept = replace(kept, weights=None if is_newton else posted.sum_rule)
+            kept = replace(kept, weights=posted.sum_rule if kept.form == "array" else None)
         self._input = kept
         if not (missing := [client for client in posted.seeds if kept is None or client not in kept.examples]):
             return failures
         try:
-            base = await self._transfer.load_with_retries(posted.origin, seconds=task.gives_up_at - _now())
+            base = await self._transfer.load_with_retries(
+                posted.origin, seconds=task.gives_up_at - _now(), with_state=True
+            )
         except TransferError as error:
             return dict.fromkeys(missing, TrainerFailed(reason=Reason.TRANSFER_FAILED, message=error.message))
-        total = UpdateSum(self._context, posted.sum_rule, kept, is_newton=is_newton)
+        total = UpdateSum(self._context, posted.sum_rule, kept)
         for client in missing:
             if failure := await self._train(client, task.round, posted, base, total):
                 failures[client] = failure

@@ -6,7 +6,8 @@ import numpy as np
 
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.secure.inputs import Input
-from fedjob_protocol.accumulator import Accumulator, NumpyKernels, largest_value
+from fedjob_client.trainer import Params
+from fedjob_protocol.accumulator import Accumulator, NumpyKernels, Values, largest_value
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, SumRule
 from fedjob_protocol.clipping import clipping, fold_scaled
 from fedjob_protocol.fixed_point import SUM_LIMIT, fitting
@@ -25,7 +26,7 @@ def fits(given: Input, rule: SumRule) -> bool:
     """Return whether the input of an earlier attempt fits into a sum that may have more participants."""
     if given.form != "array":
         return True
-    values = np.frombuffer(given.data, dtype=SUM_TYPE)
+    values = np.frombuffer(given.parts[0], dtype=SUM_TYPE)
     largest = max(int(values.max(initial=0)), -int(values.min(initial=0)))
     return largest <= len(given.examples) * (SUM_LIMIT // rule.participants)
 
@@ -33,12 +34,12 @@ def fits(given: Input, rule: SumRule) -> bool:
 class UpdateSum:
     """The sum of some clients in one round, which continues an earlier input if there is one."""
 
-    def __init__(self, context: str, rule: SumRule, earlier: Input | None, *, is_newton: bool) -> None:
-        self._context, self._rule, self._is_newton = context, rule, is_newton
+    def __init__(self, context: str, rule: SumRule, earlier: Input | None, **_: bool) -> None:
+        self._context, self._rule = context, rule
         self._examples = dict(earlier.examples) if earlier else {}
         self._spending = earlier.spending if earlier else None
         self._terms = earlier.terms if earlier else None
-        self._data = earlier.data if earlier else b""
+        self._data, self._wide = earlier.parts if earlier else (b"", b"")
         self._accumulator: Accumulator | None = None
 
     def add(self, client: int, update: EncodedUpdate, terms: str | None = None) -> None:
@@ -49,7 +50,14 @@ class UpdateSum:
         """
         if update.examples > MAX_EXAMPLES:
             raise TooLargeError(f"it claims more than {MAX_EXAMPLES} examples")
-        (self._add_newton if self._is_newton else self._add_delta)(update)
+        file = b"".join(update.blocks)
+        arrays = decode(file)[0]
+        exact = {name: array for name, array in arrays.items() if array.itemsize == 8}
+        wide = self._with_exact(exact)
+        if weighted := {name: array for name, array in arrays.items() if name not in exact}:
+            begin = len(update.blocks[0]) + sum(array.nbytes for array in exact.values())
+            self._add_weighted(weighted, np.frombuffer(file, dtype="<f4", offset=begin), update.examples)
+        self._wide = wide
         self._examples[client], self._terms = update.examples, terms
         self._spending = most_spent([self._spending, update.report.spending])
 
@@ -62,24 +70,22 @@ class UpdateSum:
             context=self._context,
             terms=self._terms,
             examples=dict(sorted(self._examples.items())),
-            form="wide" if self._is_newton else "array",
-            data=data,
+            form="array" if data else "wide",
+            data=data + self._wide,
+            wide_bytes=len(self._wide) if data else 0,
             spending=self._spending,
-            weights=None if self._is_newton else self._rule,
+            weights=self._rule if data else None,
         )
 
-    def _add_newton(self, update: EncodedUpdate) -> None:
-        arrays = decode(b"".join(update.blocks))[0]
+    def _with_exact(self, arrays: Params) -> bytes:
         for name, array in arrays.items():
             if not (np.abs(array) <= LARGEST).all():
                 raise TooLargeError(f"the sum {name!r} is not finite, or above {LARGEST:.4g}; use larger units")
         data = wide_bytes(to_fixed(value) for array in arrays.values() for value in array.ravel().tolist())
-        self._data = wide_sum(self._data, data) if self._data else data
+        return wide_sum(self._wide, data) if self._wide else data
 
-    def _add_delta(self, update: EncodedUpdate) -> None:
-        rule, kernels, file = self._rule, NumpyKernels(), b"".join(update.blocks)
-        arrays, values = decode(file)[0], np.frombuffer(file, dtype="<f4", offset=len(update.blocks[0]))
-        weight = rule.weight(update.examples)
+    def _add_weighted(self, arrays: Params, values: Values, examples: int) -> None:
+        rule, kernels, weight = self._rule, NumpyKernels(), self._rule.weight(examples)
         factor, _ = clipping([values], rule.clip_norm)
         most, growth = fitting(weight, rule.participants, rule.scale_bits), factor * ROUNDING if factor < 1 else 1
         if largest_value(kernels, values) * growth > most:

@@ -52,7 +52,7 @@ def format_for(site: Site, wanted: ClientConfig) -> str:
             raise RefusedError(f"data: {name} is a folder; in the site's policy, give a file or the data set's `name`")
         other = CSV if site.statistics is None or _only_of(CSV, TABLE, given) else TABLE
         reader = FORMATS.get(PurePath(entry.path).suffix.lower(), other)
-    if reader == CSV and (wanted.newton or _only_of(TABLE, CSV, given)):
+    if reader == CSV and (not wanted.traits.trains or _only_of(TABLE, CSV, given)):
         if entry.name is not None:
             raise RefusedError(f"data: the job needs {name} as a table; set `name: table` for it in the site's policy")
         reader = TABLE

@@ -55,9 +55,9 @@ class TableTrainer:
     def __init__(
         self, config: ClientConfig, context: ClientContext, make: Callable[[ClientContext], Trainer], limits: Disclosure
     ) -> None:
-        self._config, self._context, self._make, self.limits = config, context, make, limits
+        self.config, self._context, self._make, self.limits = config, context, make, limits
         self.model_name = None if config.trainer else config.model.name
-        self.is_newton = config.newton
+        self.traits = config.traits
         self._offer = offer_of(config.data)
         self.preparation: Preparation | None = None
         self.dataset: Dataset | None = None
@@ -76,10 +76,15 @@ class TableTrainer:
         """Return an optional attribute of the trainer."""
         return getattr(self._trainer, name)
 
+    @property
+    def is_newton(self) -> bool:
+        """The released name of the trait ``fits_regression``."""
+        return self.traits.fits_regression
+
     @cached_property
     def site(self) -> SiteTable:
         """The client's table; most model servers have none."""
-        config, shared = self._config, self._context.shared_data
+        config, shared = self.config, self._context.shared_data
         if config.privacy is None:
             return SiteTable(config.data, self.model_name, None, shared)
         site = SiteTable(config.data, self.model_name, declared_kinds(config.privacy.columns), shared)
@@ -88,7 +93,7 @@ class TableTrainer:
 
     @property
     def _declared(self) -> tuple[DeclaredColumn, ...]:
-        privacy = self._config.privacy
+        privacy = self.config.privacy
         return (privacy.columns if privacy else None) or ()
 
     @property
@@ -96,11 +101,11 @@ class TableTrainer:
         """The device that trains, or before the survey the one that is expected to."""
         if self._trainer is not None:
             return getattr(self._trainer, "backend", "cpu")
-        return "gpu" if not self.is_newton and self._config.device is not Device.CPU and cuda_available() else "cpu"
+        return "gpu" if self.traits.trains and self.config.device is not Device.CPU and cuda_available() else "cpu"
 
     def summary(self, question: Question) -> SiteSummary:
         """Answer the survey; with differential privacy, from the manifest."""
-        if self._config.privacy and self._config.privacy.differential:
+        if self.config.privacy and self.config.privacy.differential:
             summary = manifest_summary(self.site, self._declared)
             check_rows(summary.rows, self.limits)
             return summary
@@ -111,7 +116,7 @@ class TableTrainer:
     @property
     def is_totalled(self) -> bool:
         """True if the survey is a secure sum."""
-        return self._config.privacy is not None and self._config.privacy.differential is None
+        return self.config.privacy is not None and self.config.privacy.differential is None
 
     def figures(self) -> tuple[SiteSummary, dict[str, int]]:
         """Return the blank summary, and this site's part in the secure sum that fills it."""
@@ -126,21 +131,21 @@ class TableTrainer:
         """
         if preparation == self.preparation:
             return
-        if self._declared and self._config.role is Role.TRAINER:
+        if self._declared and self.config.role is Role.TRAINER:
             self._check_declared(preparation)
         has_classes = preparation.design.outcome is Outcome.CLASSES
-        dtype = np.float32 if has_classes and not self.is_newton else np.float64
+        dtype = np.float32 if has_classes and self.traits.trains else np.float64
         rows = cache(lambda: self._fitting(preparation).used(feature.key for feature in preparation.features))
         dataset = Dataset(
             train=lambda: examples(rows()[0], preparation, dtype),
             test=lambda: examples(rows()[self.site.holds_out], preparation, dtype),
             count_classes=lambda: len(preparation.classes) if has_classes else None,
         )
-        if self._config.role is Role.TRAINER:
+        if self.config.role is Role.TRAINER:
             self._check_model(preparation, rows()[0], dataset)
             for line in substitutions(self.site.train.table, preparation, fills=not self.site.design.drops_missing):
                 _log.info("%s", line)
-        device = Device.CPU if self.is_newton else self._context.device
+        device = Device.CPU if not self.traits.trains else self._context.device
         self._trainer = self._make(replace(self._context, dataset=dataset, preparation=preparation, device=device))
         self.preparation, self.dataset = preparation, dataset
 
@@ -154,7 +159,7 @@ class TableTrainer:
         """Return the table, after the checks that a site which missed the survey still needs."""
         columns = self.site.train.table.columns
         if any(item.key in columns and columns[item.key].kind in UNUSABLE for item in needed(preparation)):
-            self.site = SiteTable(self._config.data, self.model_name, wanted_by(preparation), self._context.shared_data)
+            self.site = SiteTable(self.config.data, self.model_name, wanted_by(preparation), self._context.shared_data)
         for name in ("outcome", "label", "time", "positive"):
             own, theirs = getattr(self.site.design, name), getattr(preparation.design, name)
             if own != theirs:
@@ -179,13 +184,13 @@ class TableTrainer:
                 train, inputs, (as_category(column) if item.levels else column for item, column in found)
             )
         check_rows(len(dataset.train), self.limits)
-        if has_rule or self.is_newton:
+        if has_rule or not self.traits.trains:
             self._check_limits(train, inputs, (), _groups(dataset, preparation))
 
     def _check_limits(
         self, train: Rows, inputs: int, columns: Iterable[Column], prepared: Iterable[tuple[str, Array]] = ()
     ) -> None:
-        parameters = inputs + (self.site.design.time is None) if self.is_newton else 0
+        parameters = inputs + (self.site.design.time is None) if self.traits.fits_regression else 0
         small = small_groups(self.site, train, columns, self._offer) if self._offer else ()
         check_disclosure(len(train.numbers), parameters, prepared, self.limits, small)
 
@@ -197,9 +202,9 @@ class TableTrainer:
         return self._trainer
 
     def init(self, seed: int) -> Params:
-        """Create the initial model; for Newton in float64."""
+        """Create the initial model; in float64 for an algorithm that does not train."""
         params = self.prepared.init(seed)
-        return {name: array.astype(np.float64) for name, array in params.items()} if self.is_newton else params
+        return {name: array.astype(np.float64) for name, array in params.items()} if not self.traits.trains else params
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train on the prepared rows."""
@@ -214,7 +219,7 @@ class TableTrainer:
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Evaluate on the prepared rows; a site with too few of them tells nothing."""
         assert self.dataset is not None
-        if self._config.role is Role.TRAINER and len(self.dataset.test) < self.limits.min_cell:
+        if self.config.role is Role.TRAINER and len(self.dataset.test) < self.limits.min_cell:
             raise ColumnError(f"fewer than {self.limits.min_cell} rows are held out, so their metrics stay here")
         return self.prepared.evaluate(params, config)
 

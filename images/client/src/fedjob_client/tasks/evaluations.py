@@ -6,6 +6,7 @@ import time
 from functools import partial
 from typing import Final
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.differential.tables import check_preparation
 from fedjob_client.local.model_files import LoadedModel
@@ -14,7 +15,7 @@ from fedjob_client.site import Note, Site
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_client.tasks.trainer_thread import Worker
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluateTask, EvaluationState, EvaluationView
 from fedjob_protocol.reasons import Reason

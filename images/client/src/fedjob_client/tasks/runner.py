@@ -6,6 +6,7 @@ import time
 from dataclasses import replace
 from functools import partial
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.differential.records import proof_of
 from fedjob_client.errors import one_line
 from fedjob_client.local.encoding import EncodedUpdate
@@ -15,7 +16,7 @@ from fedjob_client.site import Note, Site, check_epochs
 from fedjob_client.site._outgoing import training_in
 from fedjob_client.tasks import machine as task_machine
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.trainer_thread import Loaded, Worker
+from fedjob_client.tasks.trainer_thread import Worker
 from fedjob_client.tasks.training import initial_for, train_for
 from fedjob_client.tasks.transfer import Transfer, TransferError
 from fedjob_client.trainer import Trainer
@@ -135,7 +136,9 @@ class TaskRunner:
                     return await self._train(task.round, task.posted)
                 case TaskState.FETCHING:
                     assert task.posted.origin is not None  # otherwise there is nothing to fetch
-                    self._base = await self._transfer.load(task.posted.origin, seconds=seconds)
+                    self._base = await self._transfer.load(
+                        task.posted.origin, seconds=seconds, with_state=task.round > 0
+                    )
                 case TaskState.UPLOADING:
                     assert self._update is not None  # trained
                     about = replace(about, privacy=proof_of(self._update))

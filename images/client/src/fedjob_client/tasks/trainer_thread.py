@@ -1,7 +1,6 @@
-"""Hold a job's trainer, and call it in a separate thread."""
+"""Call trainers in a separate thread."""
 
 import asyncio
-import gc
 import logging
 import os
 from collections.abc import Callable
@@ -9,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, TypeVar
 
-from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import (
     Cancelled,
     ClientError,
@@ -20,10 +18,7 @@ from fedjob_client.errors import (
     public_message,
     raised_by_user,
 )
-from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.tasks.machine import TrainerFailed
-from fedjob_client.trainer import ClientContext, Trainer
-from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.process import EXIT_FATAL, exit_now, leave_termination
 from fedjob_protocol.reasons import Reason
@@ -31,63 +26,6 @@ from fedjob_protocol.reasons import Reason
 Result = TypeVar("Result")
 
 _log = logging.getLogger(__name__)
-
-
-class Loaded:
-    """A job with its trainer and model in memory. A trainer that failed is replaced by a new one."""
-
-    def __init__(
-        self, config: ClientConfig, context: ClientContext, make: Callable[[], Trainer], model: LoadedModel | None
-    ) -> None:
-        self.config = config
-        self.context = context
-        self.model = model
-        """The job's model file, if it has one."""
-        self._make = make
-        self._has_failed = False
-        self.current_trainer: Trainer | None = make()
-        """The trainer, which may have failed; ``None`` while a new one is created."""
-
-    @property
-    def trainer(self) -> Trainer:
-        """The current trainer, for reading its attributes.
-
-        Raises:
-            Refusal: ``unavailable``: it failed, and the next one is not ready.
-        """
-        if (trainer := self.current_trainer) is None:
-            raise Refusal(ErrorCode.UNAVAILABLE, "the trainer failed, and a new one is not ready yet")
-        return trainer
-
-    def held_out(self) -> Split:
-        """Return the client's held-out examples; raise `DataError` if it has none."""
-        dataset = getattr(self.trainer, "dataset", None)
-        return (dataset if isinstance(dataset, Dataset) else self.context.load_data()).test
-
-    def working_trainer(self, columns: tuple[str, ...] | None = None) -> Trainer:
-        """Return a working trainer. Call it in the worker's thread: this may create one, which takes time.
-
-        ``columns`` is the order of a task. A trainer that has read its examples in another one is replaced.
-        """
-        order = self.context.column_order
-        if (columns and order and order.adopt(columns)) or self._has_failed:
-            self.current_trainer = None
-            gc.collect()  # memory, also a GPU's, may not be enough for two trainers
-            self._has_failed = False
-        if self.current_trainer is None:
-            self.current_trainer = self._make()
-        return self.current_trainer
-
-    def use_trainer(self, function: Callable[[Trainer], Result], columns: tuple[str, ...] | None = None) -> Result:
-        """Call a function with the trainer. If it raises, the next call gets a new trainer."""
-        trainer = self.working_trainer(columns)
-        try:
-            return function(trainer)
-        except Cancelled:
-            raise
-        except BaseException:
-            self._has_failed = True
-            raise
 
 
 class Worker:

@@ -5,6 +5,7 @@ import time
 from dataclasses import replace
 from typing import cast
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.differential.budget import Budget, Receipt
 from fedjob_client.differential.clients import clipped, zero_update
 from fedjob_client.differential.records import NoisyTrainer, NoisyUpdate
@@ -15,7 +16,6 @@ from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, announced_examples, hardware, initial, train, trainer_backend
 from fedjob_client.tables.trainer import TableTrainer, prepare
-from fedjob_client.tasks.trainer_thread import Loaded
 from fedjob_client.trainer import Trainer
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import InitTask, TrainTask
@@ -61,7 +61,7 @@ def train_for(
     """Train as `fedjob_client.local.training.train` does. In a private job, the report tells nothing about the data."""
     settings = _checked_settings(job)
     if settings is None:
-        update = train(trainer, base, round_number, task, progress)
+        update = train(trainer, base, round_number, task, progress, job.config, job.context.state_folder)
     elif settings.unit is PrivacyUnit.RECORD:
         update = _train_records(job, settings, trainer, base, round_number, task, progress)
     else:

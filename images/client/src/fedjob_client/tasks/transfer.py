@@ -34,7 +34,8 @@ from fedjob_client.site.proxies import Proxy
 from fedjob_client.tasks.machine import pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_protocol import routes
-from fedjob_protocol.aggregator_api import FailureReport, TrainingReport
+from fedjob_protocol.aggregator_api import STATE_KEY, FailureReport, TrainingReport
+from fedjob_protocol.algorithms._checkpoint import SHARED_KEY
 from fedjob_protocol.client_api import Destination, ModelOrigin
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails, Refusal
 from fedjob_protocol.partial_sums import SUM_MEDIA_TYPE, SumReceipt
@@ -129,31 +130,39 @@ class Transfer:
         """Use the next server, since the current one does not answer."""
         self._roots.rotate(-1)
 
-    async def load(self, source: ModelOrigin, *, seconds: float) -> LoadedModel:
-        """Return a model, fetched unless it is the last one.
+    async def load(self, source: ModelOrigin, *, seconds: float, with_state: bool = False) -> LoadedModel:
+        """Return a model, fetched unless it is the last one; ``with_state`` adds the arrays of the algorithm.
 
         Raises:
             TransferError: It cannot be fetched or decoded.
         """
-        if self.model is not None and self.model.digest == source.digest:
-            return self.model
-        job_uid = self.job_uid
-        data, digest = await self.fetch(source, seconds=seconds)
-        try:
-            model = decoded(data, digest, source.round, is_checkpoint=source.digest is not None)
-        except Refusal as refusal:
-            message = f"{source.model_url}: {refusal.detail}"
-            raise TransferError(message, retryable=False, code=refusal.code) from refusal
+        model, job_uid, clock = self.model, self.job_uid, asyncio.get_running_loop().time
+        deadline = clock() + seconds
+        if model is None or model.digest != source.digest:
+            model = await self._decoded(source, seconds)
+        if with_state and model.arrays is None and SHARED_KEY in model.metadata:
+            place = {"model_url": f"{source.model_url}/state", "digest": model.metadata.get(STATE_KEY, "")}
+            state = await self._decoded(source.model_copy(update=place), deadline - clock())
+            model = replace(model, arrays=state.params)
         if self.job_uid == job_uid:  # otherwise the client has begun another job
             self.model = model
         return model
 
-    async def load_with_retries(self, source: ModelOrigin, *, seconds: float) -> LoadedModel:
+    async def _decoded(self, source: ModelOrigin, seconds: float) -> LoadedModel:
+        data, digest = await self.fetch(source, seconds=seconds)
+        try:
+            return decoded(data, digest, source.round, is_checkpoint=source.digest is not None)
+        except Refusal as refusal:
+            message = f"{source.model_url}: {refusal.detail}"
+            raise TransferError(message, retryable=False, code=refusal.code) from refusal
+
+    async def load_with_retries(self, source: ModelOrigin, *, seconds: float, with_state: bool = False) -> LoadedModel:
         """Return a model; retry until the time limit.
 
         Args:
             source: The model.
             seconds: Time limit for all tries.
+            with_state: As for `load`.
 
         Raises:
             TransferError: The time limit has passed, or a retry would fail as well.
@@ -168,7 +177,7 @@ class Transfer:
             reraise=True,
         )
         async def load() -> LoadedModel:
-            return await self.load(source, seconds=deadline - loop.time())
+            return await self.load(source, seconds=deadline - loop.time(), with_state=with_state)
 
         return await load()
 

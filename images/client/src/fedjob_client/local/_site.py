@@ -1,0 +1,114 @@
+"""A client's half of a round: give the job's algorithm its site, and encode what it contributes."""
+
+import time
+from collections.abc import Callable, Mapping, MutableMapping
+from functools import cached_property
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
+from fedjob_client.local.encoding import EncodedUpdate, encode_update
+from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.local.personal import Folder
+from fedjob_client.tables._rows import PreparedRows
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import Params, Trainer
+from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError, Training
+from fedjob_protocol.algorithms._checkpoint import restored
+from fedjob_protocol.algorithms._step import RoundStep
+from fedjob_protocol.algorithms._tensors import Tensors, as_floats
+
+Train: TypeAlias = Callable[[Params | None], tuple[Training, TrainingReport]]
+"""Runs the trainer with a correction of its gradients."""
+
+
+class ClientSite:
+    """One client in one round, as `fedjob_protocol.algorithms.Site`. ``folder`` keeps its memory."""
+
+    def __init__(
+        self, trainer: Trainer, base: LoadedModel, train: Train, *, index: int = 0, folder: Path | None = None
+    ) -> None:
+        self._trainer, self._base, self._train, self._index, self._folder = trainer, base, train, index, folder
+        self._trained: tuple[Training, TrainingReport] | None = None
+
+    def answer(self, algorithm: Algorithm, number: int, machine: str) -> EncodedUpdate:
+        """Return the upload for a round. The memory is durable before that.
+
+        Raises:
+            ClientError: The site's limits, its data or the algorithm do not allow an answer.
+            Exception: The algorithm or the trainer raised it.
+        """
+        base, began, self._traits = self._base, time.perf_counter(), algorithm.traits
+        model, arrays = Tensors.of(base.params), Tensors.of(base.arrays or {})
+        state, counted = restored(self._traits, number, model, arrays, base.metadata, base.preparation)
+        self._counted = counted.get(self._index, 0)
+        try:
+            tensors = RoundStep(algorithm, state, counted).answer(self)
+            if self._traits.keeps_memory:
+                self._keep_memory(number)
+        except DisclosureError as error:
+            raise RefusedError(str(error)) from error
+        except AlgorithmError as error:
+            raise TrainerError(str(error)) from error.__cause__
+        if self._trained is not None:
+            return encode_update(tensors, self._trained[0].examples, self._trained[1])
+        report = TrainingReport(train_seconds=round(time.perf_counter() - began, 6), machine=machine)
+        return encode_update(tensors, self._examples(), report)
+
+    @cached_property
+    def table(self) -> PreparedRows:
+        """Its training rows."""
+        if not isinstance(self._trainer, TableTrainer):
+            raise DataError("the algorithm reads site.table, but the job has none; set spec.data.name to table")
+        return PreparedRows(self._trainer)
+
+    @property
+    def min_cell(self) -> int:
+        """The fewest rows that a group may have."""
+        limits = self._trainer.limits if isinstance(self._trainer, TableTrainer) else None
+        return 1 if limits is None or limits.allow_small_groups else limits.min_cell
+
+    @cached_property
+    def memory(self) -> MutableMapping[str, Any]:
+        """The arrays of the last round in which its answer counted."""
+        if not self._traits.keeps_memory:
+            raise AlgorithmError("the algorithm uses site.memory; declare the trait keeps_memory")
+        if self._counted and self._counted not in set(self._store):
+            lost = f"client {self._index} has lost the algorithm's memory of round {self._counted}"
+            raise RefusedError(f"state: {lost}; restore its state folder, or start a new job with spec.model.initFrom")
+        return {name: array.copy() for name, array in self._store[self._counted].items()} if self._counted else {}
+
+    def train(self, *, correction: Mapping[str, Any] | None = None) -> Training:
+        """Train the round's model."""
+        if not self._traits.trains or self._trained is not None:
+            raise AlgorithmError("site.train may be called once per step, by an algorithm with the trait trains")
+        if correction is not None and not self._traits.needs_sgd:
+            raise AlgorithmError("the algorithm corrects the gradient; declare the trait needs_sgd")
+        arrays = {}
+        for name, value in (correction or {}).items():
+            array, tensor = as_floats(value, f"the correction of {name!r}"), self._base.params.get(name)
+            if tensor is None or tensor.shape != array.shape:
+                raise AlgorithmError(f"the correction {name!r} of shape {array.shape} fits no tensor of the model")
+            arrays[name] = array.astype(tensor.dtype)
+        self._trained = self._train(arrays if self._traits.needs_sgd else None)
+        return self._trained[0]
+
+    def _examples(self) -> int:
+        """Return the weight of an answer without a training."""
+        count = len(self.table) if isinstance(self._trainer, TableTrainer) else None
+        if count is None and (count := getattr(self._trainer, "num_examples", None)) is None:
+            raise TrainerError("this step does not train, so its weight is unknown; give the trainer num_examples")
+        return int(count)
+
+    @property
+    def _store(self) -> Folder:
+        if self._folder is None:
+            raise SettingsError("the algorithm keeps memory at each client; start the client with --state-dir")
+        return Folder(self._folder / "memory")
+
+    def _keep_memory(self, number: int) -> None:
+        store = self._store
+        store[number] = {name: as_floats(value, f"site.memory[{name!r}]") for name, value in self.memory.items()}
+        for other in set(store) - {number, self._counted}:
+            del store[other]

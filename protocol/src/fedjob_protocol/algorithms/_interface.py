@@ -1,0 +1,101 @@
+"""An algorithm: what it asks, what a site computes and may disclose, how totals update it, and what it reports."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, ClassVar, Generic, Self
+
+from typing_extensions import TypeVar
+
+from fedjob_protocol.algorithms._channels import Channel, Totals
+from fedjob_protocol.algorithms._results import Result
+from fedjob_protocol.algorithms._site import Site
+from fedjob_protocol.algorithms._traits import Traits
+from fedjob_protocol.errors import FedJobError
+from fedjob_protocol.tables.fit import Fit
+from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.wire import MAX_MESSAGE
+
+
+class AlgorithmError(FedJobError):
+    """The algorithm cannot take this step, now or later. The job fails with the message."""
+
+
+class DisclosureError(FedJobError):
+    """A site's answer would reveal too much. The coordinator reads the message, so it must not quote the data."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class State:
+    """All that an algorithm knows between two rounds. The checkpoint's digest covers it, and every site receives it."""
+
+    round: int = 1
+    """The current round, from 1."""
+    model: Mapping[str, Any] = field(default_factory=dict)
+    """The model's tensors by name, in float64. Their names and shapes are the same in every round."""
+    arrays: Mapping[str, Any] = field(default_factory=dict)
+    """The algorithm's own finite numbers, as arrays by name. It is empty at first, and may grow or shrink."""
+    notes: Mapping[str, str] = field(default_factory=dict)
+    """The algorithm's own short texts by name, such as JSON. It is empty at first."""
+    preparation: Preparation | None = None
+    """For tables: the columns and their categories, as the survey found them."""
+    statistics: frozenset[str] = frozenset()
+    """In `Algorithm.update`: the tensors that are measured and not learned, such as the means of BatchNorm."""
+    fit: Fit | None = None
+    """The progress and the estimates of a regression, for the record of this round. It decides the job's end."""
+    conclusion: str | None = None
+    """Set by `complete`."""
+
+    def replace(self, **fields: Any) -> Self:
+        """Return a state with other values of some fields."""
+        return replace(self, **fields)
+
+    def with_arrays(self, **arrays: Any) -> Self:
+        """Return a state with further arrays, which replace those of the same name."""
+        return replace(self, arrays={**self.arrays, **arrays})
+
+    def complete(self, message: str = "the algorithm has its result") -> Self:
+        """Return a state that ends the job as ``Complete``."""
+        return replace(self, conclusion=message[:MAX_MESSAGE])
+
+
+StateT = TypeVar("StateT", default=State)
+SiteT = TypeVar("SiteT", default=Site)
+
+
+class Algorithm(ABC, Generic[StateT, SiteT]):
+    """The steps of a federated computation. The engine selects, retries, masks, audits and commits.
+
+    An instance keeps nothing but its parameters: the engine creates one wherever it needs one, and repeats a step after
+    a crash. So the methods must depend only on their arguments, not on time, randomness or earlier calls.
+    """
+
+    traits: ClassVar[Traits] = Traits()
+
+    @abstractmethod
+    def ask(self, state: StateT) -> Mapping[str, Channel]:
+        """Return what each site sends in this step, by name. Sites call it too, and send nothing else."""
+
+    def check_disclosure(self, state: StateT, site: SiteT) -> None:
+        """At a site: raise `DisclosureError` if its answer would break its limits. By default nothing does."""
+
+    @abstractmethod
+    def contribute(self, state: StateT, site: SiteT) -> Mapping[str, Any]:
+        """At a site: return its values for the channels of `ask`."""
+
+    @abstractmethod
+    def update(self, state: StateT, totals: Totals) -> StateT:
+        """Return the next state, or raise `AlgorithmError`."""
+
+    def report(self, state: StateT) -> Sequence[Result]:  # noqa: ARG002 - for those with results
+        """Return the tables, curves and texts for the job's report; by default none.
+
+        With the trait ``stops_itself`` it is called once the state is complete, otherwise after every round.
+        """
+        return ()
+
+
+class Analysis(Algorithm):
+    """An algorithm that computes a result from the tables of all sites, and ends with `State.complete`."""
+
+    traits: ClassVar[Traits] = Traits(trains=False, needs_all_sites=True, stops_itself=True)

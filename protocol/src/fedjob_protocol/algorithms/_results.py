@@ -1,0 +1,57 @@
+"""What an algorithm reports, as the round log stores it."""
+
+import math
+from typing import Annotated, Any, Final, Literal, Self, TypeAlias
+
+from pydantic import BeforeValidator, Field, model_validator
+
+from fedjob_protocol.wire import Answer, Lines, Name, ShortText
+
+MAX_RESULT_BYTES: Final = 512 << 10
+"""Size of all results of one step as JSON. Records are sent whole to the operator and to standbys."""
+
+
+def _plain(value: Any) -> Any:
+    """Convert a number of NumPy. JSON has no NaN or infinity, so such a cell is empty."""
+    value = value.item() if hasattr(value, "item") else value
+    return None if isinstance(value, float) and not math.isfinite(value) else value
+
+
+Cell: TypeAlias = Annotated[bool | int | float | ShortText | None, BeforeValidator(_plain)]
+
+
+class Table(Answer):
+    """A table in the report. A cell is a number, a text or ``None``; a number that is not finite becomes ``None``."""
+
+    kind: Literal["Table"] = "Table"
+    title: Name
+    columns: tuple[ShortText, ...] = Field(min_length=1)
+    rows: tuple[tuple[Cell, ...], ...]
+
+    @model_validator(mode="after")
+    def _rectangular(self) -> Self:
+        if lengths := {len(row) for row in self.rows} - {len(self.columns)}:
+            raise ValueError(f"a row has {min(lengths)} cells, but there are {len(self.columns)} columns")
+        return self
+
+
+class Curve(Answer):
+    """A plot in the report."""
+
+    kind: Literal["Curve"] = "Curve"
+    title: Name
+    x_label: ShortText = ""
+    y_label: ShortText = ""
+    lines: dict[ShortText, tuple[tuple[float, float], ...]]
+    """The points (x, y) of each line, by its name."""
+
+
+class Text(Answer):
+    """A paragraph in the report."""
+
+    kind: Literal["Text"] = "Text"
+    title: Name
+    text: Lines
+
+
+Result: TypeAlias = Annotated[Table | Curve | Text, Field(discriminator="kind")]

@@ -1,0 +1,100 @@
+"""One round of an algorithm, without I/O: the half of a site, and that of the aggregator."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+from pydantic import TypeAdapter
+
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Result, Site, State, Totals
+from fedjob_protocol.algorithms._checkpoint import stored
+from fedjob_protocol.algorithms._layout import Layout
+from fedjob_protocol.algorithms._results import MAX_RESULT_BYTES
+from fedjob_protocol.algorithms._tensors import Tensors, narrowed
+from fedjob_protocol.description import VARIANCES
+from fedjob_protocol.errors import FedJobError, Refusal
+from fedjob_protocol.tables.fit import FitState
+from fedjob_protocol.tensors import Array, TensorSchema, compare_schema
+
+_RESULTS: Final = TypeAdapter(tuple[Result, ...])
+
+
+@contextmanager
+def wrap_errors(algorithm: object) -> Iterator[None]:
+    """Convert exceptions of an algorithm or a strategy to `AlgorithmError`, except those about files and memory."""
+    try:
+        yield
+    except (OSError, MemoryError, FedJobError):
+        raise
+    except Exception as error:
+        name = type(getattr(algorithm, "strategy", algorithm)).__name__
+        raise AlgorithmError(f"strategy {name} raised {type(error).__name__}: {str(error)[:500]}") from error
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NextCheckpoint:
+    """The outcome of a round. Tensors are computed when they are read, which may raise `AlgorithmError`."""
+
+    state: State
+    model: Tensors
+    arrays: Tensors
+    metadata: Mapping[str, str]
+    results: tuple[Result, ...]
+
+
+class RoundStep:
+    """Calls an algorithm for one round, and checks what it returns. Raises `AlgorithmError`."""
+
+    def __init__(self, algorithm: Algorithm, state: State, counted: Mapping[int, int]) -> None:
+        self.algorithm, self.state, self.counted = algorithm, state, counted
+        self._schema = Tensors.of(state.model).schema
+        with wrap_errors(algorithm):
+            self.layout = Layout(algorithm.ask(state), self._schema, algorithm.traits)
+
+    def answer(self, site: Site) -> dict[str, Array]:
+        """Return the tensors that a site sends. Exceptions of the algorithm and of the trainer pass."""
+        self.algorithm.check_disclosure(self.state, site)
+        return self.layout.pack(self.algorithm.contribute(self.state, site))
+
+    def finish(self, totals: Totals) -> NextCheckpoint:
+        """Update the state."""
+        with wrap_errors(self.algorithm):
+            state: object = self.algorithm.update(self.state, totals)
+            if not isinstance(state, State):
+                raise AlgorithmError(f"update returned {type(state).__name__}; return a State, as state.replace() does")
+            state, model = state.replace(round=self.state.round), Tensors.of(state.model)
+            try:
+                if model.schema is not self._schema:
+                    compare_schema(self._schema.as_delta(), model.schema.as_delta())
+                arrays, metadata = stored(self.algorithm.traits, state, self.counted, totals)
+            except Refusal as refusal:
+                raise AlgorithmError(f"update returned other tensors than the model has: {refusal.detail}") from None
+            return NextCheckpoint(
+                state=state,
+                model=self._rounded(model, self._schema, self.state.statistics),
+                arrays=self._rounded(arrays, arrays.schema, frozenset()),
+                metadata=metadata,
+                results=self._results(state),
+            )
+
+    def _rounded(self, values: Tensors, schema: TensorSchema, statistics: frozenset[str]) -> Tensors:
+        def read(name: str, begin: int, count: int) -> Array:
+            with wrap_errors(self.algorithm):
+                block = values.read(name, begin, count)
+            if name in statistics and name.endswith(VARIANCES):  # the rounding of an update can exceed a tiny variance
+                block = np.where(block < 0, 0, block)
+            return narrowed(rounded.specs[name], block)
+
+        rounded = Tensors(schema, read, values.block_elements)
+        return rounded
+
+    def _results(self, state: State) -> tuple[Result, ...]:
+        is_complete = state.conclusion is not None or (state.fit and state.fit.state is FitState.CONVERGED)
+        if self.algorithm.traits.stops_itself and not is_complete:
+            return ()
+        results = _RESULTS.validate_python(self.algorithm.report(state.replace(arrays=Tensors.of(state.arrays))))
+        if (size := len(_RESULTS.dump_json(results))) > MAX_RESULT_BYTES:
+            raise AlgorithmError(f"report: its results take {size} bytes, more than {MAX_RESULT_BYTES}; report fewer")
+        return results

@@ -1,0 +1,32 @@
+"""The facts about an algorithm from which the engine derives its rules."""
+
+from typing import Final
+
+from pydantic import StrictBool
+
+from fedjob_protocol.wire import Message
+
+
+class Traits(Message):
+    """What an algorithm needs and does. The engine decides by these, never by its name."""
+
+    trains: StrictBool = True
+    """It calls the clients' trainers. Otherwise it computes sums of their tables, on the CPU. Default true."""
+    has_site_code: StrictBool = True
+    """Clients run a part of it. Otherwise they send a plain update, and need not know it. Default true."""
+    needs_all_sites: StrictBool = False
+    """Every client takes part in every step. Default false."""
+    stops_itself: StrictBool = False
+    """It decides when it is done, and the job fails if `spec.rounds` ends before that. Default false."""
+    reads_each_site: StrictBool = False
+    """It reads the answers of single sites, not only their totals. Default false."""
+    keeps_memory: StrictBool = False
+    """Clients keep arrays of it between rounds. Default false."""
+    needs_sgd: StrictBool = False
+    """It corrects or counts the steps of the local training, which must be those of SGD. Default false."""
+    fits_regression: StrictBool = False
+    """It estimates the coefficients of the regression in `spec.model`. Default false."""
+
+
+AVERAGING: Final = Traits(has_site_code=False)
+ROBUST_AVERAGING: Final = Traits(has_site_code=False, reads_each_site=True)

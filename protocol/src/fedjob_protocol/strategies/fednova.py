@@ -1,0 +1,43 @@
+"""FedNova: a client that takes more steps does not pull the model further."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_protocol.algorithms import Algorithm, Channel, Mean, Site, State, Totals, Traits
+from fedjob_protocol.declaration import built_in
+
+SMALLEST_SIZE: Final = 2.0**-20
+"""A much smaller one would be rounded to 0, which stands for a tensor without steps."""
+
+
+@built_in("FedNova")
+class FedNova(Algorithm):
+    """Divide each update by its client's total step size, and multiply their mean by the mean step size.
+
+    Wang et al., "Tackling the Objective Inconsistency Problem in Heterogeneous Federated Optimization", NeurIPS 2020,
+    with tau_eff = sum of p_i |a_i|, for SGD with or without momentum. Tensors that no optimizer moves are averaged.
+    """
+
+    traits = Traits(needs_sgd=True)
+
+    @override
+    def ask(self, state: State) -> Mapping[str, Channel]:
+        return {
+            "direction": Mean(about="an update of the model, divided by the size of its steps"),
+            "size": Mean(len(state.model), about="the size of its steps"),
+        }
+
+    @override
+    def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
+        training = site.train()
+        sizes = {name: max(size, SMALLEST_SIZE) for name, size in training.step_sizes.items()}
+        direction = {name: update / np.float64(sizes.get(name, 1)) for name, update in training.update.items()}
+        return {"direction": direction, "size": [sizes.get(name, 0) for name in state.model]}
+
+    @override
+    def update(self, state: State, totals: Totals) -> State:
+        sizes, direction = zip(state.model, totals["size"], strict=True), totals["direction"]
+        return state.replace(model={name: state.model[name] + (size or 1) * direction[name] for name, size in sizes})

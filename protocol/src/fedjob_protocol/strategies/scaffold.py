@@ -1,0 +1,73 @@
+"""SCAFFOLD: control variates remove the drift of clients whose data differ."""
+
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_protocol.algorithms import UPDATE, Algorithm, AlgorithmError, Channel, Mean, Site, State, Totals, Traits
+from fedjob_protocol.declaration import ServerLearningRate, built_in
+from fedjob_protocol.strategies.strategy import Floats
+from fedjob_protocol.wire import Message
+
+
+class ScaffoldParameters(Message):
+    """``strategy.parameters`` of Scaffold."""
+
+    server_learning_rate: ServerLearningRate = 1.0
+
+
+@built_in("Scaffold", ScaffoldParameters)
+class Scaffold(ScaffoldParameters, Algorithm):
+    """Add c - c_i to each gradient of client i, where c_i is its last mean gradient, and c the mean of all c_i.
+
+    Karimireddy et al., "SCAFFOLD: Stochastic Controlled Averaging for Federated Learning", ICML 2020, Algorithm 1 with
+    option II. The paper has the weighting Uniform. With weighting by examples, both means are weighted, and a client
+    that has not taken part yet counts with the mean weight of the others.
+    """
+
+    traits: ClassVar[Traits] = Traits(keeps_memory=True, needs_sgd=True)
+
+    @override
+    def ask(self, state: State) -> Mapping[str, Channel]:
+        return {UPDATE: Mean(about="an update of the model"), "control": Mean(about="the change of its mean gradient")}
+
+    @override
+    def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
+        control = _control(state)
+        training = site.train(correction={name: control[name] - site.memory.get(name, 0) for name in control})
+        change = {name: np.zeros_like(update) for name, update in training.update.items()}
+        for name, size in training.step_sizes.items():
+            change[name] = np.asarray(-training.update[name] / np.float64(size) - control[name], dtype=np.float32)
+            site.memory[name] = site.memory.get(name, 0) + change[name]
+        return {UPDATE: training.update, "control": change}
+
+    @override
+    def update(self, state: State, totals: Totals) -> State:
+        weights, before = _weights(state, totals), state.arrays.get("total", 0)
+        total = weights.sum() * max(totals.num_clients / np.count_nonzero(weights), 1)
+        model, arrays, taking_part = {}, {"weights": weights, "total": total}, sum(totals.weights.values())
+        for name, control in _control(state).items():
+            rate = 1.0 if name in state.statistics else self.server_learning_rate
+            model[name] = state.model[name] + rate * totals[UPDATE][name]
+            arrays[f"control/{name}"] = np.float32((before * control + taking_part * totals["control"][name]) / total)
+        return state.replace(model=model, arrays=arrays)
+
+
+def _control(state: State) -> dict[str, Floats]:
+    if not state.arrays:
+        return {name: np.zeros_like(tensor) for name, tensor in state.model.items()}
+    return {name: state.arrays[f"control/{name}"] for name in state.model}
+
+
+def _weights(state: State, totals: Totals) -> Floats:
+    """Return the weight of each client that has taken part. If one changed, c would no longer be the mean."""
+    known = state.arrays.get("weights", np.zeros(0))
+    weights: Floats = np.pad(known, (0, max(max(totals.weights) + 1 - len(known), 0)))
+    for client, weight in totals.weights.items():
+        if weight and weights[client] not in (0, weight):
+            change = f"client {client} has {weight} examples, but had {weights[client]:.0f}"
+            raise AlgorithmError(f"Scaffold needs constant weights: {change}; set spec.strategy.weighting to Uniform")
+        weights[client] = weight or weights[client]
+    return weights
