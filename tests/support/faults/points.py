@@ -90,7 +90,7 @@ POINTS: Final[Mapping[str, Point]] = {
     "ready": Point(AGGREGATOR, "fedjob_aggregator.service:Service.report_ready"),
     "receive masked": Point(AGGREGATOR, "fedjob_aggregator.service:Service.upload_masked"),
     "seeds": Point(AGGREGATOR, "fedjob_aggregator.service:Service.unmask"),
-    "unmask": Point(AGGREGATOR, "fedjob_aggregator.writer:Writer._finalise"),
+    "unmask": Point(AGGREGATOR, "fedjob_aggregator.aggregation._totals:AttemptTotals.finalise"),
     "answer": Point(AGGREGATOR, "starlette.responses:Response.__call__", flushes=True),
     # A client
     "fetch": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.fetch"),
@@ -200,6 +200,8 @@ def _note_seals(notes: Notes) -> None:
 def _program(module: str, environment: Mapping[str, str]) -> tuple[str, str]:
     """Kind and name of a program."""
     if module == "fedjob_client":
+        if "FEDJOB_CONFIG" not in environment:  # a member
+            return CLIENT, f"client-{environment['FEDJOB_CLIENT_INDEX']}"
         config = json.loads(environment["FEDJOB_CONFIG"])
         return CLIENT, "evaluator" if config.get("role") == "Evaluator" else f"client-{config['index']}"
     name = module.removeprefix("fedjob_")
