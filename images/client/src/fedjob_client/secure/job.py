@@ -52,15 +52,18 @@ class OneClient:
 
     async def call(
         self,
-        client: int,  # noqa: ARG002 - there is one
+        client: int,
         what: str,
         function: Callable[[Loaded], Result],
         *,
+        step: tuple[int, int] | None = None,
         columns: tuple[str, ...] | None = None,
-        **_: object,
+        preparation: Preparation | None = None,
     ) -> Result | TrainerFailed:
         """Call a function with the job."""
-        return await self.worker.call_trainer(lambda: self.job.use_trainer(lambda _: function(self.job), columns), what)
+        return await self.worker.call_trainer(
+            lambda: self.job.call(client, function, step=step, columns=columns, preparation=preparation), what
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -89,7 +89,14 @@ class Evaluations:
         except TransferError as error:
             return failed_evaluation(task, Reason.TRANSFER_FAILED, error.message)
         self._is_fetching = False
-        work = partial(evaluation_of, self._job, site=self._site, model=model, task=task)
+        work = partial(
+            self._job.call,
+            self._job.config.index,
+            partial(evaluation_of, site=self._site, model=model, task=task),
+            step=(task.base.round, 1),
+            columns=task.columns,
+            preparation=model.preparation,
+        )
         result = await self._worker.call_trainer(work, f"evaluation of round {task.base.round}")
         return failed_evaluation(task, result.reason, result.message) if isinstance(result, TrainerFailed) else result
 

@@ -171,9 +171,15 @@ class TaskRunner:
             given = self._base if task.origin is not None else self._job.model
             work = partial(initial_for, self._job, given=given, task=task)
         began = time.perf_counter()
-        result = await self._worker.call_trainer(
-            partial(self._job.use_trainer, work, task.columns), f"round {round_number}: training"
+        call = partial(
+            self._job.call,
+            self._job.config.index,
+            lambda job: work(job.trainer),
+            step=(round_number, 0),
+            columns=task.columns,
+            preparation=self._base.preparation if self._base and round_number else None,
         )
+        result = await self._worker.call_trainer(call, f"round {round_number}: training")
         self._recorder.trainings.labels(backend=self._backend).inc()
         self._recorder.training_seconds.observe(time.perf_counter() - began)
         if isinstance(result, task_machine.TrainerFailed):
