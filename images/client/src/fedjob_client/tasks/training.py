@@ -17,6 +17,7 @@ from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, announced_examples, hardware, initial, train, trainer_backend
 from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.trainer import Trainer
+from fedjob_protocol._report_privacy import disclosed
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import InitTask, TrainTask
 from fedjob_protocol.privacy.settings import Differential, PrivacyUnit
@@ -66,11 +67,7 @@ def train_for(
         update = _train_records(job, settings, trainer, base, round_number, task, progress)
     else:
         update = _train_bounded(settings, trainer, base, round_number, task, progress)
-    if job.config.privacy is None:
-        return update
-    report = update.report
-    told = TrainingReport(train_seconds=report.train_seconds, machine=report.machine, spending=report.spending)
-    return replace(update, report=told)
+    return replace(update, report=disclosed(update.report, job.config.privacy))
 
 
 def _checked_settings(job: Loaded) -> Differential | None:

@@ -1,0 +1,36 @@
+"""Decide which parts of a training's report may leave a client of a private job.
+
+A field or a notice is withheld unless one of the two sets names it.
+"""
+
+from typing import Final, TypeVar
+
+from fedjob_protocol.aggregator_api import Notice, TrainingReport
+from fedjob_protocol.privacy.settings import Privacy
+
+ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
+    {
+        "machine",
+        "spending",
+        "train_seconds",
+    }
+)
+"""Facts about the process and its setup, which differential privacy does not hide."""
+TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
+    {
+        Notice.SECRET_NOISE,
+    }
+)
+"""Facts that tell no value of an update, metric or statistic, so masks allow them, but that may depend on the data."""
+
+Report = TypeVar("Report", bound=TrainingReport)
+
+
+def disclosed(report: Report, privacy: Privacy | None) -> Report:
+    """Return a report without the fields and notices that the job's privacy hides."""
+    if privacy is None:
+        return report
+    told = ALWAYS_TOLD if privacy.differential else ALWAYS_TOLD | TOLD_WITHOUT_NOISE
+    blanks = {name: default for name, default in TrainingReport() if name not in told}
+    notices = tuple(notice for notice in report.notices or () if notice in told)
+    return report.model_copy(update=blanks | {"notices": notices or None})
