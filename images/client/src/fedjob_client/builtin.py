@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client._sgd import StepSize, needs_sgd
 from fedjob_client.cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.data.parameters import read_parameters
@@ -17,7 +18,7 @@ from fedjob_client.models.cnn import Cnn
 from fedjob_client.models.cox import CoxRegression
 from fedjob_client.models.linear import Gram, LinearRegression, gram_pays
 from fedjob_client.models.logistic import FusedGradient, LogisticRegression, kernel_pays
-from fedjob_client.models.model import Gradient, GradientDescent, Model, Shapes, Sums, descend
+from fedjob_client.models.model import Gradient, GradientDescent, Model, Shapes, Sums, descend, optimizer_settings
 from fedjob_client.models.ranking import class_metrics, class_sums, concordance_sums
 from fedjob_client.models.softmax import known_classes
 from fedjob_client.models.weighted import weighted_gradient
@@ -27,6 +28,7 @@ from fedjob_protocol.builtin import MODELS, implementation
 from fedjob_protocol.config import Device, Role
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.training import SgdParameters
 
 EVALUATION_ROWS: Final = 4096
 """Examples that are evaluated at a time."""
@@ -157,6 +159,7 @@ class BuiltinTrainer:
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train with mini-batches, or with full batches if the batch size is at least the number of examples."""
         self._check_shapes(params)
+        sizes = None if config.correction is None else dict.fromkeys(params, _step_size(config, len(self._train)))
         validate = self._validate if self._validates and len(self._test) >= self._min_cell else None
         with np.errstate(over="ignore", invalid="ignore", divide="ignore"):  # the result is checked as a whole
             if self._gpu is not None:
@@ -165,7 +168,7 @@ class BuiltinTrainer:
                 descent = GradientDescent(params, self._model, config)
                 gradient = self._gradient(config)
                 trained, metrics = descend(self._model, gradient, descent, len(self._train), config, validate)
-        return Update(params=trained, num_examples=len(self._train), metrics=metrics)
+        return Update(params=trained, num_examples=len(self._train), metrics=metrics, step_sizes=sizes)
 
     def problem(self, params: Params) -> tuple[Model, Split, tuple[float, ...] | None]:
         """Return model, examples and class weights for another loop; raise `TrainerError` if ``params`` do not fit."""
@@ -335,6 +338,16 @@ class BuiltinTrainer:
         error = self._model.shape_error(params, x.shape[1:])
         if error is not None:
             raise DataError(f"{what} {error}")
+
+
+def _step_size(config: TrainConfig, examples: int) -> float:
+    """Return the total size of the steps that `descend` takes on any device."""
+    settings, size = optimizer_settings(config), StepSize()
+    if not isinstance(settings, SgdParameters):
+        raise needs_sgd(f"the optimizer is {config.optimizer.name}", "set spec.training.optimizer.name to SGD")
+    for _ in range(config.epochs * math.ceil(examples / config.batch_size)):
+        size.step(config.learning_rate, settings.momentum)
+    return size.distance
 
 
 def _warn_of_scales(split: Split) -> None:

@@ -19,6 +19,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client._sgd import needs_sgd
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
@@ -69,6 +70,8 @@ class SklearnTrainer:
         """Train for some epochs, starting from the job's model."""
         if config.proximal_mu:
             raise TrainerError("strategy FedProx changes the gradient, which scikit-learn's estimators do not allow")
+        if config.correction is not None:
+            raise needs_sgd("scikit-learn's estimators hide theirs", "use a built-in model or TorchTrainer")
         estimator = self._with(params, config)
         x, y = _rows(self.data.train.x), self.data.train.y
         order = np.random.Generator(np.random.PCG64(config.seed))

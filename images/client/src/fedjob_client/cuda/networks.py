@@ -60,7 +60,7 @@ class GpuNetwork:
         """Return the trained parameters and the last epoch's metrics."""
         with named("copying the model to the GPU"):
             tensors = {name: self._parameter(array) for name, array in params.items()}
-        with named("training on the GPU"), reproducible(), each_step(config, tensors.values()):
+        with named("training on the GPU"), reproducible(), each_step(config, tensors.values(), tensors):
             descent = TorchDescent(tensors, config)
             on_cpu = None if validate is None else lambda tensors: validate(_arrays(tensors))
             _, metrics = descend(self._model, self._gradient, descent, len(self._y), config, on_cpu, self._rows)

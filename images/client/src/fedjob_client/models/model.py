@@ -5,6 +5,7 @@ add to it:
 
 - ``mu · (p - start)`` if the job's strategy is FedProx (Li et al., "Federated Optimization in Heterogeneous Networks",
   MLSys 2020, equation 2: the gradient of mu/2 · |p - start|², with the model that the round started from);
+- `TrainConfig.correction`, if the job's algorithm has one;
 - ``weightDecay · p``.
 
 The same seed, data and parameters give the same bits on one type of CPU with the same number of threads.
@@ -179,7 +180,7 @@ class GradientDescent:
     Args:
         params: Initial parameters; copied.
         model: Their model.
-        config: Learning rate, optimizer, proximal term.
+        config: Learning rate, optimizer, proximal term, correction.
     """
 
     def __init__(self, params: Params, model: Model, config: TrainConfig) -> None:
@@ -193,6 +194,10 @@ class GradientDescent:
         self._learning_rate, self._mu = config.learning_rate, config.proximal_mu
         self._weight_decay = settings.weight_decay
         self._start = self._vector.copy() if self._mu else None
+        self._correction: Array | None = None
+        if config.correction:
+            terms = {name: config.correction.get(name, np.zeros_like(array)) for name, array in params.items()}
+            self._correction = flat(terms, model.dtype)[0]
 
     def step(self) -> None:
         """Update the parameters by `gradient`."""
@@ -201,6 +206,8 @@ class GradientDescent:
             np.subtract(self._vector, self._start, out=scratch)
             scratch *= self._mu
             gradient += scratch
+        if self._correction is not None:
+            gradient += self._correction
         if self._weight_decay:
             np.multiply(self._vector, self._weight_decay, out=scratch)
             gradient += scratch

@@ -1,11 +1,11 @@
-"""Add FedProx's term to every step of every optimizer.
+"""The hook on gradients: add FedProx's term and an algorithm's correction in every step of an optimizer.
 
 The term is mu/2 · |w - w_start|²: Li et al. 2020, "Federated Optimization in Heterogeneous Networks",
 arXiv:1812.06127, equation 2.
 """
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -15,16 +15,17 @@ from torch.optim.optimizer import register_optimizer_step_post_hook, register_op
 from typing_extensions import override
 
 from fedjob_client.errors import TrainerError
+from fedjob_client.torch._corrected_steps import CorrectedSteps
 from fedjob_client.trainer import TrainConfig
 
 _log = logging.getLogger(__name__)
 
 
 class ProximalTerm:
-    """Adds the term to the gradient that an optimizer uses, and to the loss that its closure returns."""
+    """Adds the term and any correction to an optimizer's gradient, and the term to the loss of its closure."""
 
-    def __init__(self, mu: float, parameters: Iterable[Any]) -> None:
-        self._mu = mu
+    def __init__(self, mu: float, parameters: Iterable[Any], corrected: CorrectedSteps | None = None) -> None:
+        self._mu, self.corrected = mu, corrected
         self._parameters = set(parameters) if mu else set()
         self._start = {item: item.detach().clone() for item in self._parameters if item.requires_grad}
         self._has_term: set[Any] = set()  # the step of one optimizer may call that of another
@@ -41,7 +42,7 @@ class ProximalTerm:
 
     def after_step(self, optimizer: Any, *_: Any) -> None:
         """Expect new gradients."""
-        self._has_term.difference_update(self._stepped(optimizer))
+        self._has_term.difference_update(item for _, item in self._stepped(optimizer))
 
     def _around(self, optimizer: Any, closure: Callable[..., Any]) -> Callable[..., Any]:
         def with_term(*arguments: Any, **named: Any) -> Any:
@@ -56,8 +57,8 @@ class ProximalTerm:
 
         return with_term
 
-    def _stepped(self, optimizer: Any) -> list[Any]:
-        return [item for group in optimizer.param_groups for item in group["params"] if item in self._parameters]
+    def _stepped(self, optimizer: Any) -> list[tuple[Any, Any]]:
+        return [(group, item) for group in optimizer.param_groups for item in group["params"]]
 
     def _distance(self, item: Any) -> Any:
         if item not in self._start:  # it was frozen until now
@@ -67,31 +68,44 @@ class ProximalTerm:
     def _add(self, optimizer: Any) -> list[Any]:
         # GradScaler lets a fused optimizer divide the gradient by this.
         scale = getattr(optimizer, "grad_scale", None)
-        due = [item for item in self._stepped(optimizer) if item.requires_grad and item not in self._has_term]
-        for item in due:
-            distance = self._distance(item) if scale is None else self._distance(item) * scale.to(item.device)
-            if item.grad is not None:
-                term = distance.to_sparse(item.grad.sparse_dim()) if item.grad.is_sparse else distance
-                item.grad.add_(term, alpha=self._mu)
-            elif distance.any():  # the batch did not use it, but the term does
-                is_sparse = isinstance(optimizer, torch.optim.SparseAdam)
-                item.grad = self._mu * (distance.to_sparse(1) if is_sparse else distance)
-        self._has_term.update(due)
-        self.was_added |= bool(due)
-        return due
+        pulled = []
+        for group, item in self._stepped(optimizer):
+            if not item.requires_grad or item in self._has_term:
+                continue
+            self._has_term.add(item)
+            factor = (-1 if group.get("maximize") else 1) * (1 if scale is None else scale.to(item.device))
+            if item in self._parameters:
+                self._pull(optimizer, item, self._distance(item).mul_(factor))
+                pulled.append(item)
+            if self.corrected and item in self.corrected.parameters:
+                self.corrected.before_step(optimizer, group, item, factor)
+        self.was_added |= bool(pulled)
+        return pulled
+
+    def _pull(self, optimizer: Any, item: Any, distance: Any) -> None:
+        if item.grad is not None:
+            term = distance.to_sparse(item.grad.sparse_dim()) if item.grad.is_sparse else distance
+            item.grad.add_(term, alpha=self._mu)
+        elif distance.any():  # the batch did not use it, but the term does
+            is_sparse = isinstance(optimizer, torch.optim.SparseAdam)
+            item.grad = self._mu * (distance.to_sparse(1) if is_sparse else distance)
 
 
 @contextmanager
-def each_step(config: TrainConfig, parameters: Iterable[Any]) -> Iterator[ProximalTerm]:
-    """Before each optimizer step, stop a cancelled training and add FedProx's term.
+def each_step(
+    config: TrainConfig, parameters: Iterable[Any], shared: Mapping[str, Any] | None = None
+) -> Iterator[ProximalTerm]:
+    """Before each optimizer step, stop a cancelled training, and add FedProx's term and ``config.correction``.
 
     Args:
         config: The training.
         parameters: The model's parameters before the training.
+        shared: The job's tensors by name, which the correction needs.
     """
-    term = ProximalTerm(config.proximal_mu, parameters)
+    corrected = CorrectedSteps(config.correction, shared) if shared and config.correction is not None else None
+    term = ProximalTerm(config.proximal_mu, parameters, corrected)
     handles = [register_optimizer_step_pre_hook(lambda *_: config.check_cancelled())]
-    if config.proximal_mu:
+    if config.proximal_mu or corrected:
         handles += [
             register_optimizer_step_pre_hook(term.before_step),
             register_optimizer_step_post_hook(term.after_step),

@@ -1,0 +1,26 @@
+"""The total step size of SGD, for algorithms that correct or count its steps."""
+
+from dataclasses import dataclass
+
+from fedjob_client.errors import TrainerError
+
+
+@dataclass(slots=True)
+class StepSize:
+    """Follows a parameter whose gradient is always 1. The distance is |a| of FedNova, times the learning rate."""
+
+    distance: float = 0.0
+    velocity: float | None = None
+
+    def step(self, rate: float, momentum: float, dampening: float = 0.0, *, nesterov: bool = False) -> None:
+        """Take a step by the rule of ``torch.optim.SGD``, which the built-in optimizer shares."""
+        if not momentum:
+            self.distance += rate
+            return
+        self.velocity = 1.0 if self.velocity is None else momentum * self.velocity + 1 - dampening
+        self.distance += rate * (1 + momentum * self.velocity if nesterov else self.velocity)
+
+
+def needs_sgd(problem: str, remedy: str) -> TrainerError:
+    """Return the error for a training whose steps cannot be corrected and counted."""
+    return TrainerError(f"the strategy relies on the steps of SGD, but {problem}; {remedy}, or choose another strategy")
