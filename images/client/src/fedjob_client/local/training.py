@@ -15,6 +15,7 @@ from typing import Any, Final, Literal
 import numpy as np
 from threadpoolctl import threadpool_info
 
+from fedjob_client._sgd import needs_sgd
 from fedjob_client.cuda.driver import named
 from fedjob_client.errors import (
     ArchitectureError,
@@ -216,9 +217,9 @@ def _train_once(
 def _step_sizes(update: Update, delta: Params) -> dict[str, float]:
     sizes = {name: float(size) for name, size in (update.step_sizes or {}).items() if name in delta}
     if not sizes or not all(0 <= size < math.inf for size in sizes.values()):
-        raise TrainerError(
-            "the strategy relies on the steps of SGD, but train returned no valid step_sizes for the model's tensors; "
-            "add config.correction to each gradient and return them, or use a built-in model or TorchTrainer"
+        raise needs_sgd(
+            "train returned no valid step_sizes for the model's tensors",
+            "add config.correction to each gradient and return them, use a built-in model or TorchTrainer",
         )
     return {name: size for name, size in sizes.items() if size}
 
@@ -227,6 +228,7 @@ def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
     """Call the trainer. If it uses a privacy library, the seed in ``config`` is replaced by a secret one."""
     try:
         with named("training on the GPU"), secret_noise(lambda seed: vars(config).update(seed=seed)):
+            getattr(trainer, "_reset_module", lambda: None)()  # a TorchTrainer may have its own train
             return trainer.train(params, config)
     except (Cancelled, GpuFailedError):
         raise

@@ -28,9 +28,13 @@ def in_mode(model: Any, *, training: bool) -> Iterator[None]:
     try:
         yield
     finally:
-        model.train(modes[model])  # a layer may do more than set its flag
-        for module, mode in modes.items():
-            module.training = mode
+        _set_modes(model, modes)
+
+
+def _set_modes(model: Any, modes: Mapping[Any, bool]) -> None:
+    model.train(modes.get(model, True))  # a layer may do more than set its flag
+    for module, mode in modes.items():
+        module.training = mode
 
 
 def is_dense(value: Any) -> bool:

@@ -6,7 +6,7 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import contextmanager
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, ClassVar, Final, Literal, TypeAlias
 
 import torch
@@ -15,12 +15,13 @@ from fedjob_client.cuda.driver import named
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.randomness import seed_training
-from fedjob_client.torch import fates, state_dict
+from fedjob_client.torch import _single_rows, fates, state_dict
+from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
 from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch.device import choose_device, devices_of_steps
 from fedjob_client.torch.proximal import WatchedConfig, check_term, each_step
 from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
-from fedjob_client.torch.tensors import from_array, in_mode, stored_view, tensors_of, to_array
+from fedjob_client.torch.tensors import _set_modes, from_array, in_mode, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import shortened
@@ -95,9 +96,12 @@ class TorchTrainer:
     device_problem: str | None = None
     """The reason why it trains on the CPU although ``device`` allows a GPU."""
     _stepped_on_cpu = False
+    _write_marks: Mapping[str, object] | None = None
+    _first_modes: Mapping[Any, bool] | None = None
+    """The mode of each layer after the constructor; ``None`` until `_end_construction`."""
     BOOKKEEPING: Final = frozenset(
         {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples"}
-        | {"_initial", "_buffers", "_fates", "_scratch_buffers", "_stepped_on_cpu"}
+        | {"_initial", "_buffers", "_fates", "_scratch_buffers", "_stepped_on_cpu", "_first_modes", "_write_marks"}
     )
     """Attributes that no training depends on beyond the constructor's work, so that a host does not store them."""
 
@@ -109,10 +113,10 @@ class TorchTrainer:
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
-        is_partial = self.shared != "all"
         self.lacks_tensors = False
-        self._initial = _arrays(self._tensors()) if is_partial else None
-        self._buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
+        self._write_marks = write_marks(self.model) if self.shared == "all" else None
+        if self.shared != "all":
+            self._tensors()  # refuses settings that do not fit the module
 
     @property
     def backend(self) -> str:
@@ -150,8 +154,14 @@ class TorchTrainer:
         examples = getattr(self.data, split)
         y = examples.y if self.task == "classification" else examples.y.astype("float32")
         tensors = torch.utils.data.TensorDataset(torch.from_numpy(examples.x.astype("float32")), torch.from_numpy(y))
+        drop_last = False
+        # The default loop handles this itself, for every loader.
+        if split == "train" and type(self).fit is not TorchTrainer.fit and len(y) % (batch_size or 1) == 1:
+            drop_last = _single_rows.is_refused(
+                self.model, self._in_own_type(tensors[:1][0].to(self.device, copy=True))
+            )
         loader: Iterable[Any] = torch.utils.data.DataLoader(
-            tensors, batch_size, shuffle=split == "train", generator=generator
+            tensors, batch_size, shuffle=split == "train", generator=generator, drop_last=drop_last
         )
         return loader
 
@@ -225,31 +235,31 @@ class TorchTrainer:
         """
         loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
         loader, optimizer = in_whole_batches(loader), self._new_optimizer(config)
-        sums = Means()
+        sums, skipped = Means(), 0
         for epoch in range(1, config.epochs + 1):
-            before, sums = sums.count, self._train_epoch(loader, optimizer)
+            before, (sums, skipped) = sums.count, self._train_epoch(loader, optimizer)
             if before and not sums.count:
                 raise DataError(
                     f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
                 )
             config.on_epoch(epoch, sums.means())
-        return sums.count, sums.means()
+        return sums.count + skipped if sums.count else 0, sums.means()
 
     # For the client
 
     def init(self, seed: int) -> Params:
-        """Create the initial model: a new module from the seed, or the initial trainable parameters."""
+        """Return the initial model: new weights from the seed, unless the constructor has set or loaded some."""
+        self._ensure_constructed()
         if self._initial is not None:
             return {name: array.copy() for name, array in self._initial.items()}
-        constants = self._create_module(seed)
-        params = _arrays(self._tensors())
-        if self._create_module(self.context.seed) == constants:
+        params, constants = self._draw_weights(seed)
+        own_seed = self.context.seed
+        if seed == own_seed or self._draw_weights(own_seed)[1] == constants:
             return params
         with reproducible():  # fills torch.empty, whose values differ without being random
-            are_random = self._create_module(seed) != self._create_module(self.context.seed)
-        self._create_module(self.context.seed)
+            are_random = self._draw_weights(seed)[1] != self._draw_weights(own_seed)[1]
         # All clients need the same constants. If they are random, the weights that fit them are those of the same seed.
-        return _arrays(self._tensors()) if are_random else params
+        return self._draw_weights(own_seed)[0] if are_random else params
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Call `fit` and return the difference that it made, computed in the module's types."""
@@ -258,6 +268,8 @@ class TorchTrainer:
     def train_with(self, fit: Fit, params: Params, config: TrainConfig) -> Update:
         """Do the same as `train` with another loop, such as that of differential privacy."""
         with named("training on the GPU"), reproducible():
+            self._ensure_constructed()
+            drop_gradients(self)
             self.load(params)
             tensors = self._tensors()
             before = _arrays(tensors)
@@ -265,7 +277,8 @@ class TorchTrainer:
             self.model.train()
             constants = fates.constants_of(self.model, self._fates)
             watched = WatchedConfig(**dict(config)) if config.proximal_mu else None
-            with each_step(config, () if self.adds_proximal_term else self.model.parameters()) as term:
+            shared = {entry.name: tensors[entry.name] for entry in self._fates if entry.fate is fates.Fate.SHARED}
+            with each_step(config, () if self.adds_proximal_term else self.model.parameters(), shared) as term:
                 count, metrics = self._checked_fit(self._scratch_buffers.watched(self, fit), watched or config)
             changed = fates.changed_constants(self.model, self._fates, constants)
             after = _arrays(self._tensors())
@@ -279,7 +292,9 @@ class TorchTrainer:
         for name in params:
             if not (tensors[name].is_floating_point() or tensors[name].is_complex()):
                 before[name] = params[name]  # not the rounded mean, so that the next model is a mean of integers
-        return Update(delta={name: after[name] - before[name] for name in params}, num_examples=count, metrics=metrics)
+        delta = {name: after[name] - before[name] for name in params}
+        sizes = term.corrected.sizes() if term.corrected and count else None
+        return Update(delta=delta, num_examples=count, metrics=metrics, step_sizes=sizes)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Return loss and metrics over the held-out examples."""
@@ -306,6 +321,7 @@ class TorchTrainer:
     @contextmanager
     def module_in_evaluation(self) -> Iterator[None]:
         """Put `model` in evaluation mode for a while. The client does so around `evaluate`, also around your own."""
+        self._reset_module()
         with in_mode(self.model, training=False):
             yield
 
@@ -341,20 +357,29 @@ class TorchTrainer:
             return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
         return self.make_optimizer(parameters, config)
 
-    def _train_epoch(self, loader: Iterable[Any], optimizer: Any) -> Means:
+    def _train_epoch(self, loader: Iterable[Any], optimizer: Any) -> tuple[Means, int]:
+        """Return the metrics of an epoch, and the number of rows that it has left out."""
         self.model.train()
-        sums = Means()
+        sums, skipped = Means(), 0
         for batch in loader:
             optimizer.zero_grad()
-            outputs, targets = self.forward(on_device(self.device, batch))
+            forward, rows = partial(self.forward, on_device(self.device, batch)), self.count(batch)
+            result = _single_rows.unless_refused(self.model, forward) if rows == 1 else forward()
+            if result is None:
+                if skipped:
+                    raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
+                skipped = 1
+                continue
+            outputs, targets = result
             loss = self.loss(outputs, targets)
             loss.backward()
             optimizer.step()
-            sums.add({"loss": loss.detach(), **self.metrics(outputs.detach(), targets)}, self.count(batch))
-        return sums
+            sums.add({"loss": loss.detach(), **self.metrics(outputs.detach(), targets)}, rows)
+        return sums, skipped
 
     def load(self, params: Params) -> None:
         """Copy the job's model into `model`. Use it in your own `evaluate`."""
+        self._ensure_constructed()
         with torch.no_grad():
             absent = {entry.name for entry in self._fates if not entry.is_required} - params.keys()
             state = {name: value for name, value in self._tensors().items() if name not in absent}
@@ -385,12 +410,34 @@ class TorchTrainer:
         tensors = tensors_of(self.model)
         return {entry.name: tensors[entry.key] for entry in self._fates if entry.is_trained}
 
-    def _create_module(self, seed: int) -> Mapping[str, object]:
-        """Replace `model` by a new module, and return the fingerprints of its constants."""
-        seed_everything(seed)
-        self.model = self.make_model().to(self.device)
+    def _end_construction(self) -> None:
+        """Note the module as the constructors of all subclasses have left it."""
         vars(self).pop("_fates", None)
-        return fates.constants_of(self.model, self._fates)
+        is_partial = self.shared != "all"
+        is_given = is_partial or write_marks(self.model) != self._write_marks
+        self._initial = _arrays(self._tensors()) if is_given else None
+        self._buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
+        self._first_modes = {layer: layer.training for layer in self.model.modules()}
+
+    def _ensure_constructed(self) -> None:
+        if self._first_modes is None:  # it was created without make_trainer
+            self._end_construction()
+
+    def _reset_module(self) -> None:
+        """Start a call as a new process would: without gradients, and in the constructor's mode."""
+        self._ensure_constructed()
+        drop_gradients(self)
+        modes = self._first_modes or {}
+        if any(layer.training != mode for layer, mode in modes.items()):
+            _set_modes(self.model, modes)
+
+    def _draw_weights(self, seed: int) -> tuple[Params, Mapping[str, object]]:
+        """Return the weights of a temporary module, and the fingerprints of its constants."""
+        seed_everything(seed)
+        with attributes_restored(self):
+            self.model = self.make_model()
+            vars(self).pop("_fates", None)
+            return _arrays(self._tensors()), fates.constants_of(self.model, self._fates)
 
     def _observed_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
         """Call `fit`, and note if it leaves the GPU idle."""

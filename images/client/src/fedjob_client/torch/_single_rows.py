@@ -1,0 +1,42 @@
+"""Leave out a last batch of one row if BatchNorm cannot train on it. With several pixels or time steps, it can."""
+
+import copy
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
+
+import torch
+from torch.nn.modules.batchnorm import _BatchNorm
+
+SINGLE_VALUE: Final = "Expected more than 1 value per channel"
+"""Start of PyTorch's error."""
+
+Result = TypeVar("Result")
+
+
+def unless_refused(model: Any, forward: Callable[[], Result]) -> Result | None:
+    """Return the result of a forward pass. If BatchNorm refuses it, restore the statistics and return ``None``."""
+    statistics = [(item, item.clone()) for layer in _batch_norms(model) for item in layer.buffers()]
+    try:
+        return forward()
+    except (ValueError, torch.jit.Error) as error:
+        if SINGLE_VALUE not in str(error):
+            raise
+    for item, value in statistics:
+        item.copy_(value)
+    return None
+
+
+def is_refused(model: Any, row: Any) -> bool:
+    """Return whether BatchNorm refuses a batch of one row, by trying it on a copy of the module."""
+    if not _batch_norms(model):
+        return False
+    try:
+        with torch.no_grad(), torch.random.fork_rng([row.device] if row.is_cuda else []):
+            copy.deepcopy(model).train()(row)
+    except Exception as error:  # noqa: BLE001 - the user's loop may call the module in another way
+        return SINGLE_VALUE in str(error)
+    return False
+
+
+def _batch_norms(model: Any) -> list[Any]:
+    return [layer for layer in model.modules() if isinstance(layer, _BatchNorm)]
