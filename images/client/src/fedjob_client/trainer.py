@@ -223,6 +223,7 @@ def make_trainer(factory: TrainerFactory, context: ClientContext) -> Trainer:
     missing = [method for method in ("init", "train") if not callable(getattr(trainer, method, None))]
     if missing:
         raise TrainerError(f"trainer {name} has no method {' and no method '.join(missing)}")
+    getattr(trainer, "_end_construction", _ignore)()  # before a stored state changes a TorchTrainer's module
     return cast("Trainer", trainer)
 
 
