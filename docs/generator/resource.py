@@ -11,6 +11,7 @@ from fedjob_operator.api.types import (
     DNS_1035,
     DNS_1123_SUBDOMAIN,
     QUANTITY_PATTERN,
+    STRATEGY_PATTERN,
     TRAINER_PATTERN,
 )
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
@@ -26,6 +27,7 @@ PATTERN_NAMES: Final[Mapping[str, str]] = MappingProxyType(
         DNS_1123_SUBDOMAIN: "name of a Kubernetes object",
         CONTROLLER_PATTERN: "`example.com/controller`",
         QUANTITY_PATTERN: "Kubernetes quantity",
+        STRATEGY_PATTERN: "a name, or `package.module:Class`",
         TRAINER_PATTERN: "`package.module:Class`",
         WORD_PATTERN: "letters, digits, `-`, `_` and `.`",
     }

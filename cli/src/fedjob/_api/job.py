@@ -13,23 +13,24 @@ from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPa
 from fedjob._api.display import bullets, folded, heading
 from fedjob._api.records import Records
 from fedjob._api.run import Run, launch
-from fedjob._api.trainers import locate
+from fedjob._api.trainers import locate, locate_strategy
 from fedjob._cluster.submission import SubmitOptions, create_job
 from fedjob._engine.execution import start_job
 from fedjob._engine.hosting import hosting_here
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._local.locations import local_path, location
-from fedjob._manifest.checks import check_here, home_of
+from fedjob._manifest.checks import check_here, home_of, own_modules
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.privacy_warnings import privacy_warnings
 from fedjob._manifest.reading import check_document, job_document, read_document
 from fedjob._manifest.rehearsal import rehearse
 from fedjob._manifest.tables import Request, draft
+from fedjob._manifest.traits import probed, with_traits
 from fedjob._manifest.trial import run_trial, validated
 from fedjob._manifest.writing import manifest_text
-from fedjob._observer import warn
+from fedjob._observer import inform, warn
 from fedjob._results.forecast import Forecast, forecast, tell
 from fedjob._results.partition import class_count, count_examples, draw, padded
 from fedjob._results.source import source_of
@@ -38,6 +39,7 @@ from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import num_clients
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_protocol.algorithms._references import traits_line
 from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.client_api import Survey
 from fedjob_protocol.tables.summary import TABLE, TableSurvey
@@ -185,6 +187,7 @@ class Job:
             clients_per_pod: Clients that share a pod or process, in all groups that are not external.
             **spec: Fields of the spec, in camelCase or snake_case. A mapping is merged, a list is replaced, and `None`
                 restores the default. `strategy="FedAdam"` sets the name of a section; a new name drops its parameters.
+                The name of a strategy may be your class: `strategy={"name": Mine, "parameters": {"rate": 2}}`.
         """
         job = copy.copy(self)
         job._change(overrides, _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod), spec)
@@ -196,6 +199,8 @@ class Job:
         name, trainer, clients, clients_per_round, clients_per_pod = shortcuts
         if not all(isinstance(each, str) for each in overrides):
             raise UsageError('changes are keyword arguments, such as rounds=3, or texts, such as "spec.rounds=3"')
+        if "strategy" in spec:
+            spec["strategy"], self._code = locate_strategy(spec["strategy"], self._code)
         changes = {"spec": spec, "metadata": {} if name is None else {"name": name}}
         document = merged(self.to_dict(), changes, FederatedJob)
         if clients_per_round is not None:
@@ -216,7 +221,7 @@ class Job:
     def _accept(self, document: dict[str, Any]) -> None:
         self._job = check_document(document)
         self._document = {name: value for name, value in document.items() if name != "status"}
-        used = {f"{group.trainer.partition(':')[0]}.py" for group in self.spec.client_groups if group.trainer}
+        used = {f"{module}.py" for module in own_modules(self._job)}
         self._code = Code(self._code.folder, {name: text for name, text in self._code.modules.items() if name in used})
 
     def to_dict(self) -> dict[str, Any]:
@@ -224,7 +229,7 @@ class Job:
         return copy.deepcopy(self._document)
 
     def to_yaml(self, file: StrPath | None = None) -> str:
-        """Return the manifest, and write it to `file`, with a trainer from a notebook cell as a module beside it.
+        """Return the manifest, and write it to `file`, with a class from a notebook cell as a module beside it.
 
         Relative paths stay as they are, so save it in `folder`.
         """
@@ -236,15 +241,18 @@ class Job:
         return text
 
     def validate(self) -> list[Problem]:
-        """Import the trainers, and return the problems that keep the job from running on this machine only.
+        """Import trainers and algorithm, and return the problems that keep the job from running on this machine only.
 
         With differential privacy, it logs `budget()`, and warns if that ends the job early. It warns of known leaks.
         """
+        job, problems = probed(self._job, self._code, self.folder)
         with self._code.import_path() as path:
-            problems = validated(self._job, self.folder, path)
+            problems += validated(job, self.folder, path)
+        if job.spec.strategy.traits and not self.spec.strategy.traits:
+            inform(f"note: for kubectl apply, write below spec.strategy: `{traits_line(job.spec.strategy.traits)}`")
         if found := self.budget():
             tell(found)
-        for line in privacy_warnings(self.spec):
+        for line in privacy_warnings(job.spec):
             warn(f"warning: {line}")
         return problems
 
@@ -254,16 +262,21 @@ class Job:
 
     def try_client(self, client: int = 0) -> dict[str, Any]:
         """Train one client for one epoch on a few examples, as `fedjob try` does, and return its figures."""
-        check_here(self._job, self.folder)
+        job = self._checked_here()
         with self._code.import_path() as path:
-            return run_trial(self._job, client, self.folder, path, hosting_here(self._job, path))
+            return run_trial(job, client, self.folder, path, hosting_here(job, path))
 
     def survey(self) -> Records[TableSurvey]:
         """Compare the tables of the sites: a record for each column. `details.errors` would make the job fail."""
-        check_here(self._job, self.folder)
+        job = self._checked_here()
         with self._code.import_path() as path:
-            survey = rehearse(self._job, self.folder, import_path=path).survey
+            survey = rehearse(job, self.folder, import_path=path).survey
         return Records(survey_rows(survey), survey, findings(survey))
+
+    def _checked_here(self) -> FederatedJob:
+        job = with_traits(self._job, self._code, self.folder)
+        check_here(job, self.folder)
+        return job
 
     def partition(self, *, plot: StrPath | None = None) -> Records[Survey]:
         """Count the examples of each client by class; `plot` names a PNG file for a bar chart."""
@@ -313,7 +326,7 @@ class Job:
         """Create the job on a cluster, [with its code](../trainer.md#on-a-cluster), and return at once.
 
         Args:
-            code: Send the trainer's files. Default: unless the manifest names an image.
+            code: Send the files of trainer and algorithm. Default: for a trainer alone, unless it has an image.
             include: Glob patterns of more files to send, from the folder at which imports start.
             image: Run the clients in this image, with the trainer's files.
             replace: Delete a job of the same name first.

@@ -1,18 +1,35 @@
-"""Find the name under which other processes import a trainer class."""
+"""Find the name under which other processes import the class of a trainer or an algorithm."""
 
 import hashlib
 import inspect
 import re
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from types import ModuleType
 
 from fedjob._api.cells import MAIN, module_source, refusal
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
+from fedjob_protocol.algorithms import Algorithm
+from fedjob_protocol.builtin import BUILT_IN, STRATEGIES
+from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy
 
 
-def locate(trainer: object, code: Code) -> tuple[str, Code]:
+def locate_strategy(section: object, code: Code) -> tuple[object, Code]:
+    """Return the argument ``strategy`` with ``module:Class`` in place of a class, and the code that has it."""
+    given = section.get("name") if isinstance(section, Mapping) else section
+    if isinstance(given, Algorithm | MeanStrategy | RobustStrategy):
+        example = f'strategy={{"name": {type(given).__name__}, "parameters": {{…}}}}'
+        raise UsageError(f"the strategy is an object; pass its class, since each program creates its own: {example}")
+    if not inspect.isclass(given):
+        return section, code
+    name, code = locate(given, code, "algorithm")
+    name = next((known for known in STRATEGIES if BUILT_IN[known][1] == name), name)
+    return {**section, "name": name} if isinstance(section, Mapping) else name, code
+
+
+def locate(trainer: object, code: Code, prefix: str = "trainer") -> tuple[str, Code]:
     """Return ``module:Class`` for a class, and the code that has it.
 
     Raises:
@@ -27,7 +44,7 @@ def locate(trainer: object, code: Code) -> tuple[str, Code]:
     file = getattr(module, "__file__", None)
     if trainer.__module__ in MAIN:
         source = module_source(trainer)
-        stem = f"trainer_{hashlib.sha256(source.encode()).hexdigest()[:12]}"
+        stem = f"{prefix}_{hashlib.sha256(source.encode()).hexdigest()[:12]}"
         return f"{stem}:{name}", Code(_folder_for(source, code), {**code.modules, f"{stem}.py": source})
     if module is None or file is None:
         raise refusal(name, f"its module {trainer.__module__} has no file")

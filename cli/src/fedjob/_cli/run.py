@@ -29,6 +29,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._manifest.checks import check_here, home_of
 from fedjob._manifest.flower import app_document
 from fedjob._manifest.reading import check_document, load_manifest
+from fedjob._manifest.traits import with_traits
 from fedjob._observer import observed_by
 from fedjob_operator.adapters.local import leader_folder
 from fedjob_operator.api.resolve import traits
@@ -101,7 +102,7 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
             output=sys.stdout,
         )
         return start_app(app, plan, forks)
-    job = load_for_here(file, options.overrides, options.run_config, substitute=options.substitute)
+    job = _load(file, options.overrides, options.run_config, substitute=options.substitute)
     return start_job(job, plan, forks)
 
 
@@ -150,6 +151,13 @@ def load_for_here(
         ManifestError: If the job cannot run here, with all problems.
         FedjobError: If the Flower app cannot be read.
     """
+    home = home_of(file)
+    job = with_traits(_load(file, overrides, run_config, substitute=substitute), Code(home), home)
+    check_here(job, home)
+    return job
+
+
+def _load(file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...], *, substitute: bool) -> FederatedJob:
     if file.is_dir():
         job = check_document(app_document(file, run_config, clients_in(overrides), substitute=substitute), overrides)
     elif substitute:
@@ -158,7 +166,6 @@ def load_for_here(
         raise UsageError(f"{file} is a manifest; use --set, as --run-config is for Flower apps")
     else:
         job = load_manifest(file, overrides)
-    check_here(job, home_of(file))
     return job
 
 

@@ -16,7 +16,7 @@ def run_server(options: ServerOptions, forks: ForkServer) -> None:
             answer(
                 {"urls": urls, "folder": str(folder)},
                 f"serving at {urls[0]}, {folder}",
-                f"clients: SERVER_URL={','.join(urls)} fedjob-client --port 8001",
+                *server.join_hints(),
             )
             await server.run()
 

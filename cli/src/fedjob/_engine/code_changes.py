@@ -7,16 +7,18 @@ from typing import Final
 from fedjob._cluster.code.selection import Selection
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
+from fedjob._manifest.checks import own_modules
 from fedjob._observer import warn
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol.algorithms._references import module_of
 
 DIGEST_ANNOTATION: Final = "fedjob.dev/code-digest"
 
 
 def with_code_digest(job: FederatedJob, code: Code) -> FederatedJob:
-    """Return the job with the digest of the Python files that its trainers import, if these can be determined."""
-    modules = [group.trainer.partition(":")[0] for group in job.spec.client_groups if group.trainer]
+    """Return the job with the digest of the Python files that its trainers and algorithm import, if known."""
+    modules = own_modules(job)
     annotations = {name: text for name, text in job.metadata.annotations.items() if name != DIGEST_ANNOTATION}
     with suppress(UsageError, OSError):
         files = Selection(code, modules).files if modules else {}
@@ -30,6 +32,5 @@ def warn_of_changes(stored: FederatedJob, wanted: FederatedJob) -> None:
     before, now = (job.metadata.annotations.get(DIGEST_ANNOTATION) for job in (stored, wanted))
     if before and now and before != now and not is_finished(stored.status):
         first = stored.status.rounds.committed + 1
-        warn(
-            f"warning: the trainer's files have changed since the run started; the new code runs from round {first} on"
-        )
+        files = "files of the algorithm or the trainer" if module_of(wanted.spec.strategy.name) else "trainer's files"
+        warn(f"warning: the {files} have changed since the run started; the new code runs from round {first} on")

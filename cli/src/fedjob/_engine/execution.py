@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from fedjob._engine.code_changes import warn_of_changes, with_code_digest
-from fedjob._engine.listening import join_command, open_listening, public_url
+from fedjob._engine.listening import algorithm_hints, join_command, open_listening, public_url
 from fedjob._engine.loop import execute
 from fedjob._engine.packing import packed
 from fedjob._engine.preloading import preload
@@ -22,6 +22,7 @@ from fedjob._local.downloads import fetch_missing
 from fedjob._local.folder import RUNS, RunFolder, choose
 from fedjob._manifest.checks import check_here, flower_notes
 from fedjob._manifest.flower import FLOWER_TRAINER, left_out
+from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform, observer, warn
 from fedjob._page.serve import PageServer
 from fedjob._results.tracking import Tracking, check_trackers, trackers_of
@@ -60,6 +61,7 @@ class Plan:
 def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) -> Runner:
     """Check a job, download its data, and start it."""
     check_trackers(plan.events, plan.mlflow)
+    job = with_traits(job, plan.code, plan.home)
     check_here(job, plan.home)
     fetch_missing(job)
     return Runner(partial(run_job, job, plan), forks)
@@ -85,6 +87,8 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
         caution(limits)
         if has_external(wanted) and listening is not None:
             inform(f"clients join with: {join_command(wanted, public_url(listening, plan.environment))}")
+            for line in algorithm_hints(wanted):
+                inform(line)
         settings = LocalSettings(
             folder=folder.path.resolve(),
             trainer_path=str(plan.home),

@@ -10,10 +10,11 @@ from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import ManifestError, UsageError
 from fedjob._observer import option
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import client_privacy, has_tls, traits
+from fedjob_operator.api.resolve import client_privacy, has_tls, strategy_settings, traits
 from fedjob_operator.api.spec import External
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_protocol.builtin import DATA_SETS
+from fedjob_protocol.builtin import DATA_SETS, STRATEGIES
+from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
 from fedjob_protocol.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
 
@@ -91,7 +92,22 @@ def public_url(listening: socket.socket, environment: Mapping[str, str] = os.env
 def join_command(job: FederatedJob, url: str) -> str:
     """Return the command with which an external client joins a job."""
     token = f"{REGISTRATION_TOKEN_VARIABLE}=… " if _needs_token(job) else ""
-    return f"{token}SERVER_URL={url} fedjob-client{_own_data(job)}"
+    return f"{token}SERVER_URL={url} fedjob-client{_own_data(job)}{algorithm_option(job)}"
+
+
+def algorithm_option(job: FederatedJob) -> str:
+    """Return the option with which a site allows the job's algorithm, unless every policy does by default."""
+    algorithm = ClientConfig.naming(strategy_settings(job.spec))["algorithm"]
+    return f" --algorithm {algorithm.name}" if algorithm else ""
+
+
+def algorithm_hints(job: FederatedJob) -> list[str]:
+    """Return what the coordinator has to tell the sites about the job's algorithm."""
+    if not algorithm_option(job):
+        return []
+    name = job.spec.strategy.name
+    code = "" if name in STRATEGIES else ", and needs it installed or on PYTHONPATH"
+    return [f"each site runs a part of {name}{code}; `fedjob-client check` with the manifest shows what it sends"]
 
 
 def _own_data(job: FederatedJob) -> str:

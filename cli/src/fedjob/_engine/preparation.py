@@ -17,6 +17,7 @@ from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import is_finished
+from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.process import utc_now
 
 
@@ -84,7 +85,9 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
     if (folder.path / MODULES_FOLDER).exists():  # the names of such modules are digests
         edited = f"its code or a global has changed; use another folder, or {observer().continuation(folder.path)}"
-        problems = [Problem(each.path, edited) if each.path.endswith(".trainer") else each for each in problems]
+        are_own = all(module_of(each.spec.strategy.name) for each in (job, wanted))
+        fields = (".trainer", ".strategy.name") if are_own else (".trainer",)
+        problems = [Problem(each.path, edited) if each.path.endswith(fields) else each for each in problems]
     if problems:
         raise ManifestError(problems)
     if status.phase is not Phase.FAILED:

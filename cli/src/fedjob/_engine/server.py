@@ -18,7 +18,14 @@ from typing import Final, NoReturn
 from pydantic import ValidationError
 
 from fedjob._engine.front import keep_aggregator, send_report
-from fedjob._engine.listening import check_certificate, check_registration, open_address, public_url
+from fedjob._engine.listening import (
+    algorithm_hints,
+    algorithm_option,
+    check_certificate,
+    check_registration,
+    open_address,
+    public_url,
+)
 from fedjob._engine.loop import execute
 from fedjob._engine.preparation import created, note_lost_certificate, with_certificate
 from fedjob._engine.security import TLS_CERT_VARIABLE
@@ -110,6 +117,11 @@ class SessionServer:
         self._programs = ExitStack()
         self._changed = asyncio.Event()
         self._stopped = asyncio.Event()
+
+    def join_hints(self) -> list[str]:
+        """Return the lines that tell how clients join."""
+        command = f"SERVER_URL={','.join(self.urls)} fedjob-client --port 8001{algorithm_option(self._template)}"
+        return [f"clients: {command}", *algorithm_hints(self._template)]
 
     def _session(self, number: int) -> RunFolder:
         return RunFolder(self._folder.path / f"session-{number}")

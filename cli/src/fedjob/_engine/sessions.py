@@ -13,10 +13,12 @@ from pydantic import ValidationError
 from fedjob._engine.security import Security
 from fedjob._engine.session_sizes import session_sizes
 from fedjob._errors import ManifestError, UsageError
+from fedjob._local.code import Code
 from fedjob._local.folder import RunFolder
 from fedjob._local.resumable import check_resumable
-from fedjob._manifest.checks import flower_notes, problems_here
+from fedjob._manifest.checks import flower_notes, home_of, problems_here
 from fedjob._manifest.reading import load_manifest
+from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import clients_per_round, over_select
@@ -83,6 +85,8 @@ def session_template(options: ServerOptions) -> FederatedJob:
     if len(given.spec.client_groups) > 1:
         message = "a server needs exactly one client group, which describes all registered clients"
         raise ManifestError([Problem("spec.clientGroups", message)])
+    if options.file:
+        given = with_traits(given, Code(home := home_of(options.file)), home)
     try:
         job = _served(given, options)
     except ValidationError as error:

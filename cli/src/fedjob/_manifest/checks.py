@@ -13,6 +13,7 @@ from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.rules import local_problems
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
+from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import DATA_SETS_WITH_PATH, STRATEGIES
 from fedjob_protocol.declaration import ENTRY_POINTS
 from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_problem
@@ -90,6 +91,12 @@ def flower_notes(job: FederatedJob) -> list[Problem]:
     given = sorted(job.spec.training.model_dump(exclude_defaults=True, by_alias=False).keys() - {"parameters"})
     message = "has no effect on a Flower app; change the app's own settings with --run-config"
     return [Problem(f"spec.training.{to_camel(name)}", message) for name in given]
+
+
+def own_modules(job: FederatedJob) -> list[str]:
+    """Return the modules of a job's trainers and of its algorithm."""
+    names = [*(group.trainer or "" for group in job.spec.client_groups), job.spec.strategy.name]
+    return [module for name in names if (module := module_of(name))]
 
 
 def home_of(file: Path) -> Path:

@@ -28,7 +28,7 @@ def merged(document: Any, changes: Any, model: type[BaseModel] | None) -> Any:
     """Return a document with changes: mappings are merged, ``None`` removes a field, and other values replace it.
 
     Fields of ``model`` may be in snake_case. A text in place of a section is its name. A section with a new name loses
-    its parameters, which belong to the old one.
+    its parameters and traits, which belong to the old one.
     """
     known = field_names(model) if model else []
     if isinstance(changes, BaseModel):
@@ -40,6 +40,7 @@ def merged(document: Any, changes: Any, model: type[BaseModel] | None) -> Any:
     result = dict(document) if isinstance(document, dict) else {}
     if "name" in known and changes.get("name", result.get("name")) != result.get("name") is not None:
         result.pop("parameters", None)
+        result.pop("traits", None)
     for given, value in changes.items():
         name = to_camel(given) if to_camel(str(given)) in known else given
         if value is None:

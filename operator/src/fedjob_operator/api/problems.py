@@ -19,6 +19,7 @@ from fedjob_operator.api.types import (
     DNS_1035,
     DNS_1123_SUBDOMAIN,
     QUANTITY_PATTERN,
+    STRATEGY_PATTERN,
     TRAINER_PATTERN,
 )
 from fedjob_protocol.wire import WORD_PATTERN
@@ -30,6 +31,7 @@ _PATTERNS: Final[Mapping[str, str]] = {
     DNS_1035: "lower-case letters, digits and dashes, beginning with a letter and not ending with a dash",
     DNS_1123_SUBDOMAIN: "a valid name of a Kubernetes object: lower-case letters, digits, dashes and dots",
     WORD_PATTERN: "letters, digits, dashes, underscores and dots, beginning and ending with a letter or digit",
+    STRATEGY_PATTERN: "a name such as FedAvg, or of the form package.module:Class",
     TRAINER_PATTERN: "of the form package.module:Class",
     CONTROLLER_PATTERN: "of the form example.com/controller",
     QUANTITY_PATTERN: "a quantity such as 500Mi or 1Gi",

@@ -23,6 +23,7 @@ from fedjob_operator.api.types import ClientPods, EvaluationMode, NumRounds, cou
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.algorithms._declared import traits_of
+from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol.tables.summary import TABLE
@@ -107,6 +108,11 @@ def strategy_settings(spec: FederatedJobSpec) -> StrategySettings:
     return StrategySettings(
         name=spec.strategy.name, parameters=dict(spec.strategy.parameters), traits=spec.strategy.traits
     )
+
+
+def runs_own_code(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether the clients of a group import a ``module:Class``: a trainer, or the job's algorithm."""
+    return bool(group.trainer or (module_of(spec.strategy.name) and traits(spec).has_site_code))
 
 
 def built_in_parameter(strategy: Strategy, name: str, default: Any = None) -> Any:

@@ -23,6 +23,7 @@ from fedjob_operator.api.resolve import (
     min_reports,
     num_clients,
     over_select,
+    runs_own_code,
     schedule_of,
 )
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
@@ -30,6 +31,7 @@ from fedjob_operator.api.status import LayoutEntry
 from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import MAX_CLIENTS, Checkpoint, EvaluationMode, LateJoiners, as_object, dump, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES
 from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
@@ -295,8 +297,8 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
     if file is not None and is_object_url(file) and all(group.external for group in spec.client_groups):
         message = "is read by a client's pod, but all groups are external; use claim or federatedJob"
         problems.append(Problem("spec.model.initFrom.file", message))
-    with_trainer = {group.name for group in spec.client_groups if group.trainer}
-    unknown = [name for name in spec.code.groups if name not in with_trainer] if spec.code else []
+    with_code = {group.name for group in spec.client_groups if runs_own_code(spec, group)}
+    unknown = [name for name in spec.code.groups if name not in with_code] if spec.code else []
     problems += [Problem("spec.code.groups", f'there is no group "{name}" with a trainer') for name in unknown]
     for index, group in enumerate(spec.client_groups):
         if group.external and group.external.members and group.external.token_secret_ref is None:
@@ -400,7 +402,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
     yield from _urls(spec)
     yield from training_problems(spec)
     yield from table_problems(spec)
-    if strategies is not None and spec.strategy.name not in strategies:
+    if strategies is not None and spec.strategy.name not in strategies and not module_of(spec.strategy.name):
         yield not_built_in("spec.strategy.name", spec.strategy.name, strategies)
     external = [index for index, group in enumerate(spec.client_groups) if group.external is not None]
     if not has_on_demand_pods(spec):

@@ -23,7 +23,7 @@ from pydantic import (
 )
 
 from fedjob_protocol.builtin import STRATEGIES
-from fedjob_protocol.wire import MAX_SAFE_INTEGER, Sha256Digest, Whole, integral
+from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN, Sha256Digest, Whole, integral
 
 PERCENT_PATTERN: Final = r"^([1-9][0-9]?|100)%$"
 """1% to 100%, in whole percents."""
@@ -141,6 +141,7 @@ DNS_1123_SUBDOMAIN = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0
 """The name of most Kubernetes objects."""
 TRAINER_PATTERN = r"^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$"
 """A class in a module: ``package.module:Class``."""
+STRATEGY_PATTERN = f"{WORD_PATTERN}|{TRAINER_PATTERN}"
 CONTROLLER_PATTERN = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?/[-A-Za-z0-9._/]+$"
 """The name of a controller under its domain, as in ``managedBy`` of a batch Job."""
 _RFC_3339 = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}T")
@@ -210,6 +211,8 @@ Bool = Annotated[bool, Strict()]
 Text = Annotated[str, Strict(), Field(max_length=1024)]
 """A string of at most 1,024 characters."""
 TrainerName = Annotated[str, Strict(), Field(max_length=253, pattern=TRAINER_PATTERN)]
+StrategyName = Annotated[str, Strict(), Field(min_length=1, max_length=253, pattern=STRATEGY_PATTERN)]
+"""A built-in name, that of an entry point, or ``module:Class``."""
 ControllerName = Annotated[str, Strict(), Field(max_length=63, pattern=CONTROLLER_PATTERN)]
 """The name of a controller, such as ``example.com/controller``."""
 MetricName = Annotated[str, Strict(), Field(min_length=1, max_length=64)]

@@ -1,11 +1,13 @@
-"""The parts of a client's pod that bring it the job's code."""
+"""The parts of a pod that bring it the job's code."""
 
 from typing import Final
 
+from fedjob_operator.api.resolve import runs_own_code
 from fedjob_operator.api.spec import CodeSpec
 from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import client_group
+from fedjob_protocol.algorithms._references import ALGORITHM_VARIABLE, PATH_VARIABLE, module_of
 from fedjob_protocol.code_settings import ARCHIVE_KEY, ARCHIVE_VARIABLE, DIGEST_VARIABLE
 
 CODE_FOLDER: Final = "/fedjob-code"
@@ -16,7 +18,19 @@ VOLUME: Final = "fedjob-code"
 def code_of(job: FederatedJob, index: int) -> CodeSpec | None:
     """Return the code of a client, if it gets any. Evaluator and servers have that of client 0."""
     code, group = job.spec.code, client_group(job, index)
-    return code if code and group.trainer and (not code.groups or group.name in code.groups) else None
+    return code if code and runs_own_code(job.spec, group) and (not code.groups or group.name in code.groups) else None
+
+
+def algorithm_variables(job: FederatedJob, path: str = "") -> dict[str, str]:
+    """Return the environment that lets an aggregator import the job's ``module:Class``, from ``path`` if given."""
+    name = job.spec.strategy.name
+    return {ALGORITHM_VARIABLE: name, **({PATH_VARIABLE: path} if path else {})} if module_of(name) else {}
+
+
+def aggregator_code(job: FederatedJob) -> CodeSpec | None:
+    """Return the code of the aggregators, if they get any."""
+    code = job.spec.code
+    return code if code and not code.fallback and module_of(job.spec.strategy.name) else None
 
 
 def code_volumes(code: CodeSpec | None, container: Document) -> list[Document]:

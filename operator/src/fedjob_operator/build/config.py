@@ -1,6 +1,6 @@
 """The configuration that client programs and the aggregator are started with."""
 
-from fedjob_operator.api.resolve import client_privacy, reads_table, strategy_settings
+from fedjob_operator.api.resolve import client_privacy, reads_table, runs_own_code, strategy_settings
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
@@ -37,7 +37,7 @@ def client_config(
         job: An accepted job.
         role: Client or evaluator.
         index: Index of the client; 0 for the evaluator.
-        trainer_path: Folder that a custom trainer is imported from.
+        trainer_path: Folder that a custom trainer or algorithm is imported from.
         model_file: Checkpoint of the initial model, or of the model that is served.
         model_digest: Digest of that checkpoint, if known.
         as_host: Configure the pod with this index, which with ``clientsPerPod`` holds further clients.
@@ -61,7 +61,7 @@ def client_config(
         model=ModelConfig(name=spec.model.name, parameters=spec.model.parameters, exclude=spec.model.exclude),
         data=DataConfig(**{**dict(data), "partition": partition}),
         trainer=group.trainer,
-        trainer_path=trainer_path if group.trainer else None,
+        trainer_path=trainer_path if runs_own_code(spec, group) else None,
         device=group.device,
         model_file=model_file,
         model_digest=model_digest,

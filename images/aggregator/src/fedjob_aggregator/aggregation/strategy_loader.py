@@ -2,6 +2,7 @@
 
 import math
 
+from fedjob_aggregator.aggregation._own_class import OwnClass
 from fedjob_protocol.aggregator_api import RoundSpec, SumRule, Weighting
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.algorithms._averaging import as_algorithm
@@ -13,12 +14,13 @@ from fedjob_protocol.privacy.settings import PrivacyUnit, differential, secure_a
 from fedjob_protocol.strategies.strategy import MeanStrategy, RobustStrategy, Strategy
 
 
-def load_for_round(spec: RoundSpec) -> Strategy | Algorithm:
+def load_for_round(spec: RoundSpec, own: OwnClass | None = None) -> Strategy | Algorithm:
     """Create the strategy of a round.
 
     Raises:
         Refusal: ``bad-request``, also if the round could end with fewer updates than the strategy needs.
     """
+    (own or OwnClass()).check(spec.strategy.name)
     strategy, name = load(spec.strategy), spec.strategy.name
     _check_privacy(spec, strategy)
     if not isinstance(strategy, RobustStrategy) or spec.base is None:

@@ -1,15 +1,12 @@
 """Unpack the code that was submitted with a job."""
 
 import logging
-import os
-import tempfile
 from collections.abc import Mapping
 from importlib.machinery import PathFinder
-from pathlib import Path
 
 from fedjob_client.errors import ClientError, TrainerError
-from fedjob_protocol.code_archive import unpack
-from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, DIGEST_VARIABLE, ConfigWithCode, dockerfile, entry_modules
+from fedjob_protocol._code_folder import enter_code_folder
+from fedjob_protocol.code_settings import ConfigWithCode, dockerfile, entry_modules
 from fedjob_protocol.config import ClientConfig
 
 _log = logging.getLogger(__name__)
@@ -21,25 +18,16 @@ def with_code(config: ClientConfig, environment: Mapping[str, str]) -> ClientCon
     Raises:
         TrainerError: If the archive is missing, unsafe, or not the job's.
     """
-    if not isinstance(config, ConfigWithCode) or config.trainer is None:
+    if not isinstance(config, ConfigWithCode) or not (config.trainer or config.algorithm):
         return config
-    modules = entry_modules(config.trainer, [config.model.parameters.get("clientapp")])
+    modules = entry_modules(config.trainer, [config.model.parameters.get("clientapp")]) if config.trainer else []
     if not config.needs_code and all(map(_is_installed, modules)):
         _log.warning("using the image's trainer, not the submitted code; to change that, submit with --code")
         return config
-    archive, digest = environment[ARCHIVE_VARIABLE], environment.get(DIGEST_VARIABLE, "")
     try:
-        files = unpack(Path(archive).read_bytes(), digest)
-        folder = tempfile.mkdtemp(prefix="code-", dir=environment.get("HOME"))
-        for name, content in files.items():
-            path = Path(folder, name)
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(content)
-    except (OSError, ValueError) as error:
-        raise TrainerError(f"cannot unpack the code in {archive}: {error}; submit the job again") from None
-    os.chdir(folder)
-    _log.info("unpacked %d files of code: %s", len(files), digest)
-    return config.model_copy(update={"trainer_path": folder})
+        return config.model_copy(update={"trainer_path": enter_code_folder(environment)})
+    except ValueError as error:
+        raise TrainerError(str(error)) from None
 
 
 def _is_installed(module: str) -> bool:

@@ -9,6 +9,7 @@ from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.site._algorithms import check_algorithm
 from fedjob_client.site.offers import (
     CSV,
     OUTCOME,
@@ -19,7 +20,7 @@ from fedjob_client.site.offers import (
 )
 from fedjob_client.site.policy import BUILT_IN, Site
 from fedjob_client.site.records import with_record_demand
-from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS, STRATEGIES
+from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig, Role
 from fedjob_protocol.privacy.settings import secure_aggregation
 from fedjob_protocol.tables.summary import TABLE
@@ -41,8 +42,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     if site.require.secure_aggregation and not secure_aggregation(wanted.privacy):
         hint = "add spec.privacy.secureAggregation; if the manifest has it, the cluster's CRD or operator is too old"
         raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
-    if (algorithm := wanted.site_algorithm.name) not in STRATEGIES:
-        raise RefusedError(f"algorithms: {algorithm!r} is not allowed here; use a built-in one")
+    check_algorithm(site, wanted)
     trainer = wanted.trainer or f"{BUILT_IN}{wanted.model.name}"
     if trainer not in site.trainers and (wanted.trainer is not None or site.is_complete):
         hint = "list it in the site's policy" if site.is_complete else "start the client with --trainer"

@@ -1,5 +1,6 @@
 """Decide on the job in a manifest, before a server sends it."""
 
+import logging
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -7,17 +8,21 @@ from typing import Any, Final
 from pydantic import Field, ValidationError, model_validator
 
 from fedjob_client.data.parameters import first_error
-from fedjob_client.errors import ClientError, SettingsError
+from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_client.site.admission import permitted
 from fedjob_client.site.policy import Site
-from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
+from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
+from fedjob_protocol.algorithms._references import module_of
+from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.config import ClientConfig, DataConfig, DataOverride, DataSpec, Device, ModelConfig
+from fedjob_protocol.errors import Refusal
 from fedjob_protocol.group_data import effective_data, united_parameters
 from fedjob_protocol.privacy.settings import Privacy
-from fedjob_protocol.tables.fit import NEWTON
 from fedjob_protocol.tables.summary import TABLE
 from fedjob_protocol.wire import Answer, Name
 from fedjob_protocol.yaml_files import YamlError, read_manifest
+
+_log = logging.getLogger(__name__)
 
 MAX_GROUPS: Final = 100
 """More than a job may have; the data are read once for each."""
@@ -40,6 +45,10 @@ class _Data(_Part, DataSpec, extra="forbid"):
     pass
 
 
+class _Strategy(_Part, StrategySettings, extra="ignore"):
+    pass
+
+
 class _Group(_Part):
     name: Name
     trainer: str | None = None
@@ -52,7 +61,7 @@ class _Spec(_Part):
     model: _Model
     data: _Data | None = None
     training: dict[str, Any] = Field(default={})
-    strategy: dict[str, Any] = Field(default={})
+    strategy: _Strategy = _Strategy()
     privacy: Privacy | None = None
     client_groups: tuple[_Group, ...] = Field(min_length=1, max_length=MAX_GROUPS)
 
@@ -76,9 +85,30 @@ def decisions(site: Site, manifest: Path) -> Iterator[tuple[str, ClientConfig | 
         raise SettingsError(f"{manifest} is not a valid manifest: {error}") from None
     for wanted in configs:
         try:
-            yield wanted.group, permitted(site, wanted)
+            naming = ClientConfig.naming(_algorithm(site, StrategySettings(**dict(spec.strategy))))
+            yield wanted.group, permitted(site, wanted.model_copy(update=naming))
         except ClientError as error:
             yield wanted.group, error
+
+
+def _algorithm(site: Site, settings: StrategySettings) -> StrategySettings:
+    """Fill in the traits as `fedjob run` would, but import only what the site allows."""
+    name = settings.name
+    if name in STRATEGIES or settings.traits is not None:
+        return settings
+    if name not in site.algorithms:
+        unknown = "the manifest has no spec.strategy.traits to say whether sites run a part of it"
+        problem = f"algorithms: {name!r} is not allowed here, and {unknown}; allow it, or ask for the traits"
+        if module_of(name):
+            raise RefusedError(problem)
+        _log.warning("%s; assuming that it takes plain updates", problem)  # as all released entry points do
+        return settings
+    from fedjob_protocol.algorithms._loading import with_traits  # noqa: PLC0415 - imports NumPy
+
+    try:
+        return with_traits(settings)
+    except Refusal as refusal:
+        raise RefusedError(f"algorithms: {refusal.detail}") from None
 
 
 def _config(spec: _Spec, group: _Group) -> ClientConfig:
@@ -99,6 +129,5 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
         device=group.device,
         max_model_bytes=spec.model.max_bytes,
         epochs=spec.training.get("epochs"),
-        newton=spec.strategy.get("name") == NEWTON,
         privacy=spec.privacy if spec.privacy and spec.privacy.hides_clients else None,
     )

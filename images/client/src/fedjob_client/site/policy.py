@@ -5,10 +5,11 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated, Any, ClassVar, Final, Literal
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, field_validator
 
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
+from fedjob_protocol.builtin import TRAITS
 from fedjob_protocol.metric_names import is_loss
 from fedjob_protocol.privacy.secure_api import Identity
 from fedjob_protocol.privacy.settings import MAX_PARTIES, MIN_PARTIES
@@ -17,6 +18,8 @@ from fedjob_protocol.wire import Identifier, Message
 DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
 BUILT_IN: Final = "builtin:"
 """Start of the names of built-in models among the trainers."""
+PLAIN_UPDATES: Final = "FedAvg"
+"""Stands for all strategies without code for the sites, which a site cannot tell apart."""
 _UNITS: Final = {"": 1, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "k": 10**3, "M": 10**6, "G": 10**9}
 
 
@@ -27,6 +30,21 @@ def _bytes(value: Any) -> Any:
     if match := re.fullmatch(r"(\d{1,15})(Ki|Mi|Gi|k|M|G|)", value):
         return int(match[1]) * _UNITS[match[2]]
     raise ValueError("expected a number of bytes, or a size such as 64Mi")
+
+
+def algorithm_name(given: str) -> str:
+    """Return the name by which jobs ask for an entry of ``algorithms``; raise `ValueError` if none could."""
+    name = given.removeprefix(BUILT_IN)
+    if name not in TRAITS and name != given:
+        raise ValueError(f"{name} is not built in; correct the name")
+    if name in TRAITS and not TRAITS[name].has_site_code and name != PLAIN_UPDATES:
+        raise ValueError(f"a site cannot tell {name} from other strategies with plain updates; write {PLAIN_UPDATES}")
+    if not re.fullmatch(r"[-\w.]+(:[\w.]+)?", name):
+        raise ValueError(f"{given!r} is neither a name nor module:Class; list each algorithm as spec.strategy names it")
+    return name
+
+
+_Algorithms = tuple[Annotated[str, AfterValidator(algorithm_name)], ...]
 
 
 class SiteData(BaseModel):
@@ -107,6 +125,8 @@ class Site(Message):
     """Data sets that jobs may use, by name."""
     trainers: tuple[str, ...] = ()
     """``package.module:Class``, or ``builtin:`` and the name of a model."""
+    algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", "FedNova", "Scaffold")
+    """Names as in ``spec.strategy``. The defaults are spelled out, so that an upgrade allows no further analysis."""
     limits: Limits = Limits()
     report: Reported = Reported()
     statistics: Disclosure | None = None
@@ -131,6 +151,9 @@ class Site(Message):
 
 class SiteFile(Site):
     """A policy from a file."""
+
+    algorithms: _Algorithms = (PLAIN_UPDATES, "Newton")
+    """By default, those that a policy allowed before it could list any."""
 
     is_complete: ClassVar[bool] = True
 

@@ -1,0 +1,51 @@
+"""Fill in ``spec.strategy.traits``. A child process imports the user's class, since this one may run the operator."""
+
+from importlib.metadata import entry_points
+from pathlib import Path
+from typing import Final
+
+from pydantic import ValidationError
+
+from fedjob._errors import ManifestError
+from fedjob._local.code import Code
+from fedjob._local.processes import run_module
+from fedjob_operator.api.problems import Problem
+from fedjob_operator.api.resolve import strategy_settings
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.aggregator_api import StrategySettings
+from fedjob_protocol.algorithms._references import NOT_INSTALLED, module_of
+from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.declaration import ENTRY_POINTS
+
+PROBE: Final = "fedjob_protocol.algorithms._probe"
+
+
+def with_traits(job: FederatedJob, code: Code, home: Path) -> FederatedJob:
+    """Return a job with the traits of its algorithm; raise `ManifestError` if that cannot be created here."""
+    job, problems = probed(job, code, home)
+    if problems:
+        raise ManifestError(problems)
+    return job
+
+
+def probed(job: FederatedJob, code: Code, home: Path) -> tuple[FederatedJob, list[Problem]]:
+    """Return a job with its traits; or unchanged, with a problem that the images of a cluster may not have.
+
+    Raises:
+        ManifestError: If the class, its parameters or the declared traits are wrong.
+    """
+    name = job.spec.strategy.name
+    if name in STRATEGIES or not (module_of(name) or entry_points(group=ENTRY_POINTS, name=name)):
+        return job, []
+    settings = strategy_settings(job.spec).model_dump_json(by_alias=True)
+    with code.import_path() as path:
+        done = run_module(PROBE, path, folder=home, task=f"importing {name}", text=settings)
+    try:
+        traits = StrategySettings.model_validate_json(done.stderr).traits
+    except ValidationError:
+        problems = [Problem("spec.strategy", done.stderr.removeprefix("strategy "))]
+        if done.returncode == NOT_INSTALLED or not module_of(name):  # an image may have another version of a package
+            return job, problems
+        raise ManifestError(problems) from None
+    strategy = job.spec.strategy.model_copy(update={"traits": traits})
+    return job.model_copy(update={"spec": job.spec.model_copy(update={"strategy": strategy})}), []

@@ -1,0 +1,23 @@
+"""How a manifest names the user's algorithm, and how it declares its traits."""
+
+import json
+from typing import Final
+
+from fedjob_protocol.algorithms._traits import Traits
+
+ALGORITHM_VARIABLE: Final = "FEDJOB_ALGORITHM"
+"""Environment variable with the only ``module:Class`` that an aggregator imports."""
+PATH_VARIABLE: Final = "FEDJOB_ALGORITHM_PATH"
+NOT_INSTALLED: Final = 3
+"""Exit code of the probe if a module is missing."""
+
+
+def module_of(name: str) -> str | None:
+    """Return the module of ``module:Class``; ``None`` for a built-in name or an entry point."""
+    return name.partition(":")[0] if ":" in name else None
+
+
+def traits_line(traits: Traits) -> str:
+    """Return the line of YAML that declares traits."""
+    fields = traits.model_dump(by_alias=True, exclude_defaults=True)
+    return "traits: " + json.dumps(fields).replace('"', "")
