@@ -697,13 +697,14 @@ spec:
                   fallback:
                     default: false
                     description: Use the code only if the image does not have the
-                      trainer. Default false.
+                      trainer, and never for the strategy. Default false.
                     type: boolean
                   groups:
                     default: []
                     description: 'Groups whose pods get the code. Evaluator and servers
                       follow the first group of the job; members never get code. Default:
-                      all groups with a trainer.'
+                      all groups that run a trainer or an algorithm of yours. Aggregators
+                      get it for a `module:Class`.'
                     items:
                       maxLength: 40
                       minLength: 1
@@ -1674,11 +1675,12 @@ spec:
                     default: FedAvg
                     description: A built-in strategy (FedAdagrad, FedAdam, FedAvg,
                       FedAvgM, FedNova, FedProx, FedYogi, Krum, Median, MultiKrum,
-                      Newton, Scaffold, TrimmedMean), or one of a package in the aggregator's
-                      image. Default FedAvg.
-                    maxLength: 63
+                      Newton, Scaffold, TrimmedMean), your own strategy or algorithm
+                      as `module:Class`, or an entry point of a package in the images.
+                      Default FedAvg.
+                    maxLength: 253
                     minLength: 1
-                    pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                    pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$|^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$
                     type: string
                   parameters:
                     default: {}

@@ -452,12 +452,12 @@ spec:
                 properties:
                   name:
                     description: A built-in strategy (FedAdagrad, FedAdam, FedAvg, FedAvgM, FedNova, FedProx, FedYogi, Krum,
-                      Median, MultiKrum, Newton, Scaffold, TrimmedMean), or one of a package in the aggregator's image. Default
-                      FedAvg.
+                      Median, MultiKrum, Newton, Scaffold, TrimmedMean), your own strategy or algorithm as `module:Class`,
+                      or an entry point of a package in the images. Default FedAvg.
                     type: string
-                    pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                    pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$|^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$
                     minLength: 1
-                    maxLength: 63
+                    maxLength: 253
                     default: FedAvg
                   weighting:
                     description: 'Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies
@@ -1191,7 +1191,8 @@ spec:
                     maxLength: 71
                   groups:
                     description: 'Groups whose pods get the code. Evaluator and servers follow the first group of the job;
-                      members never get code. Default: all groups with a trainer.'
+                      members never get code. Default: all groups that run a trainer or an algorithm of yours. Aggregators
+                      get it for a `module:Class`.'
                     type: array
                     maxItems: 64
                     items:
@@ -1207,7 +1208,8 @@ spec:
                     type: boolean
                     default: false
                   fallback:
-                    description: Use the code only if the image does not have the trainer. Default false.
+                    description: Use the code only if the image does not have the trainer, and never for the strategy. Default
+                      false.
                     type: boolean
                     default: false
                 required:

@@ -1,5 +1,6 @@
 """Create the service and the HTTP application."""
 
+import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -9,6 +10,7 @@ from typing import Annotated
 from cyclopts import Parameter
 from cyclopts.types import Directory, ExistingFile, PositiveFloat
 
+from fedjob_aggregator.aggregation._own_class import import_own_class
 from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.follower import Follower, ReplicaStore, open_replica
 from fedjob_aggregator.http.access import Access
@@ -57,6 +59,10 @@ class Settings(ServerSettings):
     """PEM file with the certificate; connections to --port then need TLS. Reloaded on change."""
     tls_key: ExistingFile | None = None
     """PEM file with the key of --tls-cert. [default: read from --tls-cert]"""
+    algorithm: Annotated[str | None, Parameter(metavar="MODULE:CLASS")] = None
+    """Your own algorithm or strategy; rounds can name no other class. [default: none]"""
+    algorithm_path: str | None = None
+    """Folders to import it from, as in PYTHONPATH. [default: the installed packages]"""
     sessions: bool = False
     """Accept training requests at /training."""
     members_folder: Annotated[Directory | None, Parameter(name="--members-dir")] = None
@@ -83,10 +89,11 @@ def create_service(
     Raises:
         FolderError: The folder cannot be used.
     """
+    own_class = import_own_class(settings.algorithm, settings.algorithm_path, os.environ)
     kernels, name = KernelChoice(), settings.replica
     open_folder = CheckpointStore if name is None else open_replica
     store = open_folder(settings.folder, job_uid=settings.job_uid)
-    writer = Writer(store, kernels, wall_clock=wall_clock)
+    writer = Writer(store, kernels, wall_clock=wall_clock, own_class=own_class)
     key, replica = settings.key, None
     members_folder = settings.members_folder or settings.folder
     registrations = Registrations(

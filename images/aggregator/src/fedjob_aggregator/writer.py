@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 import numpy as np
 
+from fedjob_aggregator.aggregation._own_class import OwnClass
 from fedjob_aggregator.aggregation._totals import AttemptTotals
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
 from fedjob_aggregator.aggregation.budget import ClientBudget
@@ -49,7 +50,14 @@ T = TypeVar("T")
 class Writer:
     """Performs folds and commits. Errors are raised when the returned future is awaited."""
 
-    def __init__(self, store: CheckpointStore, kernels: KernelChoice, *, wall_clock: Callable[[], datetime]) -> None:
+    def __init__(
+        self,
+        store: CheckpointStore,
+        kernels: KernelChoice,
+        *,
+        wall_clock: Callable[[], datetime],
+        own_class: OwnClass | None = None,
+    ) -> None:
         self._store = store
         self._kernels = kernels
         self._wall_clock = wall_clock
@@ -57,6 +65,7 @@ class Writer:
         self._step: RoundStep | None = None
         self._totals: AttemptTotals | None = None
         self._initial: VerifiedUpload | None = None
+        self.own_class = own_class
         self.budget = ClientBudget(store)
         self._num_waiting = 0
         """Steps that the thread has not finished."""
@@ -83,7 +92,7 @@ class Writer:
             OSError: There is no disk space for the spool.
         """
         self._drop_initial()
-        step = step or self.next_step(spec, load_for_round(spec))
+        step = step or self.next_step(spec, load_for_round(spec, self.own_class))
         return self._sum(lambda: self._reset(step, spec))
 
     def fold(self, upload: VerifiedUpload, fold: Fold) -> "asyncio.Future[None]":

@@ -28,6 +28,7 @@ from pydantic import ValidationError
 from fedjob_operator.api.resolve import has_tls
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.code import algorithm_variables
 from fedjob_operator.build.config import client_config, ledger_variables
 from fedjob_operator.core.actions import CreatePod, DeletePod, FindOrigin
 from fedjob_operator.core.clients import external_groups, hosted_clients
@@ -318,7 +319,8 @@ class LocalPods:
             flags = [*(settings.sessions or ()), *(["--members-dir", str(members)] if members else [])]
             if has_tls(job.spec) and not ipaddress.ip_address(host).is_loopback:  # all others listen on loopback
                 flags.append(REQUIRE_TLS_OPTION)
-            return "fedjob_aggregator", [*address, *replica, *flags], self._registration(job)
+            own = algorithm_variables(job, settings.code_path or settings.trainer_path)
+            return "fedjob_aggregator", [*address, *replica, *flags], self._registration(job) | own
         init_from, origin = job.spec.model.init_from, job.status.origin
         config = client_config(
             job,

@@ -32,6 +32,7 @@ from fedjob_operator.api.types import (
     Seconds,
     SecondsOrZero,
     SomeClients,
+    StrategyName,
     StrategyParameters,
     Text,
     TrainerName,
@@ -115,10 +116,10 @@ class Training(TrainingSettings):
 class Strategy(Message):
     """Aggregation of a round's updates to the next model. Immutable."""
 
-    name: Identifier = Field(
+    name: StrategyName = Field(
         default="FedAvg",
-        description=f"A built-in strategy ({', '.join(STRATEGIES)}), or one of a package in the aggregator's image. "
-        "Default FedAvg.",
+        description=f"A built-in strategy ({', '.join(STRATEGIES)}), your own strategy or algorithm as `module:Class`, "
+        "or an entry point of a package in the images. Default FedAvg.",
     )
     weighting: Weighting = Weighting.EXAMPLES
     """Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies without a mean
@@ -302,7 +303,7 @@ class Serve(Message):
 
 
 class CodeSpec(Message):
-    """Files of your trainer, which `fedjob submit` sends along. Immutable."""
+    """Files of your trainer and your algorithm, which `fedjob submit` sends along. Immutable."""
 
     config_map: ObjectName
     """ConfigMap with the files as an archive, under the key `code.tar.gz`."""
@@ -310,11 +311,11 @@ class CodeSpec(Message):
     """SHA-256 of the archive, as `sha256:HEX`. Pods refuse any other."""
     groups: tuple[Label, ...] = Field(default=(), max_length=MAX_GROUPS)
     """Groups whose pods get the code. Evaluator and servers follow the first group of the job; members never get code.
-    Default: all groups with a trainer."""
+    Default: all groups that run a trainer or an algorithm of yours. Aggregators get it for a `module:Class`."""
     torch: Bool = False
     """Use the chart's image with PyTorch for pods that get the code and name no image. Default false."""
     fallback: Bool = False
-    """Use the code only if the image does not have the trainer. Default false."""
+    """Use the code only if the image does not have the trainer, and never for the strategy. Default false."""
 
 
 class ObjectStore(Message):

@@ -13,7 +13,7 @@ from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator.build.claims import STATE_VOLUME, client_claims
-from fedjob_operator.build.code import code_of, code_volumes
+from fedjob_operator.build.code import aggregator_code, algorithm_variables, code_of, code_volumes
 from fedjob_operator.build.config import client_config, ledger_variables, server_config
 from fedjob_operator.build.merging import merged
 from fedjob_operator.build.names import (
@@ -304,7 +304,7 @@ def _client_container(
 
 def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Document:
     has_standbys, external, images = job.spec.aggregator.replicas > 1, external_groups(job), job.status.images
-    environment = {"FEDJOB_DIR": DATA_FOLDER, "FEDJOB_JOB_UID": job.training_uid}
+    environment = {"FEDJOB_DIR": DATA_FOLDER, "FEDJOB_JOB_UID": job.training_uid, **algorithm_variables(job)}
     external = None if job.spec.aggregator.storage.read_only else external
     environment |= {"FEDJOB_REPLICA": replica_name(index)} if has_standbys else {}
     environment |= {EXTERNAL_GROUPS_VARIABLE: external.model_dump_json(by_alias=True)} if external else {}
@@ -320,6 +320,7 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_name(job, index)}}]
     if all(group.external for group in job.spec.client_groups):  # a member gets the initial model here
         volumes += _initial_model_volumes(job, container)
+    volumes += code_volumes(aggregator_code(job), container)
     volumes += _registration_tokens(job, container) if external else []
     spec = _pod_spec(container, volumes, settings)
     if has_standbys:  # on different nodes, if there are enough

@@ -68,6 +68,7 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     Weighting,
 )
+from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.client_api import (
     Destination,
     InitTask,
@@ -627,7 +628,8 @@ def _weighting(spec: FederatedJobSpec) -> Weighting:
         and built_in_parameter(spec.strategy, "byzantine") is not None
     ):
         return spec.strategy.weighting  # of the updates that it selects
-    return spec.strategy.weighting if takes_mean(spec.strategy) and traits(spec).trains else Weighting.UNIFORM
+    reads_weights = takes_mean(spec.strategy) or spec.strategy.name not in STRATEGIES
+    return spec.strategy.weighting if reads_weights and traits(spec).trains else Weighting.UNIFORM
 
 
 def max_weight(context: Context, current: CurrentRound) -> int | None:

@@ -9,10 +9,12 @@ import numpy as np
 from pydantic import TypeAdapter
 
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Result, Site, State, Totals
+from fedjob_protocol.algorithms._averaging import Averaging, RobustAveraging
 from fedjob_protocol.algorithms._checkpoint import stored
 from fedjob_protocol.algorithms._layout import Layout
 from fedjob_protocol.algorithms._results import MAX_RESULT_BYTES
 from fedjob_protocol.algorithms._tensors import Tensors, narrowed
+from fedjob_protocol.algorithms._tracebacks import is_raised_by, located
 from fedjob_protocol.description import VARIANCES
 from fedjob_protocol.errors import FedJobError, Refusal
 from fedjob_protocol.tables.fit import FitState
@@ -23,14 +25,17 @@ _RESULTS: Final = TypeAdapter(tuple[Result, ...])
 
 @contextmanager
 def wrap_errors(algorithm: object) -> Iterator[None]:
-    """Convert exceptions of an algorithm or a strategy to `AlgorithmError`, except those about files and memory."""
+    """Convert exceptions of an algorithm or a strategy to `AlgorithmError`, except those of the engine's storage."""
     try:
         yield
-    except (OSError, MemoryError, FedJobError):
+    except AlgorithmError:
         raise
-    except Exception as error:
-        name = type(getattr(algorithm, "strategy", algorithm)).__name__
-        raise AlgorithmError(f"strategy {name} raised {type(error).__name__}: {str(error)[:500]}") from error
+    except (Exception, SystemExit) as error:
+        kind = type(algorithm.strategy if isinstance(algorithm, Averaging | RobustAveraging) else algorithm)
+        modules = [base.__module__ for base in kind.__mro__]
+        if isinstance(error, OSError | MemoryError | FedJobError) and not is_raised_by(error, modules):
+            raise  # the commit is tried again
+        raise AlgorithmError(f"strategy {kind.__name__} raised {located(error, modules)}") from error
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -229,7 +229,7 @@ class RoundService:
                 return self.view(round_number)
             rule = None
             if round_number == self.state.committed + 1:
-                strategy = load_for_round(spec)  # may refuse it
+                strategy = load_for_round(spec, self._writer.own_class)  # may refuse it
                 self._step = self._writer.next_step(spec, strategy)
                 rule = sum_rule(spec, strategy, self._step.layout if self._step else None)
                 self._writer.budget.check(spec, round_number)

@@ -29,6 +29,7 @@ from fedjob_client.settings import (
     state_folder,
 )
 from fedjob_client.site import NO_SITE, Site, SiteData, decisions, read_site
+from fedjob_client.site._algorithms import with_algorithms
 from fedjob_client.site.policy_file import check_record_rules
 from fedjob_client.site.proxies import proxies_for
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -68,6 +69,8 @@ class SiteOptions:
     """Data set that jobs may use; repeatable."""
     trainer: Annotated[tuple[str, ...], Parameter(metavar="MODULE:CLASS", show_default=False, allow_config=False)] = ()
     """Trainer that jobs may use; repeatable."""
+    algorithm: Annotated[tuple[str, ...], Parameter(metavar="NAME", show_default=False, allow_config=False)] = ()
+    """Algorithm that jobs may run here: a built-in one, an entry point or MODULE:CLASS; repeatable."""
 
     def read(self) -> Site:
         """Return the policy from its file and the other options."""
@@ -77,7 +80,7 @@ class SiteOptions:
             _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
         site = site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
         check_record_rules(site)
-        return site
+        return with_algorithms(site, self.algorithm)
 
 
 @Parameter(name="*")

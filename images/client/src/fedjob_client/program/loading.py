@@ -15,6 +15,7 @@ from fedjob_client.data.downloads import local_data
 from fedjob_client.data.shared import SharedData
 from fedjob_client.data.table import NotSurveyedError
 from fedjob_client.errors import ModelError, RefusedError, SettingsError, TrainerError
+from fedjob_client.local._algorithm import import_algorithm
 from fedjob_client.local.model_files import LoadedModel, read_model_file
 from fedjob_client.local.personal import Folder, Personal, Store
 from fedjob_client.local.training import announced_examples
@@ -43,6 +44,7 @@ class JobLoader:
 
     def __init__(self, config: ClientConfig, settings: Settings, shared_data: SharedData | None = None) -> None:
         self._settings, self._shared_data = settings, shared_data
+        import_algorithm(config, is_member=bool(settings.server_urls))
         self._data = _data_of(config, is_member=bool(settings.server_urls))
         own = config.trainer
         self._factory = BuiltinTrainer.from_context if own is None else load_trainer(own, config.trainer_path)
