@@ -11,9 +11,11 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
+from generator.algorithms import algorithms
 from generator.board import board
 from generator.built_in import built_in
 from generator.codes import errors, reasons
+from generator.combinations import combinations
 from generator.commands import command_line
 from generator.crd import CRD_NAME, custom_resource_definition
 from generator.machines import state_machine
@@ -36,8 +38,10 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "docs/reliability.md": reliability,
         "docs/state-machine.md": state_machine,
         "docs/reference/aggregator.openapi.json": aggregator_api,
+        "docs/reference/algorithms.md": algorithms,
         "docs/reference/client.openapi.json": client_api,
         "docs/reference/cli.md": command_line,
+        "docs/reference/combinations.md": combinations,
         "docs/reference/errors.md": errors,
         "docs/reference/federatedjob.md": federated_job,
         "docs/reference/metrics.md": metrics,

@@ -27,7 +27,8 @@ def strategies() -> str:
         f"By default, `select` is the number of updates minus `byzantine`. Krum and MultiKrum need at least "
         f"2 * `byzantine` + 3 updates in each round, so also as `minReports`, and at most {MAX_COMPARED:,}.",
         table(("parameter", "must be", "meaning"), [ranges[each] for each in sorted(ranges)]),
-        f"Packages in the aggregator's environment can add strategies with entry points in the group `{ENTRY_POINTS}`: "
+        "Not all strategies [combine with all features](combinations.md). Name [your own class](algorithms.md) as "
+        f"`module:Class`, or by an entry point in the group `{ENTRY_POINTS}`: "
         "[examples/12-own-strategy](../../examples/12-own-strategy/README.md).",
     )
 

@@ -30,8 +30,8 @@ def trainers() -> str:
         classes = {node.name: node for node in ast.parse(text).body if isinstance(node, ast.ClassDef)}
         for name in names:
             lines = [line.split("  # noqa")[0] for line in text.splitlines()]
-            outline = "\n".join(_outline(classes[name], lines))
-            blocks += [f"## {name}", f"In `{module}`:", fence("python", outline)]
+            shown = "\n".join(outline(classes[name], lines))
+            blocks += [f"## {name}", f"In `{module}`:", fence("python", shown)]
     return page(
         "Trainers",
         "The interface between a client and your code. The [guide](../trainer.md) explains how to start. `Params` is a "
@@ -40,7 +40,7 @@ def trainers() -> str:
     )
 
 
-def _outline(definition: ast.ClassDef, lines: Sequence[str]) -> Iterator[str]:
+def outline(definition: ast.ClassDef, lines: Sequence[str]) -> Iterator[str]:
     """Yield the lines of a class without private members and without bodies of functions."""
     yield from lines[definition.lineno - 1 : definition.body[0].end_lineno]
     is_shown = False

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
+from fedjob_operator.api._trait_rules import PRIVACY_RULES, broken_rules
 from fedjob_operator.api.problems import Problem, show
 from fedjob_operator.api.resolve import (
     client_privacy,
@@ -12,12 +13,11 @@ from fedjob_operator.api.resolve import (
     group_capacity,
     group_size,
     has_on_demand_pods,
-    is_newton,
     is_secure,
     min_reports,
     over_select,
     reads_table,
-    takes_mean,
+    traits,
 )
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.types import EvaluationMode, as_object, count_of
@@ -166,13 +166,7 @@ def _most_packed(spec: FederatedJobSpec) -> FederatedJobSpec:
 
 
 def _strategy(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
-    name, path = spec.strategy.name, "spec.strategy.name"
-    if not takes_mean(spec.strategy) and privacy.secure_aggregation:
-        yield Problem(path, f"{name} compares single updates, which secure sums hide; use a mean, such as FedAvg")
-    elif not takes_mean(spec.strategy) and privacy.of_unit(PrivacyUnit.CLIENT):
-        yield Problem(path, f"{name} takes no mean, to which the noise for clients is added; use one, such as FedAvg")
-    if is_newton(spec) and privacy.differential:
-        yield Problem(path, "Newton needs exact sums, which differential privacy rules out; use FedAvg")
+    yield from broken_rules(spec, PRIVACY_RULES)
     is_directed = spec.client_groups[0].trainer == _FLOWER and "stage" in spec.model.parameters
     if is_directed and not privacy.of_unit(PrivacyUnit.RECORD):
         message = f"a Flower app's ServerApp reads each reply, so it cannot run with {_EITHER}"
@@ -234,7 +228,7 @@ def _columns(privacy: Privacy) -> Iterator[Problem]:
 
 def _tables(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
     """Check what the manifest knows: a member's policy may make any data a table, and may fix its parameters."""
-    is_needed = is_newton(spec) or any(reads_table(spec, group) for group in spec.client_groups)
+    is_needed = not traits(spec).trains or any(reads_table(spec, group) for group in spec.client_groups)
     if is_needed and not privacy.columns:
         found = f"missing; with {_EITHER} no site tells its columns"
         yield Problem(_COLUMNS, f'{found}, so list them: [{{name: age}}, {{name: sex, categories: ["f", "m"]}}]')
