@@ -25,6 +25,7 @@ PUBLIC = {
     "fedjob_client.sklearn": None,
     "fedjob_client.trainer": None,
     "fedjob_protocol.aggregator_api": ["Verdict"],
+    "fedjob_protocol.algorithms": None,
     "fedjob_protocol.config": None,
     "fedjob_protocol.declaration": None,
     "fedjob_protocol.strategies.strategy": None,

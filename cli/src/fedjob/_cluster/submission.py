@@ -15,6 +15,7 @@ from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
+from fedjob._manifest.traits import probed
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator.adapters.kube.documents import JOBS
 from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
@@ -54,6 +55,7 @@ def create_job(
     """
     options = options or SubmitOptions()
     job = job if options.image is None else _with_image(job, options.image)
+    job = _with_traits(job, code, options) if code else job
     if problems := unsupported_on_cluster(job.spec):
         raise ManifestError(problems)
     origin = job.spec.model.init_from
@@ -86,6 +88,16 @@ def create_job(
             deleted = f"deleted the earlier job {job.metadata.name} in {cluster.location}"
             report(deleted + "".join(f"; its models stay in {v}" for v in kept))
         return cluster.create(JOBS, document)
+
+
+def _with_traits(job: FederatedJob, code: Code, options: SubmitOptions) -> FederatedJob:
+    """Fill in the algorithm's traits. The images may have modules that this machine lacks, or another class."""
+    if options.code is False and job.spec.strategy.traits:
+        return job
+    job, problems = probed(job, code, code.folder)
+    for problem in problems:
+        warn(f"warning: only the job's pods can check the parameters and traits of {problem}")
+    return job
 
 
 def _new_document(job: FederatedJob, options: SubmitOptions) -> Document:
@@ -135,7 +147,7 @@ def _archive(cluster: Cluster, job: FederatedJob, code: Code | None, options: Su
     if code and (archive := archive_for(cluster, job, code, is_wanted=is_wanted, include=options.include)):
         return archive
     if code and is_required:
-        raise UsageError(f"there is no code to send: no pod of the job has a trainer that is in {code.folder}")
+        raise UsageError(f"there is no code to send: no pod of the job has a trainer or algorithm in {code.folder}")
     if job.spec.code is None:
         return None
     inform(f"using the code in ConfigMap {job.spec.code.config_map}")
@@ -156,6 +168,8 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
             message = f"{error.message}; to delete it first, use {option('--replace', 'True')}"
         elif 'unknown field "spec.code"' in error.message:
             message = f"this cluster's fedjob cannot take code; upgrade the chart with its CRD, {WITHOUT_CODE}"
+        elif re.search(r'unknown field "spec.strategy.traits|spec.strategy.name: Invalid value', error.message):
+            message = "this cluster's fedjob cannot run your own algorithm; upgrade the chart with its CRD"
         elif 'unknown field "spec.privacy' in error.message:
             message = WITHOUT_PRIVACY
         else:

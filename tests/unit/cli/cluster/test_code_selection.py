@@ -6,7 +6,7 @@ from importlib.metadata import packages_distributions
 import pytest
 
 from fedjob._cluster.code.exclusions import Why
-from fedjob._cluster.code.images import lacking
+from fedjob._cluster.code.images import lacking, lacking_in_aggregator
 from fedjob._cluster.code.imports import Need
 from fedjob._cluster.code.selection import Selection
 from fedjob._errors import UsageError
@@ -94,7 +94,7 @@ def test_only_unconditional_imports_are_certain(tmp_path):
     assert select(tmp_path, {"main.py": main}).libraries == {"a": Need.CERTAIN, "b": Need.LIKELY, "c": Need.OPTIONAL}
 
 
-@pytest.mark.parametrize("image", ["client", "client-torch"])
+@pytest.mark.parametrize("image", ["client", "client-torch", "aggregator"])
 def test_the_known_modules_are_those_of_the_image(image):
     pinned = set(re.findall(r"(?m)^([\w-]+)==", (ROOT / f"requirements/image-{image}.txt").read_text()))
     installed, known = set(), set()
@@ -103,5 +103,6 @@ def test_the_known_modules_are_those_of_the_image(image):
         installed |= names
         if len(names) > 1:  # a namespace
             names &= pinned
-        known |= set() if lacking([module], has_torch=image == "client-torch") else names
+        absent = lacking([module], has_torch=image == "client-torch")
+        known |= set() if (lacking_in_aggregator([module]) if image == "aggregator" else absent) else names
     assert known == pinned & installed

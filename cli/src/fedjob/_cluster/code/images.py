@@ -1,4 +1,4 @@
-"""The contents of client images, as far as they can be known before a pod starts."""
+"""The contents of a job's images, as far as they can be known before a pod starts."""
 
 import sys
 from collections.abc import Iterable, Mapping
@@ -26,12 +26,19 @@ _TORCH: Final = """
     cuda fsspec functorch jinja2 markupsafe mpmath networkx numba_cuda nvidia opacus opt_einsum scipy setuptools sympy
     torch torchgen triton
 """
+_AGGREGATOR: Final = """
+    aiohappyeyeballs aiohttp aiosignal annotated_doc annotated_types anyio attr attrs cffi click cryptography cyclopts
+    docstring_parser fastapi fedjob_aggregator fedjob_protocol filelock frozenlist h11 httptools idna jinja2 llvmlite
+    markdown_it markupsafe mdurl multidict numba numpy opentelemetry prometheus_client propcache pycparser pydantic
+    pydantic_core pygments pythonjsonlogger rich rich_rst starlette tenacity typing_extensions typing_inspection uvicorn
+    uvloop xxhash yarl
+"""
 _ADAPTERS: Final = {"fedjob_client.torch": "torch", "safetensors.torch": "torch", FLOWER_PACKAGE: "flwr"}
 _PACKAGES: Final = {"sklearn": "scikit-learn", "skimage": "scikit-image", "cv2": "opencv-python-headless"}
 
 
 class Image(Enum):
-    """Kinds of client images."""
+    """Kinds of images."""
 
     STOCK = auto()
     CUSTOM = auto()
@@ -49,6 +56,11 @@ def lacking(libraries: Iterable[str], *, has_torch: bool) -> list[str]:
     return sorted(set(libraries) - {*sys.stdlib_module_names, *_STOCK.split(), *(_TORCH.split() if has_torch else ())})
 
 
+def lacking_in_aggregator(libraries: Iterable[str]) -> list[str]:
+    """Return the top-level modules that the stock image of the aggregator does not have."""
+    return sorted(set(libraries) - {*sys.stdlib_module_names, *_AGGREGATOR.split()})
+
+
 def packages_of(libraries: Iterable[str]) -> set[str]:
     """Return the names that pip knows modules by. Ours is in no index, where a stranger could claim it."""
     installed = packages_distributions()
@@ -57,18 +69,18 @@ def packages_of(libraries: Iterable[str]) -> set[str]:
     }
 
 
-def brings_code(template: Mapping[str, Any] | None) -> bool:
-    """Return whether a pod template changes the modules that a client finds."""
+def brings_code(template: Mapping[str, Any] | None, program: str = "client") -> bool:
+    """Return whether a pod template changes the modules that a program finds."""
     return any(
         container.keys() & {"image", "command"}
         or any(variable.get("name") == "PYTHONPATH" for variable in entries(container.get("env")))
         or any(str(mount.get("mountPath")).startswith("/opt/") for mount in entries(container.get("volumeMounts")))
         for container in entries(as_object(as_object(template).get("spec")).get("containers"))
-        if container.get("name") == "client"
+        if container.get("name") == program
     )
 
 
-def default_image(cluster: Cluster, *, has_torch: bool = False) -> Image:
+def default_image(cluster: Cluster, *, has_torch: bool = False, program: str = "client") -> Image:
     """Return the kind of the chart's image. Most tenants may not read the operator's Deployment, which shows it."""
     try:
         operators = cluster.items(DEPLOYMENTS.path(None), labelSelector=OURS)
@@ -76,16 +88,16 @@ def default_image(cluster: Cluster, *, has_torch: bool = False) -> Image:
         if error.reason == UNREACHABLE:
             raise
         return Image.UNKNOWN
-    kinds = {_kind(operator, has_torch=has_torch) for operator in operators}
+    kinds = {_kind(operator, program, has_torch=has_torch) for operator in operators}
     return kinds.pop() if len(kinds) == 1 else Image.UNKNOWN
 
 
-def _kind(operator: Document, *, has_torch: bool) -> Image:
+def _kind(operator: Document, program: str, *, has_torch: bool) -> Image:
     settings = job_settings(operator)
-    key, stock = ("clientTorch", "client-torch") if has_torch else ("client", "client")
+    key, stock = ("clientTorch", "client-torch") if has_torch else (program, program)
     image = settings.get(key, {}).get("image", "")
     name, _, tag = image.rpartition("/")[2].replace("@", ":").partition(":")
-    if (image and name != stock) or brings_code(settings.get("template")):
+    if (image and name != stock) or brings_code(settings.get("template"), program):
         return Image.CUSTOM
     own = operator["spec"]["template"]["spec"]["containers"][0]["image"]
     return Image.STOCK if own.endswith(f":{tag}") else Image.UNKNOWN

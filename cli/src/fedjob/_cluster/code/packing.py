@@ -1,4 +1,4 @@
-"""Decide which client groups get code, and pack it."""
+"""Decide which pods get code, and pack it."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -7,15 +7,25 @@ from typing import Final
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.code.config_map import Archive
 from fedjob._cluster.code.exclusions import Why
-from fedjob._cluster.code.images import Image, brings_code, default_image, lacking, library_of, packages_of
+from fedjob._cluster.code.images import (
+    Image,
+    brings_code,
+    default_image,
+    lacking,
+    lacking_in_aggregator,
+    library_of,
+    packages_of,
+)
 from fedjob._cluster.code.imports import Need
 from fedjob._cluster.code.selection import Selection, module_paths
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._observer import inform, option, warn
+from fedjob_operator.api.resolve import traits
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
+from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.code_archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
 from fedjob_protocol.code_settings import dockerfile, entry_modules
 from fedjob_protocol.errors import shortened
@@ -26,7 +36,7 @@ SHOWN: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class _Trainer:
-    """The trainer of a group that needs it on the cluster."""
+    """The trainer or the algorithm of a group that needs it on the cluster."""
 
     group: str
     module: str
@@ -38,14 +48,15 @@ class _Trainer:
 def archive_for(
     cluster: Cluster, job: FederatedJob, code: Code, *, is_wanted: bool, include: tuple[str, ...]
 ) -> Archive | None:
-    """Pack the trainers that are in the code. Unless it ``is_wanted``, a custom image keeps its own trainer.
+    """Pack the trainers and the algorithm in the code. Unless it ``is_wanted``, a custom image keeps its trainer.
 
     Raises:
         UsageError: If the code cannot be sent, or the job is certain to fail for want of a module.
     """
-    trainers = list(_trainers(job))
+    trainers, algorithm = list(_trainers(job)), _for_aggregator(cluster, job, code, include)
     default = Image.CUSTOM if all(trainer.has_image for trainer in trainers) else default_image(cluster)
-    is_wanted = is_wanted or bool(code.modules)  # no image has the classes of cells
+    # No image has the classes of cells, and all pods must run the same algorithm.
+    is_wanted = is_wanted or bool(code.modules or algorithm)
     sent = []
     for trainer in trainers:
         image = Image.CUSTOM if trainer.has_image else default
@@ -57,11 +68,11 @@ def archive_for(
             warn(f"warning: group {trainer.group} runs the trainer of its image; {remedy}")
         else:
             sent.append(trainer)
-    if not sent:
+    if not sent and not algorithm:
         return None
     is_fallback = default is Image.UNKNOWN and not is_wanted
     try:
-        selection = _select(job, code, sent, include)
+        selection = _select(job, code, sent, include, algorithm)
         content = _packed(selection)
     except UsageError as error:
         if not is_fallback:
@@ -69,19 +80,40 @@ def archive_for(
         warn_unsent(error)
         return None
     plain = [trainer for trainer in sent if not trainer.has_image]
-    needs = selection if plain == sent else _select(job, code, plain, include)
+    needs = selection if plain == sent and not algorithm else _select(job, code, plain, include)
     has_torch = "torch" in _libraries(needs, Need.OPTIONAL)
     _check_libraries(needs, default_image(cluster, has_torch=True) if has_torch and default is Image.STOCK else default)
     _describe(selection, code, len(content))
     if is_fallback:
         inform(f"a trainer of that name in the chart's image would run instead; {option('--code', 'True')} prevents it")
-    fields = {"groups": [trainer.group for trainer in sent], "torch": has_torch, "fallback": is_fallback}
+    groups = list(dict.fromkeys(trainer.group for trainer in sent))
+    fields = {"groups": groups, "torch": has_torch, "fallback": is_fallback}
     return Archive(content, sorted(selection.files), fields)
 
 
 def warn_unsent(error: FedjobError) -> None:
     """Report code that cannot be sent. The chart's image may have the trainer, so the job is not refused."""
     warn(f"warning: no code is sent, so the job fails unless the chart's image has the trainer: {error}")
+
+
+def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...]) -> list[str]:
+    """Return the algorithm's module if it is in the code; raise `UsageError` if the aggregator could not import it."""
+    if (module := module_of(job.spec.strategy.name)) is None:
+        return []
+    modules = [module] if module_paths(code, module) else []
+    if brings_code(job.spec.aggregator.template, "aggregator") or (job.spec.code and not modules):
+        return modules
+    if missing := lacking_in_aggregator(_libraries(_select(job, code, [], include, [module]), Need.CERTAIN)):
+        problem = f"the algorithm needs {', '.join(missing)}, which the stock aggregator image lacks"
+        own = "Import what only sites need inside `contribute`, and keep the trainer in another file"
+        own = own if modules else f"Put {module} into {code.folder}"
+        remedy = f"{own}; or name an image that has it in spec.aggregator.template."
+        image = default_image(cluster, program="aggregator")
+        if image is Image.STOCK:
+            raise UsageError(problem, remedy=remedy)
+        if image is Image.UNKNOWN:
+            warn(f"warning: {problem}, so the job may fail. {remedy}")
+    return modules
 
 
 def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
@@ -92,15 +124,20 @@ def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
         if group.trainer and (group.external is None or is_evaluated):
             has_image = bool(group.image) or brings_code(spec.evaluation.template if group.external else group.template)
             yield _Trainer(group.name, group.trainer.partition(":")[0], entry_modules(group.trainer, apps), has_image)
+        if (module := module_of(spec.strategy.name)) and traits(spec).has_site_code and group.external is None:
+            yield _Trainer(group.name, module, [module], bool(group.image) or brings_code(group.template))
 
 
-def _select(job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...]) -> Selection:
+def _select(
+    job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...], more: Iterable[str] = ()
+) -> Selection:
     spec = job.spec
     modules = [module for trainer in trainers for module in (trainer.module, *trainer.entries)]
     sources = filter(None, (spec.data, spec.evaluation.data, *(group.data for group in spec.client_groups)))
     paths = [path for source in sources for path in _texts([source.path, (source.parameters or {}).get("testPath")])]
     with file_errors(code.folder):
-        return Selection(code, modules, include, _texts([dump(spec.model), dump(spec.training)]), paths)
+        texts = _texts([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters)])
+        return Selection(code, [*modules, *more], include, texts, paths)
 
 
 def _texts(value: object) -> Iterator[str]:

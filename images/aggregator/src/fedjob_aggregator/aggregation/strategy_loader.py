@@ -39,11 +39,11 @@ def load_for_round(spec: RoundSpec, own: OwnClass | None = None) -> Strategy | A
 
 
 def _check_privacy(spec: RoundSpec, strategy: Strategy | Algorithm) -> None:
-    name = spec.strategy.name
-    if secure_aggregation(spec.privacy) and as_algorithm(strategy).traits.reads_each_site:
+    name, traits = spec.strategy.name, as_algorithm(strategy).traits
+    if secure_aggregation(spec.privacy) and traits.reads_each_site:
         found = f"strategy {name} needs each update, which privacy.secureAggregation hides"
         raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use a strategy that takes a mean")
-    is_plain_mean = isinstance(strategy, MeanStrategy) and spec.weighting is Weighting.UNIFORM
+    is_plain_mean = not (traits.has_site_code or traits.reads_each_site) and spec.weighting is Weighting.UNIFORM
     if differential(spec.privacy, PrivacyUnit.CLIENT) and not is_plain_mean:
         found = f"differential privacy for clients needs a mean with equal weights, not {name} with {spec.weighting}"
         raise Refusal(ErrorCode.BAD_REQUEST, f"{found}; use FedAvg with weighting Uniform")

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.checks._channels import channel_lines
 from fedjob_client.checks.spending import read_plan, spending
 from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.errors import RefusedError
@@ -17,7 +18,7 @@ from fedjob_client.site.records import record_demand
 from fedjob_client.tables.rehearsal import rehearse
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.training import check_support
-from fedjob_client.trainer import EvalConfig
+from fedjob_client.trainer import EvalConfig, Trainer
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol.routes import SERVER_URL
@@ -42,7 +43,7 @@ def disclosures(
     trainer = job.trainer
     if config.privacy is not None:
         noise = check_support(job)
-        lines = list(_private(site, config, config.privacy, has_table=isinstance(trainer, TableTrainer)))
+        lines = list(_private(site, config, config.privacy, trainer))
         if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
             demand, examples = record_demand(config), announced_examples(trainer) or 0
             lines += spending(read_plan(manifest), noise, examples, (demand, state()) if demand else None)
@@ -52,25 +53,25 @@ def disclosures(
     summary = rehearse(trainer)
     return [
         *(_survey(summary) if summary else [CSV_COLUMNS] if config.data.name == "csv" else ()),
-        *_rounds(site, config),
+        *_rounds(site, config, trainer),
     ]
 
 
-def _private(site: Site, config: ClientConfig, privacy: Privacy, *, has_table: bool) -> Iterator[str]:
+def _private(site: Site, config: ClientConfig, privacy: Privacy, trainer: Trainer) -> Iterator[str]:
     noise, secure = privacy.differential, privacy.secure_aggregation
-    if has_table:
+    if isinstance(trainer, TableTrainer):
         sums = "; masked counts and sums of the columns in privacy.columns" if noise is None else ""
         yield f"sent before round 1: the number of rows{sums}"
     elif config.data.name == "csv":
         yield CSV_COLUMNS
     yield "sent in each round:"
     yield "  the number of examples, and the time of the training; no training metrics"
-    what = "Newton's sums" if config.newton else "an update of the model"
+    what = "an update of the model"
     if noise is not None and noise.unit is PrivacyUnit.RECORD:
         what += ", with noise that this site adds"
     elif noise is not None:
         what += f", clipped to {noise.clip_norm:g}, without noise: the site has to trust the server to add it"
-    yield f"  {what}"
+    yield from (f"  {line}" for line in (channel_lines(config, trainer) if config.traits.has_site_code else [what]))
     if secure is not None:
         yield f"  only masked: the server reads the sum over at least {secure.min_parties} parties"
     try:
@@ -112,10 +113,10 @@ def _column(column: ColumnSummary, cell: int) -> str:
     return ", ".join([*parts, f"{column.missing} missing"])
 
 
-def _rounds(site: Site, config: ClientConfig) -> Iterator[str]:
+def _rounds(site: Site, config: ClientConfig, trainer: Trainer) -> Iterator[str]:
     yield "sent in each round:"
-    if config.newton:
-        yield "  Newton's sums over the training rows: the loss, one sum for each coefficient, and one for each pair"
+    if config.traits.has_site_code:
+        yield from (f"  {line}" for line in channel_lines(config, trainer))
     else:
         yield "  an update of the model, and the number of examples"
     if site.statistics and site.statistics.allow_small_groups:

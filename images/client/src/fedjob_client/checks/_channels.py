@@ -1,0 +1,45 @@
+"""Describe to a site's owner what an algorithm asks for."""
+
+import math
+from collections.abc import Iterator
+
+from fedjob_client.errors import SettingsError
+from fedjob_client.local.training import checked_params
+from fedjob_client.tables.rehearsal import survey_here
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import Trainer
+from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, State
+from fedjob_protocol.algorithms._averaging import as_algorithm
+from fedjob_protocol.algorithms._loading import load
+from fedjob_protocol.algorithms._step import RoundStep
+from fedjob_protocol.algorithms._tensors import Tensors
+from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.config import ClientConfig
+
+
+def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
+    """Yield the algorithm's name and the channels of its first round. Raises `ClientError` if it cannot ask."""
+    name, preparation = config.site_algorithm.name, None
+    title = f"{name}'s {'values' if config.traits.trains else 'sums over the rows'}"
+    if isinstance(trainer, TableTrainer) and (preparation := survey_here({"this site": trainer})[1]) is None:
+        yield f"{title}; their list depends on the tables of the other sites"
+        return
+    state = State(model=Tensors.of(checked_params(trainer.init(config.seed))), preparation=preparation)
+    try:
+        channels = RoundStep(as_algorithm(load(config.site_algorithm)), state, {}).layout.channels
+    except AlgorithmError as error:
+        if preparation is None:
+            raise SettingsError(str(error)) from error
+        yield f"{title}; with this site's table alone, they cannot be listed: {error}"
+        return
+    yield f"{title}, and the number of examples:"
+    yield from (f"  {key}: {_described(channel)}" for key, channel in channels.items())
+    if name not in STRATEGIES:
+        yield "  that is its own description of round 1; later rounds may ask for more, so read its code"
+
+
+def _described(channel: Channel) -> str:
+    shape = channel.shape
+    count = math.prod(shape) if isinstance(shape, tuple | list) else shape
+    size = "the size of the model" if count is None else "1 number" if count == 1 else f"{count} numbers"
+    return f"{channel.about or 'not described'} ({size}{'; read site by site' if isinstance(channel, Each) else ''})"
