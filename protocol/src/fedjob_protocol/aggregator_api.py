@@ -287,6 +287,8 @@ class Notice(StrEnum):
     """Rounding loses a real part of its update."""
     TENSORS_MISSING = "TensorsMissing"
     """It changed tensors that a model of version 0.1 lacks."""
+    ZERO_UPDATE = "ZeroUpdate"
+    """It has examples, but did not change the model."""
     NON_FINITE_LOSS = "NonFiniteLoss"
 
 
@@ -303,6 +305,8 @@ class TrainingReport(Answer):
     )
     """Processor, linear algebra kernels and threads of the client, which the bits of an update depend on. Absent from
     round 0 of clients that only pass on a model."""
+    unread: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
+    """Fields of the settings for training and data that the job sets, and that the trainer did not read."""
     notices: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
     """Members of `Notice`; strings, because a newer peer may know more."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
@@ -495,6 +499,10 @@ class RoundRecord(Answer):
     """The algorithm's message, if it completes the job with this round."""
     results: tuple[Result, ...] | None = Field(default=None, exclude_if=is_absent)
     """What the algorithm reports."""
+    is_zero_total: bool = Field(default=False, exclude_if=is_absent)
+    """With secure sums and without noise: true if the updates add up to zero. No party tells that of its own."""
+    negative_variances: tuple[Line, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The first of the description's possible variances that the strategy has taken below zero."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     """With differential privacy: the most that any client has spent in this job, up to this round."""
     seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
