@@ -57,8 +57,8 @@ spec:
                 type: object
                 properties:
                   name:
-                    description: A built-in model (cnn, cox, linear, logistic, mlp, softmax), or any name if all groups have
-                      a custom trainer.
+                    description: A built-in model (cnn, cox, linear, logistic, mlp, none, softmax), or any name if all groups
+                      have a custom trainer.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1
@@ -2516,7 +2516,8 @@ spec:
                   properties:
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-                        UpdateNotDelivered or EvaluationNotDelivered.
+                        ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered
+                        or EvaluationNotDelivered.
                       type: string
                       maxLength: 1024
                     round:

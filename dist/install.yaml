@@ -1239,7 +1239,7 @@ spec:
                     type: integer
                   name:
                     description: A built-in model (cnn, cox, linear, logistic, mlp,
-                      softmax), or any name if all groups have a custom trainer.
+                      none, softmax), or any name if all groups have a custom trainer.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -3467,8 +3467,9 @@ spec:
                       type: string
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples,
-                        Rounded, SecretNoise, TensorsMissing, BudgetRestarted, UpdateNotDelivered
-                        or EvaluationNotDelivered.
+                        Rounded, SecretNoise, TensorsMissing, BudgetRestarted, ZeroUpdate,
+                        SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
+                        NegativeVariance, UpdateNotDelivered or EvaluationNotDelivered.
                       maxLength: 1024
                       type: string
                     round:

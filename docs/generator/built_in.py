@@ -11,12 +11,16 @@ from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 from pkgutil import iter_modules, resolve_name
+from textwrap import wrap
 from types import ModuleType
 from typing import Any, Final
 
+from fedjob_client.differential.dense import LAYERS
+from fedjob_client.models._family import Family
 from fedjob_protocol.algorithms._traits import AVERAGING, ROBUST_AVERAGING
-from fedjob_protocol.declaration import DECLARATION, Declaration
+from fedjob_protocol.declaration import DECLARATION, Declaration, ModelTraits
 from fedjob_protocol.strategies.strategy import RobustStrategy
+from fedjob_protocol.tables.summary import Outcome
 
 ROOT: Final = Path(__file__).parents[2]
 TABLES: Final = {
@@ -89,10 +93,13 @@ def built_in() -> str:
         "from pkgutil import resolve_name\n",
         "from typing import Any, Final\n",
         "from fedjob_protocol.algorithms import Traits\n",
+        "from fedjob_protocol.declaration import ModelTraits\n",
+        "from fedjob_protocol.tables.summary import Outcome\n",
         "from fedjob_protocol.wire import Message\n",
     }
     tables.append(f"DATA_SETS_WITH_PATH: Final = frozenset({sorted(with_path)})\n")
     tables.append(f"TRAITS: Final[Mapping[str, Traits]] = {{{''.join(sorted(_traits()))}}}\n")
+    tables.append(f"MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {{{''.join(sorted(_model_traits()))}}}\n")
     parts = [HEAD, *sorted(excerpt.imports), *excerpt.texts.values(), TABLE.replace("ROWS", "".join(rows)), *tables]
     return _formatted("".join(parts))
 
@@ -104,6 +111,30 @@ def _traits() -> Iterator[str]:
         traits = getattr(kind, "traits", ROBUST_AVERAGING if issubclass(kind, RobustStrategy) else AVERAGING)
         fields = ", ".join(f"{name}={value}" for name, value in traits.model_dump(exclude_defaults=True).items())
         yield f'"{declaration.name}": Traits({fields}),'
+
+
+def _model_traits() -> Iterator[str]:
+    """Yield an entry of a dict for each model."""
+    for declaration, place in _declared(TABLES["MODELS"]):
+        kind = resolve_name(place)
+        declared = getattr(
+            kind, "traits", ModelTraits(outcome=Outcome.CLASSES if kind.is_classifier else Outcome.VALUES)
+        )
+        derived = {
+            "is_regression": issubclass(kind, Family),
+            "takes_images": kind.takes_images,
+            "has_example_gradients": declaration.name in LAYERS,
+        }
+        fields = (
+            f"{name}=Outcome.{value.name}" if isinstance(value, Outcome) else f"{name}={_literal(value)}"
+            for name, value in declared.model_copy(update=derived).model_dump(exclude_defaults=True).items()
+        )
+        yield f'"{declaration.name}": ModelTraits({", ".join(fields)}),'
+
+
+def _literal(value: object) -> str:
+    """Return the source of a value. The formatter does not divide a long string."""
+    return " ".join(map(repr, wrap(value, 90, drop_whitespace=False))) if isinstance(value, str) else repr(value)
 
 
 def _declared(package: str) -> Iterator[tuple[Declaration, str]]:

@@ -16,10 +16,12 @@ from fedjob_protocol.declaration import (
     Decay,
     FlowerArithmetic,
     MeanParameters,
+    ModelTraits,
     NoParameters,
     ServerLearningRate,
     either,
 )
+from fedjob_protocol.tables.summary import Outcome
 from fedjob_protocol.wire import Message, Number, Whole
 
 MeanDecay = Annotated[Decay, Field(description="Decay of the mean of the updates (FedAdam, FedYogi, FedAdagrad).")]
@@ -239,15 +241,15 @@ class TableParameters(FileFormat):
     """``data.parameters`` of ``table``."""
 
     label: Cell | None = None
-    """Name of the column to predict, or its number from 0; absent: the last one."""
+    """Name of the column to predict, or its number from 0; absent: the last one, or none with the model ``none``."""
     positive: Annotated[Cells, Field(min_length=1, max_length=1000)] | None = None
     """The labels, or events, that count as yes; all others count as no."""
     classes: TableClasses = None
     """All labels in order, or their number if they count from 0; absent: those that the sites have."""
     time: Cell | None = None
-    """For ``cox``: the column with the time until the event, or until the end of the observation."""
+    """For survival: the column with the time until the event, or until the end of the observation."""
     event: Cell | None = None
-    """For ``cox``: the column that says whether the event was observed."""
+    """For survival: the column that says whether the event was observed."""
     ignore: Cells = ()
     categorical: Cells = ()
     """Columns with categories, although they look like numbers, identifiers or text."""
@@ -258,7 +260,8 @@ class TableParameters(FileFormat):
     missing: Literal["Fill", "Drop"] = "Fill"
     """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
-    """Share of the rows that are held out. With 0, metrics are those of the training rows."""
+    """Share of the rows that are held out. With 0, metrics are those of the training rows. With the model ``none``
+    the default is 0."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
     """A file with the held-out rows, instead of a share."""
     class_weights: ClassWeights = None
@@ -284,6 +287,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "linear": (NoParameters, "fedjob_client.models.linear:LinearRegression"),
     "logistic": (NoParameters, "fedjob_client.models.logistic:LogisticRegression"),
     "mlp": (MlpParameters, "fedjob_client.models.mlp:Mlp"),
+    "none": (NoParameters, "fedjob_client.models._none:NoModel"),
     "softmax": (NoParameters, "fedjob_client.models.softmax:SoftmaxRegression"),
     "cifar10": (NoParameters, "fedjob_client.data.cifar10:cifar10"),
     "csv": (CsvParameters, "fedjob_client.data.csv_table:csv_table"),
@@ -324,4 +328,36 @@ TRAITS: Final[Mapping[str, Traits]] = {
     "Newton": Traits(trains=False, needs_all_sites=True, stops_itself=True, fits_regression=True),
     "Scaffold": Traits(keeps_memory=True, needs_sgd=True),
     "TrimmedMean": Traits(has_site_code=False, reads_each_site=True),
+}
+MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
+    "cnn": ModelTraits(takes_images=True),
+    "cox": ModelTraits(
+        title="Cox regression",
+        outcome=Outcome.SURVIVAL,
+        has_intercept=False,
+        ratio="hazard ratio",
+        assumptions="It was stratified by site, with Efron's method for ties; proportional hazards were "
+        "assumed, not tested.",
+        is_regression=True,
+    ),
+    "linear": ModelTraits(
+        title="Linear regression",
+        outcome=Outcome.VALUES,
+        has_identity_link=True,
+        has_dispersion=True,
+        learning_rate=0.01,
+        is_regression=True,
+        has_example_gradients=True,
+    ),
+    "logistic": ModelTraits(
+        title="Logistic regression",
+        is_binary=True,
+        ratio="odds ratio",
+        predictor="log odds",
+        is_regression=True,
+        has_example_gradients=True,
+    ),
+    "mlp": ModelTraits(has_example_gradients=True),
+    "none": ModelTraits(outcome=Outcome.NONE),
+    "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True),
 }

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 from pydantic import Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
 
+from fedjob_protocol.tables.summary import Outcome
 from fedjob_protocol.wire import Message, Number, Whole
 
 ENTRY_POINTS: Final = "fedjob.strategies"
@@ -45,6 +46,44 @@ def built_in(
         return made
 
     return declare
+
+
+class ModelTraits(Message):
+    """The attribute ``traits`` of a built-in model. Programs decide by these, never by its name."""
+
+    title: str = ""
+    """Its name in a report."""
+    outcome: Outcome = Outcome.CLASSES
+    is_binary: bool = False
+    """It takes exactly two classes."""
+    minimum: float | None = None
+    """With `maximum`: the valid range of an outcome of values, including both ends."""
+    maximum: float | None = None
+    has_identity_link: bool = False
+    """The linear predictor is the mean, so the outcome of a table can be standardised."""
+    has_intercept: bool = True
+    has_dispersion: bool = False
+    """Its loss is half the squared error, and the variance is estimated from that. Intervals then use Student's t."""
+    ratio: str | None = None
+    """The name of the exponential of a coefficient, if it has a meaning."""
+    predictor: str = ""
+    """The scale of the linear predictor, if it is not that of the outcome."""
+    assumptions: str = ""
+    """A sentence for the methods of a report."""
+    learning_rate: float = 0.1
+    """For standardised inputs, in a drafted manifest."""
+
+    # `make generate` reads the others from the code that implements them.
+    is_regression: bool = False
+    """It is a family, whose derivatives Newton can ask for."""
+    takes_images: bool = False
+    has_example_gradients: bool = False
+    """It can be trained with differential privacy for records."""
+
+    @property
+    def needs_table(self) -> bool:
+        """True if only the data set ``table`` can read and check its outcome."""
+        return self.outcome in (Outcome.SURVIVAL, Outcome.NONE) or (self.minimum, self.maximum) != (None, None)
 
 
 def either(expected: str) -> WrapValidator:

@@ -83,5 +83,5 @@ def test_a_step_that_goes_too_far_is_halved(tmp_path):
     sites = {"north": cohorts()["north"]}
     loaded = trainers(tmp_path, sites)
     _, preparation = survey_here(loaded)
-    loaded["north"].init = lambda _: {"w": np.full(len(preparation.terms) + 1, -2.0)}
+    loaded["north"].init = lambda _: {"w": np.full(len(preparation.terms), -2.0), "b": np.array([-2.0])}
     assert_equals_statsmodels(fit_here(loaded, preparation, Newton()), sites, "logistic")

@@ -66,7 +66,7 @@ def has_external(job: FederatedJob) -> bool:
 
 def is_due(spec: FederatedJobSpec, round_number: int) -> bool:
     """Return whether a round is evaluated: every ``periodRounds``-th and the last, but never the initial model."""
-    if not spec.evaluation.modes or round_number == 0:
+    if not evaluation_modes(spec) or round_number == 0:
         return False
     return round_number % spec.evaluation.period_rounds == 0 or round_number == spec.rounds
 

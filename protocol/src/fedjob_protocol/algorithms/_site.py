@@ -1,8 +1,10 @@
 """What an algorithm can use at a site."""
 
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
+
+from fedjob_protocol.declaration import ModelTraits
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -18,18 +20,84 @@ class Training:
     would have moved it. Without momentum, that is the learning rate times the number of steps."""
 
 
+class Regression(Protocol):
+    """The family of the job's model."""
+
+    @property
+    def traits(self) -> ModelTraits:
+        """Its declared traits."""
+
+    def derivatives(self, x: Any, y: Any, at: Any, class_weights: Sequence[float] | None = None) -> Mapping[str, Any]:
+        """Return ``loss``, ``score`` and ``information`` of `Rows.examples` at some coefficients."""
+
+
 class Rows(Protocol):
-    """A site's training rows."""
+    """A site's rows. Each array is NumPy's, with one entry per row, in the order of the file.
+
+    With the model ``none`` these are all rows, unless ``data.parameters`` ask for ``heldOut`` or ``missing: Drop``.
+    With another model they are its training rows. Letter case and blanks in a column's name make no difference. A
+    column that the job lacks, or one of the wrong kind, raises `AlgorithmError`.
+    """
 
     def __len__(self) -> int:
         """Return their number."""
 
-    def derivatives(self, model: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return loss, score and information of the job's regression."""
+    @property
+    def columns(self) -> tuple[str, ...]:
+        """The names of the job's columns in lower case, in the same order at every site."""
+
+    def numbers(self, column: str) -> Any:
+        """Return a column as float64 in the file's units, with NaN for gaps. Yes and no are 1 and 0."""
+
+    def codes(self, column: str) -> Any:
+        """Return each row's position in ``state.levels(column)``, or -1 for a gap, as pandas does."""
+
+    def indicators(self, column: str) -> Any:
+        """Return a matrix of 0.0 and 1.0 with a column for each of ``state.levels(column)``; a gap has only zeros.
+
+        ``indicators(a).T @ indicators(b)`` is a cross-table.
+        """
+
+    @property
+    def outcome(self) -> Any:
+        """The column ``data.parameters.label`` as float64, with NaN for gaps.
+
+        It has the file's numbers; with ``positive``, 1 and 0; otherwise positions among the levels or classes.
+        """
+
+    @property
+    def time(self) -> Any:
+        """The column ``data.parameters.time`` as float64, with NaN for gaps. No time is negative."""
+
+    @property
+    def event(self) -> Any:
+        """The column ``data.parameters.event``: 1.0 for an event, 0.0 for a censored row, NaN for a gap."""
+
+    def design_matrix(self, *, fill: bool = False) -> Any:
+        """Return the inputs of a model as float64, with a column for each of ``state.preparation.terms``.
+
+        Numbers and categories with two levels are standardised over all sites. Other categories have an indicator
+        for each level but the first. Outcome, time and event are left out, and there is no intercept.
+
+        Args:
+            fill: Replace gaps by the pooled mean or the most frequent level. Otherwise they are NaN.
+        """
+
+    @property
+    def examples(self) -> tuple[Any, Any]:
+        """Inputs and outcomes as the job's model takes them: filled, standardised and coded. They are read-only."""
+
+    @property
+    def family(self) -> Regression:
+        """The job's model, if it is a regression."""
 
 
 class Site(Protocol):
-    """One client during one step."""
+    """One client during one step.
+
+    For an algorithm that does not train, a member also calls `Algorithm.check_disclosure` when it joins, so that the
+    job waits for a change of its policy. That state has only the levels of the member's own table.
+    """
 
     @property
     def table(self) -> Rows:
@@ -38,6 +106,10 @@ class Site(Protocol):
     @property
     def min_cell(self) -> int:
         """The fewest rows that a group may have, by the site's policy. It is 1 for a client that the job starts."""
+
+    @property
+    def max_parameter_ratio(self) -> float:
+        """The most parameters that a model may have for each row, by the site's policy."""
 
     @property
     def memory(self) -> MutableMapping[str, Any]:

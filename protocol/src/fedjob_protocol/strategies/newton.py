@@ -12,7 +12,17 @@ import numpy as np
 from pydantic import Field
 from typing_extensions import override
 
-from fedjob_protocol.algorithms import AlgorithmError, Analysis, Channel, Site, State, Sum, Totals, Traits
+from fedjob_protocol.algorithms import (
+    AlgorithmError,
+    Analysis,
+    Channel,
+    DisclosureError,
+    Site,
+    State,
+    Sum,
+    Totals,
+    Traits,
+)
 from fedjob_protocol.declaration import built_in
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.strategies.strategy import Floats
@@ -29,6 +39,14 @@ CONVERGED: Final = 1e-16
 FLAT: Final = 1e-6
 """Below this squared length, steps of `LONG_STEP` that do not shrink mean that the maximum is at infinity."""
 LONG_STEP: Final = 0.1
+_REMEDY: Final = "use fewer columns, or state the exception in the site's policy"
+_ABOUT: Final = {
+    "rows": "the number of training rows",
+    "loss": "the loss, summed over these rows",
+    "score": "one sum for each coefficient (the score)",
+    "information": "one sum for each pair of coefficients (the information)",
+    "variance": "another sum for each pair, as classes are weighted (the variance of the score)",
+}
 
 
 class NewtonParameters(Message):
@@ -68,7 +86,7 @@ def as_vector(params: Mapping[str, np.ndarray]) -> Floats:
 
 @built_in("Newton", NewtonParameters)
 class Newton(NewtonParameters, Analysis):
-    """Fit `linear`, `logistic` or `cox` to tables as if their rows were pooled, and stop at convergence."""
+    """Fit a regression to tables as if their rows were pooled, and stop at convergence."""
 
     traits: ClassVar[Traits] = Traits(trains=False, needs_all_sites=True, stops_itself=True, fits_regression=True)
 
@@ -78,12 +96,28 @@ class Newton(NewtonParameters, Analysis):
             shapes = {name: tensor.shape for name, tensor in state.model.items()}
             weights = {"w": (len(state.preparation.terms),)}
             if shapes in (weights, weights | {"b": (1,)}) and (size := len(as_vector(state.model))) <= MAX_PARAMETERS:
-                return {spec.name: Sum(spec.shape) for spec in sums_schema(size, state.preparation).tensors}
-        raise AlgorithmError("strategy Newton needs the data set table, and linear, logistic or cox")
+                return {
+                    spec.name: Sum(spec.shape, about=_ABOUT[spec.name])
+                    for spec in sums_schema(size, state.preparation).tensors
+                }
+        raise AlgorithmError("strategy Newton needs the data set table, and a regression as its model")
+
+    @override
+    def check_disclosure(self, state: State, site: Site) -> None:
+        """Refuse sums that are so many that the rows could be solved for."""
+        assert state.preparation is not None
+        parameters = len(state.preparation.terms) + site.table.family.traits.has_intercept
+        ratio, rows = site.max_parameter_ratio, len(site.table)
+        if parameters > ratio * rows:
+            excess = f"{parameters} parameters are more than {ratio:g} times this site's {rows} rows"
+            raise DisclosureError(f"statistics.maxParameterRatio: {excess}; {_REMEDY}")
 
     @override
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
-        return site.table.derivatives(state.model)
+        assert state.preparation is not None
+        x, y = site.table.examples
+        sums = site.table.family.derivatives(x, y, as_vector(state.model), state.preparation.class_weights)
+        return {"rows": len(y), **sums}
 
     @override
     def update(self, state: State, totals: Totals) -> State:
@@ -136,7 +170,7 @@ def _converged(coefficients: Floats, information: Floats, sums: Mapping[str, Flo
     covariance, freedom, terms = np.linalg.inv(information), None, preparation.terms
     if "variance" in sums:  # weights are not counts of rows: White, Econometrica 50, 1982, theorem 3.2
         covariance = covariance @ sums["variance"] @ covariance
-    if preparation.design.outcome is Outcome.VALUES:
+    if preparation.design.outcome is Outcome.VALUES and not preparation.has_fixed_dispersion:
         fitted = float(np.trace(covariance @ sums["information"]))  # with a penalty, less than the parameters
         freedom = round(float(sums["rows"]) - fitted)
         if freedom < 1:

@@ -10,6 +10,7 @@ from typing import Final
 
 from pydantic.alias_generators import to_camel
 
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol.tables.summary import (
@@ -32,7 +33,12 @@ OTHER_UNIT: Final = 1.8
 """If mean and spread both differ by this factor, the unit may differ: a kilogram has 2.2 pounds."""
 _IGNORE: Final = "list it in data.parameters.ignore"
 _WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text", Kind.EMPTY: "no values"}
-_SETTINGS: Final = {"drops_missing": "missing", "is_balanced": "classWeights", "outcome": "the kind of label"}
+_SETTINGS: Final = {
+    "drops_missing": "missing",
+    "is_balanced": "classWeights",
+    "outcome": "the kind of label",
+    "roles": "label, time or event",
+}
 
 
 @dataclass(slots=True)
@@ -51,7 +57,11 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
         return found
     design, labels = sites[0].summary.design, {site.name: site.summary.label for site in sites}
     are_apart = len(sites) > 1 and not all(site.summary.is_partition for site in sites)
-    if design.outcome is Outcome.VALUES:
+    if design.outcome is Outcome.NONE:
+        if holding := shortened([site.name for site in sites if site.summary.held_out], 5):
+            found.warnings.append(f"{holding}: the analysis lacks the rows that heldOut or testPath holds out")
+        found.errors += _unmatched_positive(sites, design)
+    elif design.outcome is Outcome.VALUES:
         found.warnings += _far_numbers(labels) if are_apart else ()
     elif problem := _label_problem(sites, labels, model, are_apart=are_apart):
         found.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
@@ -142,9 +152,17 @@ def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | N
         return f"no site has all of them, so they may be coded differently; {name_them}"
     if len(classes) < 2:
         return "there is only one class, so there is nothing to learn"
-    if model == "logistic" and len(classes) > 2:
-        return "logistic needs two; list those that count as yes in data.parameters.positive, or use softmax"
+    if model_traits(model).is_binary and len(classes) > 2:
+        return f"{model} needs two; list those that count as yes in data.parameters.positive, or use softmax"
     return _weight_problem(design, classes)
+
+
+def _unmatched_positive(sites: Sequence[SurveyedSite], design: Design) -> Iterator[str]:
+    roles = design.roles or {}
+    column = by_column(sites).get(roles.get("event") or roles.get("label", ""), {})
+    is_told = column and not any(part.has_unknown for part in column.values())
+    if design.positive and is_told and level_rows(column.values()).keys().isdisjoint(design.positive):
+        yield f"column {_name(column)} has {_values(column)}, but positive is {list(design.positive)}; correct that"
 
 
 def _weight_problem(design: Design, classes: set[str]) -> str | None:
@@ -190,12 +208,19 @@ def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design)
 
 
 def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
-    name = _name(column)
+    name, fills = _name(column), sites[0].summary.design.outcome is not Outcome.NONE
     if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
         yield f"{telling}: column {name} gives the label away; if it is not known before the outcome, {_IGNORE}"
     if sparse := [site.name for site in sites if 2 * column[site.name].missing > site.summary.rows]:
-        yield f"{shortened(sparse, 5)}: column {name} is missing in most rows, which are filled; or {_IGNORE}"
-    if any(part.missing for part in column.values()) and (masked := _sites(column, lambda part: part.is_masked)):
+        yield (
+            f"{shortened(sparse, 5)}: column {name} is missing in most rows"
+            + f", which are filled; or {_IGNORE}" * fills
+        )
+    if (
+        fills
+        and any(part.missing for part in column.values())
+        and (masked := _sites(column, lambda part: part.is_masked))
+    ):
         yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
     if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
         yield f"{rare}: column {name} has values that are rare at every site; together they are one category"

@@ -4,6 +4,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables import mismatches
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
@@ -18,6 +19,7 @@ from fedjob_protocol.tables.summary import (
     Kind,
     Outcome,
     Question,
+    SiteSummary,
     SurveyedSite,
     TableSurvey,
 )
@@ -47,9 +49,11 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
     columns = [column for column in by_column(sites).values() if not is_left_out(column)]
     if not findings.errors and len(columns) <= MAX_COLUMNS:
         preparation = _preparation(sites, columns, model).model_copy(update={"width": sites[0].summary.width})
-        if flat := [item.key for item in preparation.features if item.levels is not None and len(item.levels) < 2]:
+        has_model = preparation.design.outcome is not Outcome.NONE
+        flat = [item.key for item in preparation.features if item.levels is not None and len(item.levels) < 2]
+        if flat and has_model:
             findings.notes.append(f"left out, as they have one value or only rare ones: {shortened(flat, 20)}")
-        if not 1 <= (inputs := len(preparation.terms)) <= MAX_INPUTS:
+        if not int(has_model) <= (inputs := len(preparation.terms)) <= MAX_INPUTS:
             remedy = "list columns with many values in ignore" if inputs else "see the columns that are left out"
             findings.errors.append(f"the columns give {inputs} inputs, a model takes 1 to {MAX_INPUTS}; {remedy}")
     survey = TableSurvey(
@@ -61,6 +65,14 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
     return survey, None if survey.errors else preparation
 
 
+def own_preparation(summary: SiteSummary, model: str | None) -> Preparation:
+    """Return the preparation that a site can expect before the survey. Its constant numbers may vary elsewhere."""
+    sites = [SurveyedSite(client=0, name="this site", summary=summary)]
+    alone = _preparation(sites, [column for column in by_column(sites).values() if not is_left_out(column)], model)
+    features = tuple(Feature(key=each.key) if each.levels == () else each for each in alone.features)
+    return alone.model_copy(update={"features": features})
+
+
 def _lines(texts: Sequence[str]) -> tuple[str, ...]:
     rest = [f"and {len(texts) - MAX_NOTES + 1} more"] if len(texts) > MAX_NOTES else []
     return tuple(text[:MAX_MESSAGE] for text in [*texts[: MAX_NOTES - len(rest)], *rest])
@@ -69,9 +81,15 @@ def _lines(texts: Sequence[str]) -> tuple[str, ...]:
 def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model: str | None) -> Preparation:
     design, outcomes = sites[0].summary.design, [site.summary.outcome for site in sites]
     features = tuple(_feature(column, design) for column in columns)
+    if design.outcome is Outcome.NONE:
+        return Preparation(design=design, features=features)
     if design.outcome is Outcome.VALUES:
-        mean, scale = spread(outcomes) if model is not None else (0.0, 1.0)
-        return Preparation(design=design, features=features, mean=mean, scale=scale or 1.0)
+        traits = model_traits(model)
+        mean, scale = spread(outcomes) if traits.has_identity_link else (0.0, 1.0)
+        is_fixed = traits.is_regression and not traits.has_dispersion
+        return Preparation(
+            design=design, features=features, mean=mean, scale=scale or 1.0, has_fixed_dispersion=is_fixed
+        )
     counts = level_rows(outcomes)
     is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL
     classes = (NO, YES) if is_yes_or_no else design.classes or in_order(counts)
@@ -105,6 +123,6 @@ def _feature(column: BySite, design: Design) -> Feature:
         share = counts[first[1]] / counts.total()
         return feature.model_copy(update={"mean": share, "scale": math.sqrt(share * (1 - share))})
     mean, scale = spread(parts)
-    if scale == 0 and not any(part.is_masked for part in parts):
+    if scale == 0 and design.outcome is not Outcome.NONE and not any(part.is_masked for part in parts):
         return Feature(key=key, levels=())
     return Feature(key=key, mean=mean, scale=scale or math.fabs(mean) or 1.0)

@@ -8,14 +8,19 @@ from typing import Annotated, Final, NamedTuple
 
 from pydantic import Field
 
-from fedjob_protocol.tables.summary import MAX_COLUMNS, Design, Key
-from fedjob_protocol.wire import Answer
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables._keys import name_key
+from fedjob_protocol.tables.summary import MAX_COLUMNS, NO, YES, Design, Key
+from fedjob_protocol.wire import Answer, is_absent
 
 PREPARATION_KEY: Final = "fedjob.preparation"
 MAX_INPUTS: Final = 10_000
 OTHER: Final = "(Other)"
 """The level of all values that are rare at every site. No key has a capital letter."""
 INTERCEPT: Final = "(intercept)"
+NOT_CATEGORICAL: Final = (
+    "has numbers, not categories; list it in data.parameters.categorical, or its categories in privacy.columns"
+)
 
 
 class Feature(Answer):
@@ -52,17 +57,48 @@ class Preparation(Answer):
     classes: tuple[Key, ...] = ()
     class_weights: tuple[float, ...] | None = None
     mean: float = 0.0
-    """With `scale`: standardises the values that the model ``linear`` predicts."""
+    """With `scale`: standardises the outcome of a family with the identity link."""
     scale: float = Field(default=1.0, gt=0)
     width: int | None = None
     """Columns of the sites' files, if they have no names."""
+    has_fixed_dispersion: bool = Field(default=False, exclude_if=is_absent)
+    """True for an outcome of values whose variance follows from its mean, as that of counts does."""
+
+    def feature(self, column: str) -> Feature:
+        """Return a column by its name, whatever its letter case and blanks; raise `ValueError` if the job has none."""
+        key = name_key(column)
+        if feature := next((each for each in self.features if each.key == key), None):
+            return feature
+        if key and key in (self.design.label, self.design.time):
+            raise ValueError(f"column {column!r} belongs to the model's outcome; use site.table.outcome, time or event")
+        raise ValueError(
+            f"the job has no column {column!r}, only {shortened([each.key for each in self.features], 20)}; correct "
+            "the name, or see whether data.parameters.ignore, privacy.columns, a site or the survey leaves it out"
+        )
+
+    def levels(self, column: str) -> tuple[str, ...]:
+        """Return the keys of a column's categories over all sites; raise `ValueError` if it has none.
+
+        Yes and no are read as the numbers 1 and 0. Only the sites can tell whether such a column has other numbers.
+        """
+        feature = self.feature(column)
+        if feature.levels is None and not (0 <= feature.mean <= 1 and feature.scale <= 1):
+            raise ValueError(f"column {column!r} {NOT_CATEGORICAL}")
+        return feature.levels or (NO, YES)
+
+    @property
+    def inputs(self) -> list[Feature]:
+        """The columns that give inputs."""
+        outcomes = (self.design.roles or {}).values()
+        varying = (feature for feature in self.features if feature.levels is None or len(feature.levels) > 1)
+        return [feature for feature in varying if feature.key not in outcomes]
 
     @property
     def terms(self) -> list[Term]:
         """The inputs in order."""
         return [
             Term(feature, level)
-            for feature in self.features
+            for feature in self.inputs
             for level in ((None,) if feature.levels is None else feature.levels[1:])
         ]
 

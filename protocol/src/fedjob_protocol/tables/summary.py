@@ -4,7 +4,7 @@ A *key* is a name or value without the differences of letter case, blanks and sp
 """
 
 from enum import StrEnum
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final, Literal, TypeAlias
 
 from pydantic import Field
 
@@ -46,6 +46,8 @@ class Outcome(StrEnum):
     CLASSES = "Classes"
     VALUES = "Values"
     SURVIVAL = "Survival"
+    NONE = "None"
+    """An analysis without a model. Its label is a column without a name or values."""
 
 
 class Leak(StrEnum):
@@ -102,6 +104,8 @@ class Design(Answer):
     reference: dict[Key, Key] = Field(default={}, max_length=MAX_COLUMNS)
     is_balanced: bool = False
     class_weights: dict[Key, Annotated[float, Field(gt=0)]] = Field(default={}, max_length=MAX_LEVELS)
+    roles: dict[Literal["label", "time", "event"], Key] | None = Field(default=None, exclude_if=is_absent)
+    """Without a model: the columns that these parameters name. They are surveyed like all others, with their gaps."""
 
 
 class SiteSummary(Answer):

@@ -7,8 +7,10 @@ from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.data.reading.header import NUMERAL
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.reader import load_libraries
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.csv_columns import MAX_NAME_BYTES, MAX_NAMES, MAX_NOTES, CsvColumns, hashed, places_of
+from fedjob_protocol.tables.summary import Outcome
 
 
 def keys_of(names: Sequence[str] | None) -> tuple[str, ...]:
@@ -77,9 +79,10 @@ def column_order(config: ClientConfig) -> ColumnOrder | None:
     if config.data.name != "csv" and config.columns is None:
         return None
     load_libraries()
+    is_classifier = config.trainer is None and model_traits(config.model.name).outcome is Outcome.CLASSES
     return ColumnOrder(
         wanted=config.columns.names if config.columns else (),
-        counts_classes=config.data.name == "csv" and config.trainer is None and config.model.name != "linear",
+        counts_classes=config.data.name == "csv" and is_classifier,
         is_label_named=isinstance(config.data.parameters.get("label"), str),
     )
 

@@ -25,15 +25,15 @@ class TableParameters(FileFormat):
     """``data.parameters`` of ``table``."""
 
     label: Cell | None = None
-    """Name of the column to predict, or its number from 0; absent: the last one."""
+    """Name of the column to predict, or its number from 0; absent: the last one, or none with the model ``none``."""
     positive: Annotated[Cells, Field(min_length=1, max_length=1000)] | None = None
     """The labels, or events, that count as yes; all others count as no."""
     classes: TableClasses = None
     """All labels in order, or their number if they count from 0; absent: those that the sites have."""
     time: Cell | None = None
-    """For ``cox``: the column with the time until the event, or until the end of the observation."""
+    """For survival: the column with the time until the event, or until the end of the observation."""
     event: Cell | None = None
-    """For ``cox``: the column that says whether the event was observed."""
+    """For survival: the column that says whether the event was observed."""
     ignore: Cells = ()
     categorical: Cells = ()
     """Columns with categories, although they look like numbers, identifiers or text."""
@@ -44,7 +44,8 @@ class TableParameters(FileFormat):
     missing: Literal["Fill", "Drop"] = "Fill"
     """Fill gaps with the pooled mean or the most frequent value, or drop their rows."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
-    """Share of the rows that are held out. With 0, metrics are those of the training rows."""
+    """Share of the rows that are held out. With 0, metrics are those of the training rows. With the model ``none``
+    the default is 0."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
     """A file with the held-out rows, instead of a share."""
     class_weights: ClassWeights = None

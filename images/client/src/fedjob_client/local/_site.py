@@ -6,11 +6,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeAlias
 
+from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
 from fedjob_client.local.encoding import EncodedUpdate, encode_update
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.personal import Folder
-from fedjob_client.tables._rows import PreparedRows
+from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol.aggregator_api import TrainingReport
@@ -61,13 +62,21 @@ class ClientSite:
         """Its training rows."""
         if not isinstance(self._trainer, TableTrainer):
             raise DataError("the algorithm reads site.table, but the job has none; set spec.data.name to table")
-        return PreparedRows(self._trainer)
+        return self._trainer.prepared_rows()
 
     @property
     def min_cell(self) -> int:
         """The fewest rows that a group may have."""
-        limits = self._trainer.limits if isinstance(self._trainer, TableTrainer) else None
-        return 1 if limits is None or limits.allow_small_groups else limits.min_cell
+        return smallest_group(self._limits)
+
+    @property
+    def max_parameter_ratio(self) -> float:
+        """The most parameters for each row."""
+        return self._limits.max_parameter_ratio
+
+    @property
+    def _limits(self) -> Disclosure:
+        return self._trainer.limits if isinstance(self._trainer, TableTrainer) else OWN_CLIENT
 
     @cached_property
     def memory(self) -> MutableMapping[str, Any]:

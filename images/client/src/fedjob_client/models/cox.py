@@ -4,14 +4,17 @@ Rows are only compared with those of the same client, or of the same batch. Ties
 Likelihood Function for Censored Data", JASA 72, 1977. Parameter ``w`` (features,), float64.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client.models.model import Model, Shapes, Sums
+from fedjob_client.models._family import Family
+from fedjob_client.models.model import Sums
 from fedjob_client.trainer import Array, Params
-from fedjob_protocol.declaration import built_in
+from fedjob_protocol.declaration import ModelTraits, built_in
+from fedjob_protocol.tables.summary import Outcome
 
 SMALLEST_EXPONENT: Final = -600.0
 """Keeps the sum of the risks above 0 where the estimates have no limit."""
@@ -55,15 +58,24 @@ class PartialLikelihood:
 
 
 @built_in("cox")
-class CoxRegression(Model):
+class CoxRegression(Family):
     """The model ``cox``."""
 
-    dtype = np.dtype(np.float64)
-    is_classifier = False
+    traits = ModelTraits(
+        title="Cox regression",
+        outcome=Outcome.SURVIVAL,
+        has_intercept=False,
+        ratio="hazard ratio",
+        assumptions=(
+            "It was stratified by site, with Efron's method for ties; proportional hazards were assumed, not tested."
+        ),
+    )
 
     @override
-    def shapes(self, example: tuple[int, ...], classes: int | None) -> Shapes:
-        return {"w": example}
+    def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
+        x = x - x.mean(axis=0)  # changes nothing but the rounding
+        partial = PartialLikelihood(x @ at, y)
+        return {"loss": np.array(partial.loss), "score": partial.score(x), "information": partial.information(x)}
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:

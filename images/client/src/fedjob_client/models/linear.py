@@ -4,14 +4,17 @@ Loss of an example ``(x · w + b - y)²``; gradient of the mean over n: ``2/n ·
 ``e = X w + b - y``. Parameters ``w`` (features,) and ``b`` (1,), float64.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client.models.model import Model, Shapes, Sums
+from fedjob_client.models._family import Family
+from fedjob_client.models.model import Sums
 from fedjob_client.trainer import Array, Params
-from fedjob_protocol.declaration import built_in
+from fedjob_protocol.declaration import ModelTraits, built_in
+from fedjob_protocol.tables.summary import Outcome
 
 GRAM_MAX_FEATURES: Final = 1024
 """Largest number of features for which a Gram matrix is built; it takes 8 MiB."""
@@ -20,15 +23,22 @@ GRAM_FEATURES_PER_EPOCH: Final = 8
 
 
 @built_in("linear")
-class LinearRegression(Model):
+class LinearRegression(Family):
     """The model ``linear``."""
 
-    dtype = np.dtype(np.float64)
-    is_classifier = False
+    traits = ModelTraits(
+        title="Linear regression",
+        outcome=Outcome.VALUES,
+        has_identity_link=True,
+        has_dispersion=True,
+        learning_rate=0.01,
+    )
 
     @override
-    def shapes(self, example: tuple[int, ...], classes: int | None) -> Shapes:
-        return {"w": example, "b": (1,)}
+    def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
+        x = np.column_stack([x, np.ones(len(y))])
+        residuals = y - x @ at
+        return {"loss": np.array(residuals @ residuals / 2), "score": residuals @ x, "information": x.T @ x}
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:

@@ -9,21 +9,32 @@ from typing import Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client.models.model import Model, Shapes, Sums
+from fedjob_client.models._family import Glm
+from fedjob_client.models.model import Sums
 from fedjob_client.trainer import Array, Params
-from fedjob_protocol.declaration import built_in
+from fedjob_protocol.declaration import ModelTraits, built_in
 
 KERNEL_WORK: Final = 500_000_000
 """Features times examples times epochs from which the fused kernel pays for importing Numba (about half a second)."""
 
 
 @built_in("logistic")
-class LogisticRegression(Model):
+class LogisticRegression(Glm):
     """The model ``logistic``."""
 
+    traits = ModelTraits(title="Logistic regression", is_binary=True, ratio="odds ratio", predictor="log odds")
+    dtype = np.dtype(np.float32)
+    is_classifier = True
+
     @override
-    def shapes(self, example: tuple[int, ...], classes: int | None) -> Shapes:
-        return {"w": example, "b": (1,)}
+    def mean(self, predictors: Array) -> Array:
+        return _probability(predictors, np.exp(-np.abs(predictors)))
+
+    @override
+    def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
+        signs = 2.0 * y - 1
+        own, other = np.logaddexp(0, -signs * predictors), np.logaddexp(0, signs * predictors)
+        return own, signs * np.exp(-other), np.exp(-own - other)
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
@@ -39,8 +50,7 @@ class LogisticRegression(Model):
 
     @override
     def outputs(self, params: Params, x: Array) -> Array:
-        score = _scores(params, x)
-        one = _probability(score, np.exp(-np.abs(score)))
+        one = self.mean(_scores(params, x))
         return np.column_stack([1 - one, one])
 
 

@@ -12,7 +12,7 @@ from typing_extensions import override
 from fedjob_client.errors import DataError
 from fedjob_client.models.model import Model, Shapes, Sums
 from fedjob_client.trainer import Array, Params
-from fedjob_protocol.declaration import built_in
+from fedjob_protocol.declaration import ModelTraits, built_in
 
 
 class SoftmaxModel(Model):
@@ -36,6 +36,8 @@ class SoftmaxModel(Model):
 @built_in("softmax")
 class SoftmaxRegression(SoftmaxModel):
     """The model ``softmax``."""
+
+    traits = ModelTraits(title="Multinomial logistic regression")
 
     @override
     def shapes(self, example: tuple[int, ...], classes: int | None) -> Shapes:

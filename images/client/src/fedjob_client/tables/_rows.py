@@ -1,21 +1,154 @@
-"""A site's training rows, as an algorithm sees them."""
+"""A site's table, as an algorithm sees it. `fedjob_protocol.algorithms.Site` documents each member."""
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping, MutableMapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from typing import Any, Literal
 
-from fedjob_client.tables.trainer import TableTrainer
+import numpy as np
+
+from fedjob_client.data.dataset import Array, Dataset
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading.keys import key_among
+from fedjob_client.data.reading.table import Column
+from fedjob_client.models._family import Family
+from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
+from fedjob_client.tables.preprocessing import inputs
+from fedjob_client.tables.site_table import Rows
+from fedjob_protocol.algorithms import AlgorithmError, Training
+from fedjob_protocol.tables.preparation import NOT_CATEGORICAL, OTHER, Preparation
+from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, Kind, Outcome
 
 
 class PreparedRows:
-    """The rows of a prepared trainer."""
+    """Some rows, with the columns of a preparation. The coordinator reads the errors, so they quote no cell."""
 
-    def __init__(self, trainer: TableTrainer) -> None:
-        assert trainer.dataset is not None
-        self._trainer, self._split = trainer, trainer.dataset.train
+    def __init__(self, rows: Rows, preparation: Preparation, dataset: Dataset | None, family: Family | None) -> None:
+        self._rows, self._preparation, self._dataset, self._family = rows, preparation, dataset, family
+        self._design = preparation.design
 
     def __len__(self) -> int:
-        return len(self._split)
+        return len(self._rows.numbers)
 
-    def derivatives(self, model: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return loss, score and information of the job's regression."""
-        return self._trainer.derivatives(model)
+    @property
+    def columns(self) -> tuple[str, ...]:
+        return tuple(feature.key for feature in self._preparation.features)
+
+    def numbers(self, column: str) -> Array:
+        cells = self._column(column)
+        if cells.kind is not Kind.CATEGORY and not self._preparation.feature(column).levels:
+            return np.asarray(cells.values[self._rows.numbers])
+        with suppress(ValueError):  # a category may be coded by numbers
+            return np.asarray(np.array([*map(float, self._preparation.levels(column)), np.nan])[self.codes(column)])
+        raise AlgorithmError(f"site.table: column {column!r} has categories, not numbers; use codes or indicators")
+
+    def codes(self, column: str) -> Array:
+        cells = self._column(column)
+        with _naming_errors():
+            levels = self._preparation.levels(column)
+        if cells.kind is not Kind.CATEGORY and not {*(cells := as_category(cells)).levels} <= {NO, YES}:
+            raise AlgorithmError(f"site.table: column {column!r} {NOT_CATEGORICAL}")
+        return self._positions(cells, levels)
+
+    def indicators(self, column: str) -> Array:
+        codes = self.codes(column)
+        return np.asarray(codes[:, None] == np.arange(len(self._preparation.levels(column))), dtype=np.float64)
+
+    @property
+    def outcome(self) -> Array:
+        cells = self._role("label")
+        if self._design.positive:
+            return self._yes_or_no(cells)
+        levels = self._preparation.feature(cells.key).levels if self._design.roles else self._preparation.classes
+        if not levels:
+            return np.asarray(cells.values[self._rows.numbers])
+        return _with_gaps(self.codes(cells.key) if self._design.roles else self._positions(cells, levels))
+
+    @property
+    def time(self) -> Array:
+        return np.asarray(self._role("time").values[self._rows.numbers])
+
+    @property
+    def event(self) -> Array:
+        return self._yes_or_no(self._role("event"))
+
+    def design_matrix(self, *, fill: bool = False) -> Array:
+        table, rows = self._rows.table, self._rows.numbers
+        x = inputs(table, rows, self._preparation)
+        for position, term in enumerate(() if fill else self._preparation.terms):
+            x[gaps(table.columns[term.feature.key])[rows], position] = np.nan
+        return x
+
+    @property
+    def examples(self) -> tuple[Array, Array]:
+        if self._dataset is None or self._design.outcome is Outcome.NONE:
+            raise AlgorithmError("site.table.examples needs a model; use design_matrix() and outcome")
+        x, y = self._dataset.train.x.view(), self._dataset.train.y.view()
+        x.flags.writeable = y.flags.writeable = False
+        return x, y
+
+    @property
+    def family(self) -> Family:
+        if self._family is None:
+            raise AlgorithmError("site.table.family: the job's model is no regression; name one in spec.model")
+        return self._family
+
+    def _column(self, name: str) -> Column:
+        with _naming_errors():
+            key = self._preparation.feature(name).key
+        cells = column_of(self._rows.table, key, "that the algorithm needs")
+        if cells.kind in UNUSABLE or key == self._design.label:  # the server writes the preparation
+            raise AlgorithmError(f"site.table: this site does not offer the column {name!r}")
+        return cells
+
+    def _role(self, role: Literal["label", "time", "event"]) -> Column:
+        design = self._design
+        if design.roles and role in design.roles:
+            return self._column(design.roles[role])
+        if design.outcome is Outcome.NONE or (role == "label") != (design.time is None):
+            raise AlgorithmError(
+                f"site.table: the algorithm reads the {role}; name its column in data.parameters.{role}"
+            )
+        return self._rows.table.columns[design.time] if role == "time" and design.time else self._rows.label
+
+    def _yes_or_no(self, cells: Column) -> Array:
+        return _with_gaps(as_yes_or_no(as_category(cells), self._design.positive or (YES,)).values[self._rows.numbers])
+
+    def _positions(self, cells: Column, levels: tuple[str, ...]) -> Array:
+        position = {level: number for number, level in enumerate(levels)}
+        unknown = position.get(OTHER, len(levels))
+        own = [position.get(key_among(level, position), unknown) for level in cells.levels]
+        codes: Array = np.array([*own, -1])[cells.values[self._rows.numbers]]
+        if (codes == len(levels)).any():
+            raise AlgorithmError(f"site.table: column {cells.key!r} has a value that the survey lacks; start a new job")
+        return codes
+
+
+@dataclass(frozen=True, slots=True)
+class JoiningSite:
+    """A site outside a round, for `Algorithm.check_disclosure`."""
+
+    table: PreparedRows
+    min_cell: int
+    max_parameter_ratio: float
+    memory: MutableMapping[str, Any] = field(default_factory=dict)
+
+    def train(self, *, correction: Mapping[str, Any] | None = None) -> Training:  # noqa: ARG002 - that of a site
+        raise AlgorithmError("site.train may only be called in a round")
+
+
+def smallest_group(limits: Disclosure) -> int:
+    """Return the fewest rows that a group in an algorithm's answer may have."""
+    return 1 if limits.allow_small_groups else limits.min_cell
+
+
+def _with_gaps(codes: Array) -> Array:
+    return np.where(codes < 0, np.nan, codes)
+
+
+@contextmanager
+def _naming_errors() -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise AlgorithmError(f"site.table: {error}") from None

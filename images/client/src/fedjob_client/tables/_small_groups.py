@@ -23,7 +23,7 @@ def small_groups(site: SiteTable, train: Rows, inputs: Iterable[Column], offer: 
     design = site.design
     columns = [*inputs, train.outcome, *([] if design.time is None else [train.table.columns[design.time]])]
     found = {column.key for column in columns if _has_small_group(column, train.numbers, offer.min_cell)}
-    if design.outcome is not Outcome.VALUES and _could_pick_rare_label(site, train, offer):
+    if design.outcome in (Outcome.CLASSES, Outcome.SURVIVAL) and _could_pick_rare_label(site, train, offer):
         found.add(design.label)
     return found
 

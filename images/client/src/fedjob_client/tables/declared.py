@@ -29,14 +29,20 @@ def declared_kinds(columns: Sequence[DeclaredColumn] | None) -> Wanted:
 
 def declared_features(site: SiteTable, columns: Iterable[DeclaredColumn]) -> list[Column]:
     """Return the declared inputs of a table; raise `ColumnError` if it lacks one."""
-    return [column_of(site.train.table, key, "that privacy.columns lists") for key in _inputs(site, columns)]
+    declared = _inputs(site, columns)
+    for role, key in (site.design.roles or {}).items():
+        if key not in declared or (role != "time" and site.design.positive and not declared[key].categories):
+            raise ColumnError(
+                f"the {role} is column {key!r}; list it in privacy.columns, with its categories if it has any"
+            )
+    return [column_of(site.train.table, key, "that privacy.columns lists") for key in declared]
 
 
 def blank_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSummary:
     """Return the summary without figures, which is the same at every site."""
     design, table = site.design, site.train.table
     label = outcome = _blank(design.label, design.label, None)
-    if design.outcome is not Outcome.VALUES:
+    if design.outcome in (Outcome.CLASSES, Outcome.SURVIVAL):
         is_yes_or_no = design.positive is not None or design.outcome is Outcome.SURVIVAL
         if design.classes is None and not is_yes_or_no:
             raise ColumnError("data.parameters.classes is missing; list the labels, since no site tells them")

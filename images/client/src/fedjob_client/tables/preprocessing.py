@@ -19,7 +19,7 @@ from fedjob_protocol.tables.summary import Kind, Outcome
 
 def needed(preparation: Preparation) -> list[Feature]:
     """Return the columns that give inputs."""
-    return [feature for feature in preparation.features if feature.levels is None or len(feature.levels) > 1]
+    return preparation.inputs
 
 
 def wanted_by(preparation: Preparation) -> Wanted:
@@ -81,7 +81,7 @@ def substitutions(table: Table, preparation: Preparation, *, fills: bool = True)
 def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating]) -> Split:
     """Return the examples of some rows; raise `ColumnError` if a label is not one of the model's."""
     design, y = preparation.design, rows.outcome.values[rows.numbers]
-    if design.outcome is Outcome.VALUES:
+    if design.outcome in (Outcome.VALUES, Outcome.NONE):
         y = (y - preparation.mean) / preparation.scale
     else:
         position = {name: number for number, name in enumerate(preparation.classes)}
@@ -104,4 +104,6 @@ def continued(stored: Preparation | None, surveyed: Preparation | None) -> Prepa
     if (stored.design.outcome, stored.classes) != (surveyed.design.outcome, surveyed.classes):
         problem = f"its model has the classes {list(stored.classes)}, the tables {list(surveyed.classes)}"
         raise ArchitectureError(f"model.initFrom: {problem}; use the same model and data.parameters.classes")
+    if stored.has_fixed_dispersion != surveyed.has_fixed_dispersion:
+        raise ArchitectureError("model.initFrom: its model is of another family; use the same model.name")
     return stored.model_copy(update={"design": surveyed.design, "class_weights": surveyed.class_weights})

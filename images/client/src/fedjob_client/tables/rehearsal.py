@@ -9,17 +9,18 @@ from collections.abc import Mapping
 from contextlib import redirect_stdout
 from typing import Final
 
-import numpy as np
-
 from fedjob_client.errors import ClientError, DataError
+from fedjob_client.local._simulation import run_rounds
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.strategies.newton import Newton, as_vector
+from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.sums import added
-from fedjob_protocol.tables.fit import Fit, FitState
+from fedjob_protocol.tables.fit import Fit
 from fedjob_protocol.tables.pooling import next_question, pool
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
@@ -68,13 +69,8 @@ def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Prep
 
 def fit_here(trainers: Mapping[str, TableTrainer], preparation: Preparation, strategy: Newton) -> Fit:
     """Take Newton's steps over prepared trainers."""
-    at, accepted = as_vector(next(iter(trainers.values())).init(0)), None
-    for _ in range(MAX_STEPS):
-        parts = [trainer.derivatives({"w": at}) for trainer in trainers.values()]
-        sums = {name: np.sum([part[name] for part in parts], axis=0) for name in parts[0]}
-        at, accepted, fit = strategy.step(at, sums, accepted, preparation)
-        if fit.state is not FitState.MOVING:
-            break
+    fit = run_rounds(strategy, [*trainers.values()], preparation, rounds=MAX_STEPS).state.fit
+    assert fit is not None
     return fit
 
 
@@ -88,9 +84,11 @@ def rehearse(trainer: Trainer) -> SiteSummary | None:
         return None
     summary, site = trainer.summary(Question()), trainer.site
     labels = {*site.train.outcome.levels, *site.test.outcome.levels}
-    if trainer.model_name == "logistic" and len(labels) > 2:
+    if model_traits(trainer.model_name).is_binary and len(labels) > 2:
         found = f"the label {site.train.label.name!r} has {len(labels)} values: {', '.join(sorted(labels)[:8])}"
-        raise DataError(f"model logistic: {found}; list those that count as yes in data.parameters.positive")
+        raise DataError(
+            f"model {trainer.model_name}: {found}; list those that count as yes in data.parameters.positive"
+        )
     survey, _ = survey_here({"this site": trainer})
     # Other sites may have the classes that this one lacks.
     if errors := [error for error in survey.errors if error.startswith("column ")]:
@@ -116,7 +114,7 @@ def main() -> None:
     try:
         with redirect_stdout(sys.stderr):
             result = run(Request.model_validate_json(sys.stdin.buffer.read()))
-    except ClientError as error:
+    except (ClientError, AlgorithmError) as error:
         sys.exit(str(error))
     sys.stdout.write(result.model_dump_json(by_alias=True, ensure_ascii=True))
 

@@ -1,6 +1,6 @@
 """A site's table with the job's settings: its label, and which of its rows are trained on or held out."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -21,7 +21,8 @@ from fedjob_client.data.shared import Results, SharedData
 from fedjob_client.data.table import TableParameters
 from fedjob_client.errors import ColumnError, DataError, SettingsError
 from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
-from fedjob_protocol.config import DataConfig, PartitionConfig
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import NO, YES, Design, Kind, Outcome
 
@@ -78,7 +79,11 @@ class SiteTable:
         self.config = config = local_data(config)
         self.settings = table_settings(config)
         self._offer = offer_of(config)
-        _check_settings(self.settings, model)
+        self._model, self._traits = model, model_traits(model)
+        if self._traits.outcome is Outcome.NONE:
+            self.settings = _without_model(self.settings, self._offer)
+        else:
+            _check_settings(self.settings, model)
         table, self.design = results.once(
             "table", lambda: _read(path_of(config), self.settings, model, kinds or Wanted(), self._offer)
         )
@@ -131,16 +136,23 @@ class SiteTable:
 
     def _labelled(self, table: Table) -> Rows:
         design = self.design
+        if design.outcome is Outcome.NONE:
+            return _unlabelled(table, design)
         label = column_of(table, design.label, "for the label")
         label = label if design.outcome is Outcome.VALUES else as_category(label)
         outcome = label if design.positive is None else as_yes_or_no(label, design.positive)
         rows = Rows(table=table, label=label, outcome=outcome, numbers=np.flatnonzero(~gaps(label)))
         if design.time is not None:
-            time = column_of(table, design.time, "for the time")
+            column_of(table, design.time, "for the time")
             rows = rows.complete([design.time])
-            rows.refuse(time, time.values[rows.numbers] < 0, "is a negative time; correct it")
-            if design.positive is None:
-                _refuse_others(rows, (NO, YES), "is neither yes nor no; list the events in data.parameters.positive")
+            _check_survival(rows, design.time, design)
+        for limit, side, is_beyond in (
+            (self._traits.minimum, "below", np.less),
+            (self._traits.maximum, "above", np.greater),
+        ):
+            if limit is not None:
+                problem = f"is {side} {limit:g}, which the model {self._model} does not allow; correct it"
+                rows.refuse(label, is_beyond(label.values[rows.numbers], limit), problem)
         if self._offer is None:
             self.check_classes(rows)
         return rows
@@ -159,11 +171,36 @@ class SiteTable:
             _refuse_others(rows, design.classes, "is not in data.parameters.classes; correct it, or add it there")
 
 
+def _blank_label(table: Table) -> Column:
+    return Column(key="", name="", kind=Kind.EMPTY, values=np.zeros(table.rows))
+
+
+def _unlabelled(table: Table, design: Design) -> Rows:
+    """Return all rows, for an analysis without a model."""
+    blank, roles = _blank_label(table), design.roles or {}
+    rows = Rows(table=table, label=blank, outcome=blank, numbers=np.arange(table.rows))
+    columns = {role: column_of(table, key, f"for the {role}") for role, key in roles.items()}
+    if "time" in roles:
+        _check_survival(
+            replace(rows, label=as_category(columns["event"])).complete(roles.values()), roles["time"], design
+        )
+    return rows
+
+
+def _check_survival(rows: Rows, time_key: str, design: Design) -> None:
+    time = rows.table.columns[time_key]
+    rows.refuse(time, time.values[rows.numbers] < 0, "is a negative time; correct it")
+    if design.positive is None:
+        _refuse_others(rows, (NO, YES), "is neither yes nor no; list the events in data.parameters.positive")
+
+
 def _refuse_others(rows: Rows, allowed: tuple[str, ...], problem: str) -> None:
     rows.refuse(rows.label, ~np.isin(rows.label.levels, allowed)[rows.label.values[rows.numbers]], problem)
 
 
 def _divided(train: Rows, test: Rows, scheme: PartitionConfig) -> tuple[Parts, Parts]:
+    if not train.label.key and scheme.scheme not in (PartitionScheme.IID, PartitionScheme.QUANTITY_SKEW):
+        raise SettingsError(f"data.partition: {scheme.scheme} needs a model's labels; use IID or QuantitySkew")
     levels = in_order({*train.outcome.levels, *test.outcome.levels})
     labels, held_out = (coded(rows.outcome, levels, rows.numbers) for rows in (train, test))
     first = Parts(owners(labels, scheme), scheme.count)
@@ -178,15 +215,42 @@ def coded(column: Column, levels: tuple[str, ...], rows: Array) -> Array:
 
 
 def _check_settings(settings: TableParameters, model: str | None) -> None:
-    is_survival = model == "cox" or settings.time is not None or settings.event is not None
-    if is_survival and (model != "cox" or None in (settings.time, settings.event) or settings.label is not None):
-        raise SettingsError("data.parameters: the model cox, and only that, needs time and event instead of label")
-    if model == "linear" and (settings.positive or settings.classes):
-        raise SettingsError("data.parameters: positive and classes are for classes, not for linear; use logistic")
-    if settings.class_weights and model in (None, "linear", "cox"):
+    traits = model_traits(model)
+    is_survival = traits.outcome is Outcome.SURVIVAL
+    if _names_survival(settings) is not is_survival:
+        name = model if is_survival else "cox"
+        raise SettingsError(f"data.parameters: the model {name}, and only that, needs time and event instead of label")
+    if traits.outcome is Outcome.VALUES and (settings.positive or settings.classes):
+        raise SettingsError(f"data.parameters: positive and classes are for classes, not for {model}; use logistic")
+    if settings.class_weights and (model is None or traits.outcome is not Outcome.CLASSES):
         raise SettingsError("data.parameters.classWeights: is only for the built-in classifiers; remove it")
-    if model == "cnn":
-        raise SettingsError("model cnn: needs images, not a table; use mlp, or the data set csv with image")
+    if traits.takes_images:
+        raise SettingsError(f"model {model}: needs images, not a table; use mlp, or the data set csv with image")
+
+
+def _names_survival(settings: TableParameters) -> bool | None:
+    """Return whether time and event are named instead of a label; ``None`` for a mixture."""
+    if settings.time is None and settings.event is None:
+        return False
+    return True if None not in (settings.time, settings.event) and settings.label is None else None
+
+
+def _without_model(settings: TableParameters, offer: Offer | None) -> TableParameters:
+    """Return the settings of an analysis. A site's policy may have further ones, for the jobs that train."""
+    given = settings.model_fields_set
+    idle = {
+        "classes": settings.classes,
+        "classWeights": settings.class_weights,
+        "missing": "missing" in given and settings.missing == "Fill",
+    }
+    if names := [name for name, value in idle.items() if value and not (offer and name in offer.own)]:
+        raise SettingsError(f"data.parameters.{names[0]}: the model none has no classes, and fills no gaps; remove it")
+    if _names_survival(settings) is None:
+        raise SettingsError("data.parameters: name either a label, or both time and event, or none of them")
+    if settings.positive and settings.label is None and settings.event is None:
+        raise SettingsError("data.parameters.positive: needs a column; name it as the label or the event")
+    held_out = settings.held_out if "held_out" in given else 0.0
+    return settings.model_copy(update={"held_out": held_out, "classes": None, "class_weights": None})
 
 
 def _keys(names: Iterable[Cell | None]) -> frozenset[str]:
@@ -197,33 +261,50 @@ def _read(
     path: Path, settings: TableParameters, model: str | None, kinds: Wanted, offer: Offer | None
 ) -> tuple[Table, Design]:
     named = settings.label if settings.event is None else settings.event
-    has_classes = model not in (None, "linear") or bool(settings.positive or settings.classes)
+    outcome = None if model is None else model_traits(model).outcome
+    has_classes = outcome in (Outcome.CLASSES, Outcome.SURVIVAL) or bool(settings.positive or settings.classes)
 
     def read(label: Cell | None) -> Table:
         wanted = Wanted(
             expected=_keys(name for name in (named, settings.time) if isinstance(name, str) and not name.isdecimal()),
             ignored=_keys(settings.ignore),
             categorical=kinds.categorical | _keys([*settings.categorical, label if has_classes else None]),
-            numeric=kinds.numeric | _keys([*settings.numeric, settings.time, label if model == "linear" else None]),
+            numeric=kinds.numeric
+            | _keys([*settings.numeric, settings.time, label if outcome is Outcome.VALUES else None]),
         )
         return read_table(path, settings, offer.limited(wanted) if offer else wanted)
 
+    table, label = _with_label(read, named, "label" if settings.event is None else "event", outcome)
+    for listed in sorted(_keys([*settings.categorical, *settings.numeric]) - _keys(settings.ignore)):
+        column_of(table, listed, "that categorical or numeric lists")
+    if model is None and not has_classes:
+        has_classes = label.kind is Kind.CATEGORY or (
+            label.key not in _keys(settings.numeric) and not (label.values % 1 > 0).any()
+        )
+    idle = (f"there is no column {name!r} to ignore" for name in sorted(_keys(settings.ignore) - set(table.keys)))
+    design = _design(settings, label, has_classes=has_classes)
+    if outcome is Outcome.NONE:
+        roles = {"label": label.key} if design.time is None else {"time": design.time, "event": label.key}
+        design = design.model_copy(
+            update={"outcome": outcome, "label": "", "time": None, "roles": None if named is None else roles}
+        )
+    return replace(table, notes=(*table.notes, *idle)), design
+
+
+def _with_label(
+    read: Callable[[Cell | None], Table], named: Cell | None, role: str, outcome: Outcome | None
+) -> tuple[Table, Column]:
+    """Return the table, and the column with a name or number. A model takes the last one by default."""
     table = read(named)
+    if named is None and outcome is Outcome.NONE:
+        return table, _blank_label(table)
     if named is None or (isinstance(named, int) and name_key(named) not in table.keys and 0 <= named < len(table.keys)):
         key = table.keys[-1 if named is None else named]
         table = read(key)
         table = replace(table, notes=(*table.notes, f"the label is column {key!r} (data.parameters.label)"))
     else:
         key = name_key(named)
-    label = column_of(table, key, "for the label" if settings.event is None else "for the event")
-    for listed in sorted(_keys([*settings.categorical, *settings.numeric]) - _keys(settings.ignore)):
-        column_of(table, listed, "that categorical or numeric lists")
-    if model is None and not has_classes:
-        has_classes = label.kind is Kind.CATEGORY or (
-            key not in _keys(settings.numeric) and not (label.values % 1 > 0).any()
-        )
-    idle = (f"there is no column {name!r} to ignore" for name in sorted(_keys(settings.ignore) - set(table.keys)))
-    return replace(table, notes=(*table.notes, *idle)), _design(settings, label, has_classes=has_classes)
+    return table, column_of(table, key, f"for the {role}")
 
 
 def _design(settings: TableParameters, label: Column, *, has_classes: bool) -> Design:

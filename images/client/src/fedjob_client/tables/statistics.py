@@ -57,7 +57,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSu
     train, test = site.used(column.key for column in usable(site) if column.key not in question.left_out)
     check_rows(len(train.numbers), limits)
     design, cell = site.design, limits.min_cell
-    outcome = None if design.outcome is Outcome.SURVIVAL else train.outcome.values[train.numbers]
+    outcome = None if design.outcome in (Outcome.SURVIVAL, Outcome.NONE) else train.outcome.values[train.numbers]
 
     def told(column: Column, label: Array | None = None) -> ColumnSummary:
         own = replace(column, values=column.values[train.numbers])
@@ -96,7 +96,7 @@ def _with_held_out(label: ColumnSummary, test: Rows, question: Question) -> Colu
 
 def _column(column: Column, label: Array | None, known: tuple[str, ...], cell: int) -> ColumnSummary:
     found = ColumnSummary(key=column.key, name=column.name[:MAX_KEY], kind=column.kind)
-    if column.kind in UNUSABLE:
+    if column.kind in UNUSABLE or not column.key:
         return found
     values, is_category = column.values, column.kind is Kind.CATEGORY
     is_gap = values < 0 if is_category else np.isnan(values)

@@ -11,11 +11,14 @@ import numpy as np
 from fedjob_client.cuda.driver import cuda_available
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data.dataset import Dataset
-from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.data.reading.table import Column
-from fedjob_client.errors import ArchitectureError, ColumnError, DataError
+from fedjob_client.errors import ArchitectureError, ColumnError, DataError, SettingsError
+from fedjob_client.models._family import family_of
+from fedjob_client.tables._limits import check_limits, check_parameters, objections
+from fedjob_client.tables._rows import PreparedRows
 from fedjob_client.tables._small_groups import small_groups
 from fedjob_client.tables.cells import as_category, column_of
 from fedjob_client.tables.declared import (
@@ -25,16 +28,21 @@ from fedjob_client.tables.declared import (
     manifest_summary,
     summary_figures,
 )
-from fedjob_client.tables.derivatives import check_disclosure, derivatives
 from fedjob_client.tables.preprocessing import examples, needed, substitutions, wanted_by
 from fedjob_client.tables.site_table import Rows, SiteTable
 from fedjob_client.tables.statistics import check_rows, summarise, usable
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.algorithms import Algorithm
+from fedjob_protocol.algorithms._averaging import as_algorithm
+from fedjob_protocol.algorithms._loading import load
 from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_protocol.errors import Refusal
 from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.strategies.newton import as_vector
+from fedjob_protocol.tables.pooling import own_preparation
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import UNUSABLE, Kind, Outcome, Question, SiteSummary
+from fedjob_protocol.tables.summary import UNUSABLE, Outcome, Question, SiteSummary
 
 _log = logging.getLogger(__name__)
 
@@ -47,17 +55,24 @@ class TableTrainer:
         context: For the trainer.
         make: Creates the trainer.
         limits: On the statistics that leave this client.
+        algorithm: Replaces the one that the job names.
 
     Raises:
         ClientError: The table cannot be read, or the limits do not allow the job.
     """
 
     def __init__(
-        self, config: ClientConfig, context: ClientContext, make: Callable[[ClientContext], Trainer], limits: Disclosure
+        self,
+        config: ClientConfig,
+        context: ClientContext,
+        make: Callable[[ClientContext], Trainer],
+        limits: Disclosure,
+        algorithm: Algorithm | None = None,
     ) -> None:
         self.config, self._context, self._make, self.limits = config, context, make, limits
         self.model_name = None if config.trainer else config.model.name
-        self.traits = config.traits
+        self._algorithm, self.traits = algorithm, (algorithm or config).traits
+        self._family = None if config.trainer else family_of(config.model)
         self._offer = offer_of(config.data)
         self.preparation: Preparation | None = None
         self.dataset: Dataset | None = None
@@ -143,11 +158,18 @@ class TableTrainer:
         )
         if self.config.role is Role.TRAINER:
             self._check_model(preparation, rows()[0], dataset)
-            for line in substitutions(self.site.train.table, preparation, fills=not self.site.design.drops_missing):
-                _log.info("%s", line)
+            if preparation.design.outcome is not Outcome.NONE:
+                for line in substitutions(self.site.train.table, preparation, fills=not self.site.design.drops_missing):
+                    _log.info("%s", line)
         device = Device.CPU if not self.traits.trains else self._context.device
         self._trainer = self._make(replace(self._context, dataset=dataset, preparation=preparation, device=device))
-        self.preparation, self.dataset = preparation, dataset
+        self.preparation, self.dataset, self._used_rows = preparation, dataset, rows
+
+    def prepared_rows(self) -> PreparedRows:
+        """Return the training rows for an algorithm."""
+        if self.preparation is None:
+            raise DataError("data table: there was no survey yet")
+        return PreparedRows(self._used_rows()[0], self.preparation, self.dataset, self._family)
 
     def _check_declared(self, preparation: Preparation) -> None:
         """Refuse inputs beyond those of the accepted job: the server writes the model, and could add any."""
@@ -160,7 +182,7 @@ class TableTrainer:
         columns = self.site.train.table.columns
         if any(item.key in columns and columns[item.key].kind in UNUSABLE for item in needed(preparation)):
             self.site = SiteTable(self.config.data, self.model_name, wanted_by(preparation), self._context.shared_data)
-        for name in ("outcome", "label", "time", "positive"):
+        for name in ("outcome", "label", "time", "positive", "roles"):
             own, theirs = getattr(self.site.design, name), getattr(preparation.design, name)
             if own != theirs:
                 raise ColumnError(f"data.parameters: {name} is {own} here, but {theirs} in the model; use the same")
@@ -169,30 +191,42 @@ class TableTrainer:
     def _check_own_columns(self) -> None:
         columns = usable(self.site)
         train, _ = self.site.used(column.key for column in columns)
-        told = {item.key: len(item.levels) + item.has_rare - 1 for item in self.summary(Question()).columns}
-        inputs = sum(1 if item.kind is Kind.NUMBER else max(told[item.key], 0) for item in columns)
-        self._check_limits(train, inputs, columns)
+        self._check_limits(train, own_preparation(self.summary(Question()), self.model_name), columns)
         self.site.check_classes(self.site.train, self.site.test)
 
     def _check_model(self, preparation: Preparation, train: Rows, dataset: Dataset) -> None:
         """Check the columns as the model uses them: the server writes it, and need not follow the survey."""
-        inputs = len(preparation.terms)
         has_rule = self._offer is not None and self._offer.min_cell > 1
         if has_rule:
             found = ((item, column_of(train.table, item.key, "that the model needs")) for item in needed(preparation))
             self._check_limits(
-                train, inputs, (as_category(column) if item.levels else column for item, column in found)
+                train, preparation, (as_category(column) if item.levels else column for item, column in found)
             )
         check_rows(len(dataset.train), self.limits)
         if has_rule or not self.traits.trains:
-            self._check_limits(train, inputs, (), _groups(dataset, preparation))
+            self._check_limits(train, preparation, (), _groups(dataset, preparation))
 
     def _check_limits(
-        self, train: Rows, inputs: int, columns: Iterable[Column], prepared: Iterable[tuple[str, Array]] = ()
+        self,
+        train: Rows,
+        preparation: Preparation,
+        columns: Iterable[Column],
+        prepared: Iterable[tuple[str, Array]] = (),
     ) -> None:
-        parameters = inputs + (self.site.design.time is None) if self.traits.fits_regression else 0
+        if self.traits.fits_regression:
+            parameters = len(preparation.terms) + model_traits(self.model_name).has_intercept
+            check_parameters(self.config.site_algorithm.name, parameters)
         small = small_groups(self.site, train, columns, self._offer) if self._offer else ()
-        check_disclosure(len(train.numbers), parameters, prepared, self.limits, small)
+        check_limits(self._objections(train, preparation), prepared, self.limits, small)
+
+    def _objections(self, train: Rows, preparation: Preparation) -> list[str]:
+        if self.traits.trains or self.limits == OWN_CLIENT:
+            return []
+        try:
+            algorithm = self._algorithm or as_algorithm(load(self.config.site_algorithm))
+        except Refusal as refusal:
+            raise SettingsError(refusal.detail) from refusal
+        return objections(algorithm, PreparedRows(train, preparation, None, self._family), preparation, self.limits)
 
     @property
     def prepared(self) -> Trainer:
@@ -211,10 +245,12 @@ class TableTrainer:
         return self.prepared.train(params, config)
 
     def derivatives(self, params: Mapping[str, Array]) -> Params:
-        """Return the sums for a step of Newton's method."""
-        assert self.dataset is not None
-        assert self.preparation is not None
-        return derivatives(self.dataset.train, as_vector(params), self.preparation)
+        """Return the sums for a step of Newton's method, for programs that use this released name."""
+        rows, weights = self.prepared_rows(), self.preparation.class_weights if self.preparation else None
+        return {
+            "rows": np.array(float(len(rows))),
+            **rows.family.derivatives(*rows.examples, as_vector(params), weights),
+        }
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Evaluate on the prepared rows; a site with too few of them tells nothing."""

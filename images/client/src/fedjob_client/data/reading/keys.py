@@ -1,13 +1,12 @@
 """Names and values without the differences of letter case, blanks and spelling. Must not import NumPy."""
 
-import hashlib
-import math
-import re
-import unicodedata
 from collections.abc import Collection
 from typing import Final
 
-from fedjob_protocol.tables.summary import MAX_KEY, NO, YES
+from fedjob_protocol.tables._keys import folded, name_key, spelling, value_key
+from fedjob_protocol.tables.summary import NO, YES
+
+__all__ = ["GAPS", "GAPS_AMONG_NUMBERS", "folded", "key_among", "name_key", "short_answers", "spelling", "value_key"]
 
 GAPS: Final = frozenset(
     {"?", "-", "--", "\N{EN DASH}", "\N{EM DASH}", ".", "na", "n/a", "n.a.", "<na>", "nan", "-nan", "null", "\\n"}
@@ -15,52 +14,8 @@ GAPS: Final = frozenset(
 )
 GAPS_AMONG_NUMBERS: Final = frozenset({"none", "unknown", "unk", "nd", "n.d.", "not available"})
 """Among words these are answers."""
-_ANSWERS: Final = {
-    **dict.fromkeys(("yes", "true", "ja", "wahr", "oui", "vrai", "sí", "sì", "sim", "verdadero", "vero"), YES),
-    **dict.fromkeys(("no", "false", "nein", "falsch", "non", "faux", "nee", "não", "falso"), NO),
-}
 _SHORT_ANSWERS: Final = {"y": YES, "j": YES, "si": YES, "t": YES, "n": NO, "f": NO}
 _PAIRS: Final = (("y", "n"), ("j", "n"), ("t", "f"), ("si", NO))
-_WHOLE: Final = re.compile(r"([-+]?[0-9]+)(\.0*)?")
-_NUMBER: Final = re.compile(r"[-+]?([0-9]+(\.[0-9]*)?|\.[0-9]+)(e[-+]?[0-9]+)?")
-
-
-def spelling(text: str) -> str:
-    """Return a text in one printable line with single blanks. A long one is cut, and ends in a hash of the whole."""
-    if not text.isprintable():
-        text = "".join(letter for letter in text if letter.isprintable() or letter.isspace())
-    text = " ".join(text.split())
-    if len(text) <= MAX_KEY:
-        return text
-    return f"{text[: MAX_KEY - 17]}~{hashlib.sha256(text.encode()).hexdigest()[:16]}"
-
-
-def folded(text: str) -> str:
-    """Return a text without the differences of letter case, blanks and Unicode forms."""
-    while not text.isascii():  # each step can undo another
-        visible = "".join(letter for letter in text if letter.isprintable() or letter.isspace())
-        before, text = text, unicodedata.normalize("NFKC", visible.casefold())
-        if text == before:
-            return spelling(text)
-    return spelling(text.lower())
-
-
-def name_key(cell: str | float) -> str:
-    """Return the key of a column's name. YAML reads the names ``y`` and ``No`` as booleans."""
-    if isinstance(cell, bool):
-        return "y" if cell else "no"
-    key = folded(str(cell))
-    return whole[1] if (whole := _WHOLE.fullmatch(key)) else key
-
-
-def value_key(cell: str | float) -> str:
-    """Return the key of a value: ``1``, ``1.0`` and ``Yes`` give ``1``."""
-    key = folded(str(cell))
-    if whole := _WHOLE.fullmatch(key):
-        return str(int(whole[1]))
-    if _NUMBER.fullmatch(key) and math.isfinite(number := float(key)):
-        return str(int(number)) if number.is_integer() and abs(number) < 1e22 else repr(number)
-    return _ANSWERS.get(key, key)
 
 
 def short_answers(keys: Collection[str]) -> dict[str, str]:

@@ -1,0 +1,134 @@
+"""Test an algorithm or a strategy without processes, with the survey, the steps and the exact sums of a job."""
+
+import csv
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
+from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
+from fedjob_client.local._simulation import Simulation, has_ended, run_rounds
+from fedjob_client.tables.rehearsal import survey_here
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import ClientContext
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.aggregator_api import Weighting
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError
+from fedjob_protocol.algorithms._averaging import as_algorithm
+from fedjob_protocol.config import ClientConfig, DataConfig, Device, ModelConfig
+from fedjob_protocol.strategies.fedavg import FedProx
+from fedjob_protocol.strategies.strategy import Strategy
+from fedjob_protocol.tables.summary import TABLE, Outcome
+from fedjob_protocol.training import TrainingConfig
+
+__all__ = ["Simulation", "simulate"]
+
+
+def simulate(  # noqa: PLR0913 - the fields of a manifest
+    algorithm: Algorithm | Strategy,
+    sites: Mapping[str, Any] | Sequence[Any],
+    *,
+    rounds: int = 100,
+    model: str = "none",
+    parameters: Mapping[str, Any] | None = None,
+    statistics: Mapping[str, Any] | None = None,
+    training: Mapping[str, Any] | None = None,
+    weighting: str = "Examples",
+    seed: int = 0,
+    participants: Callable[[int], Iterable[int]] | None = None,
+) -> Simulation:
+    """Run an algorithm in this process, and return its last ``state``, its ``results`` and the survey's ``warnings``.
+
+    Unlike in a job, nothing is evaluated, the weight of a large site is not limited, and trainers are called as they
+    are, without a reset between calls.
+
+    Args:
+        algorithm: An instance.
+        sites: A list, or a dict by name. Either all are tables (a file, a dict of columns, or a DataFrame of pandas),
+            or all are instances of trainers. In columns, ``None`` and NaN are gaps.
+        rounds: As ``spec.rounds``.
+        model: For tables: the name of a built-in model.
+        parameters: For tables: ``spec.data.parameters``.
+        statistics: For tables: this part of every site's policy, such as ``{"minCell": 10}``. By default the sites
+            are the job's own clients, which refuse nothing.
+        training: ``spec.training``, without a schedule.
+        weighting: As ``spec.strategy.weighting``.
+        seed: As ``spec.seed``.
+        participants: Returns the positions of the sites that take part in a round. By default all do.
+
+    Raises:
+        DisclosureError: A site refuses.
+        AlgorithmError: The algorithm or a trainer fails, or it has no result within ``rounds``.
+        ClientError: The tables or the settings cannot be used.
+    """
+    own = {"seed": seed} | ({"proximal_mu": algorithm.mu} if isinstance(algorithm, FedProx) else {})
+    config, algorithm = TrainingConfig.model_validate({**(training or {}), **own}), as_algorithm(algorithm)
+    named = dict(sites) if isinstance(sites, Mapping) else {f"site-{at}": site for at, site in enumerate(sites)}
+    kinds = {callable(getattr(site, "train", None)) for site in named.values()}
+    if len(kinds) != 1 or rounds < 1:
+        raise SettingsError("simulate needs at least one round and one site, and either only tables or only trainers")
+    if participants and algorithm.traits.needs_all_sites:
+        raise SettingsError("participants: the algorithm has the trait needs_all_sites; remove one of them")
+    preparation, warnings = None, tuple[str, ...]()
+    try:
+        with TemporaryDirectory(prefix="fedjob-tables-") as folder:
+            if kinds == {False}:
+                limits = OWN_CLIENT if statistics is None else Disclosure.model_validate(statistics)
+                named = _table_trainers(algorithm, named, model, parameters or {}, limits, Path(folder))
+                survey, preparation = survey_here(named)
+                if preparation is None:
+                    raise DataError(". ".join(survey.errors))
+                warnings = survey.warnings
+            end = run_rounds(
+                algorithm,
+                [*named.values()],
+                preparation,
+                rounds=rounds,
+                training=config,
+                weighting=Weighting(weighting),
+                participants=participants,
+            )
+    except RefusedError as error:
+        raise DisclosureError(str(error)) from error
+    except TrainerError as error:
+        raise AlgorithmError(str(error)) from error
+    if algorithm.traits.stops_itself and not has_ended(end.state):
+        raise AlgorithmError(f"no result after {rounds} rounds; allow more, or end with state.complete()")
+    return replace(end, warnings=warnings)
+
+
+def _table_trainers(
+    algorithm: Algorithm,
+    tables: Mapping[str, Any],
+    name: str,
+    parameters: Mapping[str, Any],
+    limits: Disclosure,
+    folder: Path,
+) -> dict[str, TableTrainer]:
+    needs_model = algorithm.traits.trains or algorithm.traits.fits_regression
+    if needs_model == (model_traits(name).outcome is Outcome.NONE):
+        remedy = "needs one; name it" if needs_model else "neither trains nor fits a regression; use none"
+        raise SettingsError(f"model: {name}, but the algorithm {remedy}")
+    trainers, model = {}, ModelConfig(name=name)
+    for index, (site, table) in enumerate(tables.items()):
+        path = table if isinstance(table, str | os.PathLike) else _written(table, folder / f"site-{index}.csv")
+        data = DataConfig(name=TABLE, path=os.fspath(path), parameters=dict(parameters))
+        shared: dict[str, Any] = {"index": index, "name": site, "group": site, "seed": 0, "model": model, "data": data}
+        config = ClientConfig(job_uid="test", job_name="test", device=Device.CPU, **shared)
+        context = ClientContext(device=Device.CPU, disclosure=limits, **shared)
+        trainers[site] = TableTrainer(config, context, BuiltinTrainer.from_context, limits, algorithm)
+    return trainers
+
+
+def _written(columns: Any, path: Path) -> Path:
+    """Write columns to a file, so that the reader of a job decides their kinds."""
+    cells = [["NA" if cell is None else cell for cell in columns[name]] for name in columns]
+    if len(lengths := {*map(len, cells)}) != 1:
+        raise DataError(f"{path.stem}: its columns have {sorted(lengths)} cells; give each the same number")
+    with path.open("w", newline="", encoding="utf-8") as file:
+        csv.writer(file).writerows([list(columns), *zip(*cells, strict=True)])
+    return path
