@@ -8,12 +8,16 @@ from pathlib import Path
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.logs import MAX_WARNINGS, logged_warnings
 from fedjob._manifest.flower import FLOWER_TRAINER
+from fedjob._results.algorithm_results import final_results
 from fedjob._results.loading import loading_lines
 from fedjob._results.privacy import privacy_line
+from fedjob._results.report.results import result_lines
 from fedjob_operator.adapters.local import leader_folder, trainer_libraries
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.tables.summary import Outcome
 
 
 def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str]:
@@ -29,15 +33,20 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     if status.model is None or status.model.path is None or (has_failed and status.rounds.committed <= 0):
         return lines
     model = folder.path / leader_folder(job) / status.model.path
-    lines += [f"model: {model}", f"digest: {status.model.digest}"]
-    lines += [f"page: {shlex.join([program_name(), 'open', str(folder.path)])}", "next:", *_next_steps(job, folder)]
-    return lines
+    results = final_results(folder, job)
+    lines += [*result_lines(results), *[f"model: {model}"] * _has_model(job), f"digest: {status.model.digest}"]
+    page = f"page: {shlex.join([program_name(), 'open', str(folder.path)])}"
+    return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
 
 
-def _next_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
+def _has_model(job: FederatedJob) -> bool:
+    return bool(job.spec.client_groups[0].trainer) or model_traits(job.spec.model.name).outcome is not Outcome.NONE
+
+
+def _next_steps(job: FederatedJob, folder: RunFolder, *, has_results: bool) -> list[str]:
     """Return commands that show the rounds and use the model."""
     commands = [["rounds"], ["model", "show"]]
-    if job.status.survey and job.status.phase is Phase.COMPLETE:
+    if (job.status.survey or has_results) and job.status.phase is Phase.COMPLETE:
         commands.insert(0, ["report"])
     load: list[str] = []
     trainer = job.spec.client_groups[0].trainer
@@ -46,7 +55,9 @@ def _next_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
     is_module = description is not None and description.loading is not None
     has_torch = is_module or (trainer is not None and "torch" in trainer_libraries(job, home))
     has_data = needs_evaluator(job) or job.spec.client_groups[0].external is None
-    if trainer is None and has_data:
+    if not _has_model(job):
+        commands.remove(["model", "show"])
+    elif trainer is None and has_data:
         commands.append(["predict"])
     elif trainer is None or trainer == FLOWER_TRAINER or not has_torch:
         commands.append(["model", "pull", *(["--format", "pt"] if has_torch else [])])

@@ -22,9 +22,10 @@ from fedjob_operator.api.privacy_rules import privacy_problems
 from fedjob_operator.api.resolve import client_privacy
 from fedjob_operator.api.types import as_object
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.tables.columns import level_rows
-from fedjob_protocol.tables.fit import NEWTON, REGRESSIONS, FitState
+from fedjob_protocol.tables.fit import NEWTON, FitState
 from fedjob_protocol.tables.summary import TABLE, SiteSummary
 
 ROUNDS: Final = 40
@@ -163,7 +164,7 @@ def _strategy(request: Request, model: str) -> dict[str, Any]:
     privacy = as_object(_document(request, model, {"name": "FedAvg"})["spec"].get("privacy"))
     if noise := as_object(privacy.get("differential")):
         return {"name": "FedAvg"} | ({"weighting": "Uniform"} if noise.get("unit") == "Client" else {})
-    return {"name": NEWTON if model in REGRESSIONS else "FedAvg"}
+    return {"name": NEWTON if model_traits(model).is_regression else "FedAvg"}
 
 
 def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[str, Any]:
@@ -181,7 +182,7 @@ def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[st
         groups = [{"name": groups[0]["name"], "replicas": request.clients}]
     spec: dict[str, Any] = {"rounds": ROUNDS, "model": {"name": model}, "strategy": strategy}
     if strategy["name"] != NEWTON:
-        spec["training"] = {"epochs": 2, "batchSize": 32, "learningRate": 0.01 if model == "linear" else 0.1}
+        spec["training"] = {"epochs": 2, "batchSize": 32, "learningRate": model_traits(model).learning_rate}
     spec |= {"data": data | {"parameters": dict(request.parameters)}, "clientGroups": groups}
     protects_clients = "weighting" in strategy  # then they must not send metrics
     spec["evaluation"] = {"modes": [] if protects_clients else ["Clients"]}

@@ -6,7 +6,7 @@ from typing import Any, Final
 from fedjob._results.report.characteristics import has_levels, name_of, spelling
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
-from fedjob_protocol.tables.summary import Basis, TableSurvey
+from fedjob_protocol.tables.summary import Basis, Outcome, TableSurvey
 
 _WITHOUT_FIGURES: Final = "with differential privacy, the sites tell only their numbers of rows"
 
@@ -25,7 +25,7 @@ def contents(survey: TableSurvey) -> Iterator[str]:
         return
     for site in survey.sites:
         yield f"site {site.name}: {site.summary.rows} training rows, {site.summary.held_out} held out"
-    yield f"label {_column({site.name: site.summary.label for site in survey.sites})}"
+    yield from (f"label {_column(label)}" for label in _labels(survey))
     yield from (f"column {_column(column)}" for column in by_column(survey.sites).values() if not is_left_out(column))
 
 
@@ -37,11 +37,17 @@ def survey_rows(survey: TableSurvey) -> list[dict[str, Any]]:
         rows.append({"column name": f"({title})", **counts, "all sites": sum(counts.values())})
         if survey.basis is Basis.MANIFEST:
             return rows
-    for column in ({site.name: site.summary.label for site in survey.sites}, *by_column(survey.sites).values()):
+    for column in (*_labels(survey), *by_column(survey.sites).values()):
         if not is_left_out(column):
             cells = {site: _content({site: part}) for site, part in column.items()}
             rows.append({"column name": name_of(column), **cells, "all sites": _content(column)})
     return rows
+
+
+def _labels(survey: TableSurvey) -> list[BySite]:
+    """Return the label, unless the job has no model."""
+    label = {site.name: site.summary.label for site in survey.sites if site.summary.design.outcome is not Outcome.NONE}
+    return [label] if label else []
 
 
 def _column(column: BySite) -> str:

@@ -1,7 +1,6 @@
 """Read a complete job, and build its report."""
 
 from collections.abc import Iterator
-from typing import Final
 
 from fedjob._errors import ResultError
 from fedjob._results.models import read_model
@@ -20,10 +19,8 @@ from fedjob_operator.core.conditions import TERMINAL
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.preparation import preparation_of
-from fedjob_protocol.tables.summary import Basis
+from fedjob_protocol.tables.summary import Basis, Outcome
 from fedjob_protocol.tensors import decode
-
-_RATIOS: Final = {"logistic": "odds ratio", "cox": "hazard ratio"}
 
 
 def read_study(source: Source) -> Study:
@@ -68,7 +65,10 @@ def report_of(study: Study) -> Report:
         min_cell=least,
         rows=rows,
         table1=table1,
-        ratio=_RATIOS.get(study.regression or ""),
+        ratio=study.regression.ratio if study.regression else None,
+        predictor=study.model.predictor,
+        results=final.results or None,
+        has_model=study.model.outcome is not Outcome.NONE,
         coefficients=estimates,
         caveats=tuple(caveats(study)),
         metrics=Metrics(measured_on=study.measured_on, overall=overall, sites=by_site),

@@ -8,7 +8,7 @@ from fedjob._results.report.document import Cell, Row, Variable
 from fedjob._results.report.suppression import suppressed, with_cover
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol.tables.preparation import OTHER
-from fedjob_protocol.tables.summary import MIN_CELL, NO, YES, ColumnSummary, Kind, SiteSummary, SurveyedSite
+from fedjob_protocol.tables.summary import MIN_CELL, NO, YES, ColumnSummary, Kind, Outcome, SiteSummary, SurveyedSite
 
 _ANSWERS: Final = {NO: "0 (no)", YES: "1 (yes)"}
 """A summary does not say which of the two spellings a column of numbers had."""
@@ -51,6 +51,9 @@ def row_counts(sites: Sequence[SurveyedSite]) -> tuple[Row, ...]:
         "Left out: no outcome": [suppressed([item.without_label], least)[0] for item in summaries],
         "Left out: missing values": [suppressed([item.incomplete], least)[0] for item in summaries],
     }
+    if summaries[0].design.outcome is Outcome.NONE:
+        del counts["Left out: no outcome"]
+        counts = {"Given to the analysis": counts.pop("Used for training"), **counts}
     names = [site.name for site in sites]
     return tuple(_counted(name, dict(zip(names, found, strict=True)), {}) for name, found in counts.items())
 
@@ -70,12 +73,15 @@ def table_one(sites: Sequence[SurveyedSite], *, is_evaluated: bool = False) -> t
     if times := {site.name: site.summary.time for site in sites if site.summary.time}:
         used.append(times)
     hidden = {name for name, cell in row_counts(sites)[0].sites.items() if cell.count is None}
+    variables = tuple(_variable(column, sizes, least, hidden) for column in used)
+    if first.design.outcome is Outcome.NONE:
+        return variables
     outcomes = {site.name: site.summary.outcome for site in sites}
     covered = with_cover(rare_outcomes(sites), sizes) if is_evaluated else set()
     outcome = _variable(outcomes, sizes, least, hidden | covered)
     # Rows without an outcome are left out, so its count of gaps is no secret.
     changes = {"missing": _counted("missing", dict.fromkeys(sizes, 0), {})}
-    return (*(_variable(column, sizes, least, hidden) for column in used), outcome.model_copy(update=changes))
+    return (*variables, outcome.model_copy(update=changes))
 
 
 def only_totals(

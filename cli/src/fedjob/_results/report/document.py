@@ -5,6 +5,7 @@ from typing import Any
 
 from pydantic import Field
 
+from fedjob_protocol.algorithms import Result
 from fedjob_protocol.wire import Answer, is_absent
 
 
@@ -101,3 +102,8 @@ class Report(Answer):
     privacy: dict[str, Any] | None = Field(default=None, exclude_if=is_absent)
     omissions: tuple[str, ...] | None = Field(default=None, exclude_if=is_absent)
     """The parts that privacy rules out."""
+    results: tuple[Result, ...] | None = Field(default=None, exclude_if=is_absent)
+    """Those of the algorithm, which decides alone what they show."""
+    predictor: str = Field(default="", exclude=True)
+    """The scale of the intercept, if it is not that of the outcome."""
+    has_model: bool = Field(default=True, exclude=True)

@@ -1,31 +1,35 @@
 """The words of a report. Each sentence depends on what the job stored, so that it is true for this run."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from fedjob._results.report.characteristics import name_of, spelling
 from fedjob._results.report.protection import protection
 from fedjob._results.report.study import Study
+from fedjob_operator.api.resolve import built_in_parameter
 from fedjob_protocol.tables.columns import by_column
-from fedjob_protocol.tables.fit import FitState
-from fedjob_protocol.tables.preparation import OTHER, Preparation
+from fedjob_protocol.tables.fit import NEWTON, FitState
+from fedjob_protocol.tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol.tables.summary import Basis, Outcome
 
-_MODELS: Final = {
-    "linear": "Linear regression",
-    "logistic": "Logistic regression",
-    "softmax": "Multinomial logistic regression",
-    "cox": "Cox regression",
-}
+_NEWTON: Final = (
+    "Newton's method on the sums of the sites' scores and information matrices, which are those of the pooled rows"
+)
 
 
 def title(study: Study) -> str:
     """Return the model with its outcome."""
+    if study.is_analysis:
+        return f"Analysis with {study.job.spec.strategy.name}"
     return f"{_model(study)} of {_outcome(study)}" if study.survey.sites else _model(study)
 
 
 def methods(study: Study, metrics: Mapping[str, float]) -> str:
     """Return the methods paragraph; ``metrics`` are those that the report shows."""
+    if study.model.outcome is Outcome.NONE and study.preparation:
+        return " ".join(
+            [*_data(study), *_whole_tables(study, study.preparation), *_training(study), *protection(study)]
+        )
     data = [*_data(study), *_columns(study, study.preparation)] if study.preparation else []
     return " ".join([*data, *_training(study), *protection(study), *caveats(study), *_evaluation(study, metrics)])
 
@@ -43,7 +47,7 @@ def caveats(study: Study) -> Iterator[str]:
             "which need the strategy Newton."
         )
     elif fit.state is FitState.CONVERGED:
-        if ridge := study.job.spec.strategy.parameters.get("ridge"):
+        if ridge := built_in_parameter(study.job.spec.strategy, "ridge"):
             yield (
                 f"A ridge penalty of {ridge} on the standardised coefficients shrinks the estimates, so intervals and "
                 "p values are approximate."
@@ -53,8 +57,7 @@ def caveats(study: Study) -> Iterator[str]:
 
 
 def _model(study: Study) -> str:
-    name = study.job.spec.model.name
-    return _MODELS[name] if study.is_built_in and name in _MODELS else f"Model {name}"
+    return study.model.title or f"Model {study.job.spec.model.name}"
 
 
 def _label(study: Study) -> str:
@@ -88,6 +91,8 @@ def _data(study: Study) -> Iterator[str]:
         yield f"The rows were divided among {_several(study.site_count, 'simulated site')} and analysed with fedjob."
     else:
         yield f"Data of {_several(study.site_count, 'site')} were analysed with fedjob, without pooling their rows."
+    if study.model.outcome is Outcome.NONE:
+        return
     time = sites[0].summary.time
     yield f"The outcome was the time ({time.name}) until {outcome}." if time else f"The outcome was {outcome}."
     if any(site.summary.without_label for site in sites):
@@ -113,11 +118,7 @@ def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
         yield f"Numbers were standardised by mean and standard deviation {origin}{units}."
     if any(term.level is not None for term in preparation.terms):
         yield "Categories were coded as indicators, against one reference value each."
-    columns = by_column(study.survey.sites)
-    rare = [term.feature.key for term in preparation.terms if term.level == OTHER and term.feature.key in columns]
-    if rare:
-        which = "rare at every site" if study.survey.basis is None else "not listed in the manifest"
-        yield f"Values of {', '.join(name_of(columns[key]) for key in rare)} that are {which} form {OTHER}."
+    yield from _rare_values(study, preparation.inputs)
     if preparation.class_weights and study.is_built_in:
         # Balanced weights would tell the size of each class.
         pairs = zip(preparation.classes, preparation.class_weights, strict=True)
@@ -126,27 +127,46 @@ def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
         yield f"Classes were weighted {how}, so the predicted probabilities are not risks."
 
 
+def _whole_tables(study: Study, preparation: Preparation) -> Iterator[str]:
+    """Describe the rows of an analysis without a model."""
+    if study.survey.basis is not None:
+        yield "Columns and categories were declared in the manifest."
+    if any(site.summary.held_out for site in study.survey.sites):
+        yield "Some rows were held out, and not analysed."
+    if preparation.design.drops_missing:
+        yield "Only rows without missing values were used."
+    yield from _rare_values(study, preparation.features)
+
+
+def _rare_values(study: Study, features: Sequence[Feature]) -> Iterator[str]:
+    columns = by_column(study.survey.sites)
+    if rare := [each.key for each in features if OTHER in (each.levels or ()) and each.key in columns]:
+        which = "rare at every site" if study.survey.basis is None else "not listed in the manifest"
+        yield f"Values of {', '.join(name_of(columns[key]) for key in rare)} that are {which} form {OTHER}."
+
+
 def _training(study: Study) -> Iterator[str]:
     spec, final, fit = study.job.spec, study.final, study.final.fit
-    if fit is None:
+    settings = ", ".join(f"{name} {value}" for name, value in spec.strategy.parameters.items())
+    algorithm = f"{spec.strategy.name} ({settings})" if settings else spec.strategy.name
+    if study.is_analysis:
+        yield f"The results were computed with {algorithm} in {_several(final.round, 'step')}."
+    elif fit is None:
         counts = sorted({len(record.contributors) for record in study.records[1:]}) or [0]
         clients = f"{counts[0]} to " * (len(counts) > 1) + _several(counts[-1], "client")
-        settings = ", ".join(f"{name} {value}" for name, value in spec.strategy.parameters.items())
         yield (
-            f"{_model(study)} was trained with {spec.strategy.name}{f' ({settings})' if settings else ''} for "
+            f"{_model(study)} was trained with {algorithm} for "
             f"{_several(final.round, 'round')}, each with the updates of {clients} (seed {spec.seed})."
         )
     else:
         end = "converged in" if fit.state is FitState.CONVERGED else "had not converged after"
-        yield (
-            f"{_model(study)} was fitted by Newton's method on the sums of the sites' scores and information "
-            f"matrices, which are those of the pooled rows; it {end} {_several(final.round, 'step')}."
-        )
+        method = _NEWTON if spec.strategy.name == NEWTON else algorithm
+        yield f"{_model(study)} was fitted by {method}; it {end} {_several(final.round, 'step')}."
     if spec.model.init_from:
         yield "Training started from an earlier model."
-    if study.regression == "cox":
-        yield "It was stratified by site, with Efron's method for ties; proportional hazards were assumed, not tested."
-    elif study.regression and study.site_count > 1:
+    if study.regression and study.regression.assumptions:
+        yield study.regression.assumptions
+    if study.regression and study.regression.has_intercept and study.site_count > 1:
         yield "All sites share one intercept, and rows were taken as independent."
     if fit and fit.estimates:
         law = "the normal distribution" if fit.degrees_of_freedom is None else "Student's t"

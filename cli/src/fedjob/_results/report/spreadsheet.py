@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final, TypeAlias
 
 from fedjob._results.report.document import Report, Row
+from fedjob_protocol.algorithms import Curve, Table
 
 Line: TypeAlias = tuple[str, str, str, str, str, str | float]
 HEADER: Final = ("section", "name", "level", "site", "measure", "value")
@@ -18,9 +19,25 @@ def as_csv(report: Report) -> str:
     """Format a report. An apostrophe keeps text from being read as a formula; totals have no site."""
     text = io.StringIO()
     writer = csv.writer(text, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n")
-    for line in (HEADER, *_figures(report), *_words(report)):
+    for line in (HEADER, *_results(report), *_figures(report), *_words(report)):
         writer.writerow(_FORMULA.sub(r"\1'", cell) if isinstance(cell, str) else cell for cell in line)
     return text.getvalue()
+
+
+def _results(report: Report) -> Iterator[Line]:
+    """Yield the algorithm's results. The level is the number of a row or a point, from 1."""
+    for result in report.results or ():
+        if isinstance(result, Table):
+            for number, row in enumerate(result.rows, 1):
+                for column, cell in zip(result.columns, row, strict=True):
+                    yield "results", result.title, str(number), "", column, "" if cell is None else cell
+        elif isinstance(result, Curve):
+            points = ((line, *point) for line, own in result.lines.items() for point in own)
+            for number, point in enumerate(points, 1):
+                for measure, value in zip(("line", "x", "y"), point, strict=True):
+                    yield "results", result.title, str(number), "", measure, value
+        else:
+            yield "results", result.title, "", "", "text", result.text
 
 
 def _figures(report: Report) -> Iterator[Line]:

@@ -4,13 +4,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from fedjob_operator.api.resolve import client_privacy, evaluation_modes
+from fedjob_operator.api.resolve import client_privacy, evaluation_modes, traits
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.privacy.settings import DeclaredColumn
-from fedjob_protocol.tables.fit import REGRESSIONS
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Basis, ColumnSummary, Kind, Level, TableSurvey
 
@@ -75,16 +77,30 @@ class Study:
         return all(group.trainer is None for group in self.job.spec.client_groups)
 
     @property
-    def regression(self) -> str | None:
-        """The name of the model, if it is a regression on tables whose coefficients all sites share."""
-        model = self.job.spec.model
-        is_shared = self.is_built_in and self.preparation and not model.exclude
-        return model.name if is_shared and model.name in REGRESSIONS else None
+    def model(self) -> ModelTraits:
+        """The traits of the model."""
+        return model_traits(self.job.spec.model.name if self.is_built_in else None)
+
+    @property
+    def is_analysis(self) -> bool:
+        """True if the job has neither trained nor fitted a model."""
+        return not traits(self.job.spec).trains and self.final.fit is None
+
+    @property
+    def regression(self) -> ModelTraits | None:
+        """The traits of a regression on tables whose coefficients all sites share.
+
+        The user's algorithm may keep anything in the model's tensors, so only the estimates of its fit count.
+        """
+        spec = self.job.spec
+        is_estimated = self.final.fit or spec.strategy.name in STRATEGIES or not traits(spec).has_site_code
+        is_shared = self.preparation and not spec.model.exclude
+        return self.model if self.model.is_regression and is_estimated and is_shared else None
 
     @property
     def is_binary(self) -> bool:
         """True if the model is known to have two classes."""
-        return "yes" in (self.final.sums or {}) or (self.is_built_in and self.job.spec.model.name == "logistic")
+        return "yes" in (self.final.sums or {}) or self.model.is_binary
 
     @property
     def is_apparent(self) -> bool:

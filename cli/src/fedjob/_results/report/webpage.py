@@ -1,6 +1,7 @@
 """A report as one HTML file, without scripts or links to other files."""
 
 import math
+from itertools import count
 from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
@@ -8,6 +9,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from fedjob._results.privacy import epsilon_text
 from fedjob._results.report.document import Coefficient, Report
 from fedjob._results.report.forest import WIDTH, axis_for
+from fedjob._results.report.results import cell_text, scale_of
 
 POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 """Content security policy of the file."""
@@ -34,11 +36,19 @@ def as_html(report: Report) -> str:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    templates.filters |= {"effect": _effect, "epsilon": epsilon_text, "number": _number}
+    templates.filters |= {
+        "effect": _effect,
+        "epsilon": epsilon_text,
+        "number": _number,
+        "cell": cell_text,
+        "scale": scale_of,
+    }
     shown = {name for metrics in (report.metrics.overall, *report.metrics.sites.values()) for name in metrics}
     return templates.get_template("report.html").render(
         report=report,
         policy=POLICY,
+        next_table=count(1).__next__,
+        next_figure=count(1).__next__,
         across=SITES_ACROSS,
         width=WIDTH,
         axis=axis_for(report.coefficients, is_ratio=report.ratio is not None),

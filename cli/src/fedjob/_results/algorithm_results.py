@@ -1,0 +1,16 @@
+"""Read what a job's algorithm has reported."""
+
+from fedjob._results.source import Source
+from fedjob_operator.api.resolve import traits
+from fedjob_operator.api.types import Phase
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.algorithms import Result
+
+
+def final_results(source: Source, job: FederatedJob) -> tuple[Result, ...]:
+    """Return the results of a complete job; raise `FedjobError` if its rounds cannot be read."""
+    model = job.status.model
+    if job.status.phase is not Phase.COMPLETE or model is None or not traits(job.spec).has_site_code:
+        return ()
+    records = source.rounds(job, since=model.round, limit=1)
+    return tuple(result for record in records for result in record.results or ())
