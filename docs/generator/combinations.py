@@ -116,7 +116,10 @@ def _refusal(strategy: dict[str, Any], *features: str) -> str | None:
 def _job(strategy: dict[str, Any], features: tuple[str, ...]) -> FederatedJob:
     spec: dict[str, Any] = {"rounds": 3, "model": {"name": "logistic"}, "evaluation": {"modes": []}}
     spec |= {"group": {"name": "sites", "replicas": 8}, "strategy": strategy}
-    spec |= FEATURES["other data" if traits_of(strategy["name"], strategy.get("traits")).trains else "tables"]
+    traits = traits_of(strategy["name"], strategy.get("traits"))
+    spec |= FEATURES["other data" if traits.trains else "tables"]
+    if not traits.trains and not traits.fits_regression:
+        spec["model"] = {"name": "none"}
     for name in features:
         spec = merged(spec, FEATURES[name], None) | {"data": FEATURES[name].get("data", spec["data"])}
     if "privacy" in spec and spec["data"]["name"] == "table":

@@ -72,6 +72,7 @@ MOVED: Final = {
     "fedjob_client.registration": ".program.registration",
     "fedjob_client.routes": ".program.routes",
     "fedjob_client.service": ".program.service",
+    "fedjob_client.tables.derivatives": ".tables._released",
     "fedjob_client.task_machine": ".tasks.machine",
     "fedjob_client.task_runner": ".tasks.runner",
     "fedjob_client.tasks.trainer_thread": "._lifecycle.loaded",
@@ -87,6 +88,7 @@ MOVED: Final = {
     "fedjob_operator.core.evaluation": ".core.divergence .core.adoption .core.stopping",
     "fedjob_operator.core.pods": ".core.gpus .core.replacements",
     "fedjob_operator.reconcile": ".performer",
+    "fedjob_protocol.tables.fit": "._models",
 }
 """For each released module, the modules that now hold its names. A leading dot stands for its package."""
 

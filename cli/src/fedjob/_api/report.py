@@ -15,6 +15,7 @@ from fedjob._local.locations import location, written
 from fedjob._results.report import document
 from fedjob._results.report.spreadsheet import as_csv
 from fedjob._results.report.webpage import as_html
+from fedjob_protocol.algorithms import Curve, Result, Table
 from fedjob_protocol.wire import printable
 
 
@@ -41,6 +42,14 @@ class Report:
         found = self._content.metrics
         rows = [{"site": name, **values} for name, values in {"all sites": found.overall, **found.sites}.items()]
         return Records(rows, None, self._content.warnings)
+
+    @property
+    def results(self) -> list[Records[Result]]:
+        """The algorithm's results, in its order: the rows of a table, the points of a curve, or a text.
+
+        `details` is the `Table`, `Curve` or `Text` itself, with its `title`.
+        """
+        return [Records(_rows(result), result, [result.title]) for result in self._content.results or ()]
 
     def to_dict(self) -> dict[str, Any]:
         """Return all of it, as `fedjob report -o json` does."""
@@ -74,3 +83,14 @@ class Report:
 
     def _repr_html_(self) -> str:
         return framed(self.to_text())
+
+
+def _rows(result: Result) -> list[dict[str, Any]]:
+    if isinstance(result, Curve):
+        return [{"line": name, "x": x, "y": y} for name, points in result.lines.items() for x, y in points]
+    if not isinstance(result, Table):
+        return [{"text": result.text}]
+    names = result.columns
+    if len(set(names)) < len(names):  # a record has each key once
+        names = tuple(f"{name} ({number})" for number, name in enumerate(names, 1))
+    return [dict(zip(names, row, strict=True)) for row in result.rows]

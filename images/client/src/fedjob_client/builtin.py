@@ -14,8 +14,8 @@ from fedjob_client.cuda.choice import TrainOnGpu, checked_gpu_training, choose_t
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import DataError, SettingsError, TrainerError
+from fedjob_client.models._family import Family
 from fedjob_client.models.cnn import Cnn
-from fedjob_client.models.cox import CoxRegression
 from fedjob_client.models.linear import Gram, LinearRegression, gram_pays
 from fedjob_client.models.logistic import FusedGradient, LogisticRegression, kernel_pays
 from fedjob_client.models.model import Gradient, GradientDescent, Model, Shapes, Sums, descend, optimizer_settings
@@ -23,11 +23,13 @@ from fedjob_client.models.ranking import class_metrics, class_sums, concordance_
 from fedjob_client.models.softmax import known_classes
 from fedjob_client.models.weighted import weighted_gradient
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.aggregator_api import MAX_LABELS
 from fedjob_protocol.builtin import MODELS, implementation
 from fedjob_protocol.config import Device, Role
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.summary import Outcome
 from fedjob_protocol.training import SgdParameters
 
 EVALUATION_ROWS: Final = 4096
@@ -98,8 +100,8 @@ class BuiltinTrainer:
         device = context.device if context.role is Role.TRAINER else Device.CPU
         trainer = cls(model, context.load_data(), device=device, threads=context.threads, validates=context.is_member)
         trainer._preparation = context.preparation
-        if isinstance(model, CoxRegression) and context.preparation is None:
-            raise SettingsError("model cox: needs the data set table")
+        if model_traits(context.model.name).needs_table and context.preparation is None:
+            raise SettingsError(f"model {context.model.name}: needs the data set table")
         if context.role is Role.TRAINER:
             trainer._min_cell = context.disclosure.min_cell if context.disclosure else 1
             trainer._check_size(context.max_model_bytes)
@@ -190,7 +192,7 @@ class BuiltinTrainer:
             raise DataError("evaluation: there are no held-out examples")
         self._check_fit(params, test.x, "evaluation: the held-out examples")
         model = self._model_for(len(test) // EVALUATION_SHARE)
-        if isinstance(model, CoxRegression):
+        if isinstance(model, Family) and model.traits.outcome is Outcome.SURVIVAL:
             return self._survival_metrics(params, test)
         loss, correct = 0.0, 0
         for begin in range(0, len(test), EVALUATION_ROWS):
@@ -313,7 +315,7 @@ class BuiltinTrainer:
         if not self._model.is_classifier:
             return Split(x=x, y=split.y.astype(np.float64))
         classes = known_classes(self.dataset.num_classes if split.y.dtype.kind == "i" else None)
-        if isinstance(self._model, LogisticRegression) and classes != 2:
+        if isinstance(self._model, Family) and self._model.traits.is_binary and classes != 2:
             raise DataError(
                 f"model logistic: this data set has {classes} classes, expected 2; use softmax, or code its labels "
                 f"{shortened(np.unique(split.y).tolist(), 8)} as 0 and 1, or list them in data.parameters.classes"

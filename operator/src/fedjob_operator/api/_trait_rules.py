@@ -7,6 +7,7 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import (
+    built_in_model,
     clients_per_round,
     group_capacity,
     is_secure,
@@ -17,13 +18,14 @@ from fedjob_operator.api.resolve import (
     traits,
 )
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
+from fedjob_protocol._models import REGRESSIONS
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.code_settings import FLOWER_PACKAGE
 from fedjob_protocol.config import Device
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
-from fedjob_protocol.tables.fit import REGRESSIONS
+from fedjob_protocol.tables.summary import Outcome
 from fedjob_protocol.training import OPTIMIZERS
 
 _Fields: TypeAlias = Callable[[FederatedJobSpec], Iterable[str]]
@@ -65,6 +67,11 @@ def _weights(spec: FederatedJobSpec) -> list[str]:
     return [f"spec.strategy.{name}" for name, value in given.items() if value]
 
 
+def _prepares_rows(spec: FederatedJobSpec) -> bool:
+    has_table = any(group.external or reads_table(spec, group) for group in spec.client_groups)
+    return has_table and built_in_model(spec).outcome is not Outcome.NONE
+
+
 def _has_adapter(group: ClientGroup, *modules: str) -> bool:
     return (group.trainer or "").partition(":")[0] in modules
 
@@ -101,6 +108,16 @@ TRAINING_RULES: Final = (
         lambda traits: traits.fits_regression,
         _field("model.name", lambda spec: spec.model.name not in REGRESSIONS),
         f"fits {', '.join(REGRESSIONS)}; use one of them, or FedAvg",
+    ),
+    Rule(
+        lambda traits: not traits.trains and not traits.fits_regression,
+        _field("model.name", _prepares_rows),
+        "uses no model, and one would hold rows out and drop those without a label; set it to none",
+    ),
+    Rule(
+        lambda traits: traits.trains,
+        _field("model.name", lambda spec: built_in_model(spec).outcome is Outcome.NONE),
+        "trains a model, unless spec.strategy.traits say otherwise; name one",
     ),
     Rule(
         lambda traits: traits.needs_all_sites,

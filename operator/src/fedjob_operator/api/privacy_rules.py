@@ -8,6 +8,7 @@ from typing import Any, Final
 from fedjob_operator.api._trait_rules import PRIVACY_RULES, broken_rules
 from fedjob_operator.api.problems import Problem, show
 from fedjob_operator.api.resolve import (
+    built_in_model,
     client_privacy,
     evaluation_modes,
     group_capacity,
@@ -23,10 +24,11 @@ from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.types import EvaluationMode, as_object, count_of
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import Acknowledgement, Weighting
+from fedjob_protocol.builtin import MODEL_TRAITS
 from fedjob_protocol.config import DataOverride, Device
 from fedjob_protocol.group_data import effective_data, united_parameters
 from fedjob_protocol.privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit, differential
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import TABLE, Outcome
 
 LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _FLOWER: Final = "fedjob_client.flower:App"
@@ -174,8 +176,9 @@ def _strategy(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
 
 
 def _for_records(spec: FederatedJobSpec) -> Iterator[Problem]:
-    if spec.model.name in ("cnn", "cox") and any(group.trainer is None for group in spec.client_groups):
-        remedy = "use mlp, or a TorchTrainer" if spec.model.name == "cnn" else "use unit Client, or secure sums alone"
+    model = MODEL_TRAITS.get(spec.model.name)
+    if model and not model.has_example_gradients and any(group.trainer is None for group in spec.client_groups):
+        remedy = "use mlp, or a TorchTrainer" if model.takes_images else "use unit Client, or secure sums alone"
         message = f"{spec.model.name} has no gradients per example, which differential privacy for records clips"
         yield Problem("spec.model.name", f"{message}; {remedy}")
     if spec.model.exclude:
@@ -242,19 +245,20 @@ def _tables(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
         for name, message in _parameters(spec, privacy, group, given):
             is_own = spec.data is None or override.name is not None or name in (override.parameters or {})
             yield Problem(f"{own if is_own else 'spec.data.parameters'}.{name}", message)
-        if privacy.columns and group.trainer is None:
+        if privacy.columns and group.trainer is None and built_in_model(spec).outcome is not Outcome.NONE:
             yield from _outcomes(spec, privacy, given)
 
 
 def _parameters(
     spec: FederatedJobSpec, privacy: Privacy, group: ClientGroup, given: Mapping[str, Any]
 ) -> Iterator[tuple[str, str]]:
-    for name in ("time", "event") if spec.model.name == "cox" else ("label",):
+    outcome = built_in_model(spec).outcome
+    for name in {Outcome.SURVIVAL: ("time", "event"), Outcome.NONE: ()}.get(outcome, ("label",)):
         if (value := given.get(name)) is None and group.external is None:
             yield name, f"missing; with {_EITHER} no site tells its columns, so name this one"
         elif value is not None and not isinstance(value, str | bool):  # YAML reads the name y as true
             yield name, f"{show(value)} is a number, but with {_EITHER} the column needs its name, as a string"
-    is_classifier = group.trainer is None and spec.model.name not in ("linear", "cox")
+    is_classifier = group.trainer is None and outcome is Outcome.CLASSES
     if is_classifier and group.external is None and not (given.get("classes") or given.get("positive")):
         yield "classes", f"missing; with {_EITHER} no site tells its labels, so list them here, or set positive"
     if privacy.differential and given.get("classWeights") == "Balanced":
@@ -273,11 +277,13 @@ def _outcomes(spec: FederatedJobSpec, privacy: Privacy, given: Mapping[str, Any]
         if not isinstance(value := given.get(name), str):
             continue
         column = listed.get(_key(value))
-        if spec.model.name != "linear":
+        if built_in_model(spec).outcome is not Outcome.VALUES:
             if column:
                 yield Problem(_COLUMNS, f"{show(value)} is the {name}, not an input; remove it from the list")
         elif column and column.categories:
-            yield Problem(_COLUMNS, f"{show(value)} is the label of a linear model, so it cannot have categories")
+            yield Problem(
+                _COLUMNS, f"{show(value)} is the label of a {spec.model.name} model, so it cannot have categories"
+            )
         elif column is None and privacy.differential:
             found = f"the label {show(value)} is missing, and differential privacy computes no mean and scale for it"
             yield Problem(_COLUMNS, f"{found}; list it with both")

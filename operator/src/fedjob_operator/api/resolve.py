@@ -20,13 +20,15 @@ from pydantic import Field
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
 from fedjob_operator.api.status import LayoutEntry
 from fedjob_operator.api.types import ClientPods, EvaluationMode, NumRounds, count_of
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.algorithms._declared import traits_of
 from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import TABLE, Outcome
 from fedjob_protocol.wire import Message, Number
 
 
@@ -125,6 +127,11 @@ def is_newton(spec: FederatedJobSpec) -> bool:
     return traits(spec).fits_regression
 
 
+def built_in_model(spec: FederatedJobSpec) -> ModelTraits:
+    """Return the traits of the job's model; the defaults if only custom trainers use its name."""
+    return model_traits(spec.model.name if any(group.trainer is None for group in spec.client_groups) else None)
+
+
 def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     """Return whether a group reads the data set ``table``. A custom trainer may mean its own data by that name."""
     name = (group.data.name if group.data else None) or (spec.data.name if spec.data else None)
@@ -133,6 +140,8 @@ def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
 
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     """Return who evaluates: the clients instead of an evaluator if only they have tables."""
+    if built_in_model(spec).outcome is Outcome.NONE:
+        return ()
     has_data = spec.evaluation.data is not None or (spec.data is not None and spec.data.path is not None)
     if spec.evaluation.modes and not has_data and (not traits(spec).trains or reads_table(spec, spec.client_groups[0])):
         return (EvaluationMode.CLIENTS,)

@@ -46,6 +46,19 @@ class State:
     conclusion: str | None = None
     """Set by `complete`."""
 
+    def levels(self, column: str) -> tuple[str, ...]:
+        """Return the categories of a column over all sites, in lower case; ``"0"`` and ``"1"`` for no and yes.
+
+        Values that are rare at every site form the last level, ``(Other)``. Letter case and blanks in the column's
+        name make no difference. Raises `AlgorithmError` if the job has no such column, or it has other numbers.
+        """
+        if self.preparation is None:
+            raise AlgorithmError("the algorithm reads a column, but the job has no table; set spec.data.name to table")
+        try:
+            return self.preparation.levels(column)
+        except ValueError as error:
+            raise AlgorithmError(str(error)) from None
+
     def replace(self, **fields: Any) -> Self:
         """Return a state with other values of some fields."""
         return replace(self, **fields)

@@ -7,7 +7,6 @@ from fedjob_protocol.tables.summary import Key
 from fedjob_protocol.wire import Answer, ShortText
 
 NEWTON: Final = "Newton"
-REGRESSIONS: Final = ("cox", "linear", "logistic")
 MAX_PARAMETERS: Final = 500
 
 
@@ -39,4 +38,4 @@ class Fit(Answer):
     estimates: tuple[Estimate, ...] = ()
     """Once it has converged."""
     degrees_of_freedom: int | None = None
-    """Of Student's t for ``linear``; other estimates are taken as normal."""
+    """Of Student's t for a family with a dispersion; other estimates are taken as normal."""

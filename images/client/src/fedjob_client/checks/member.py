@@ -23,7 +23,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol.routes import SERVER_URL
 from fedjob_protocol.sums import centred
-from fedjob_protocol.tables.summary import UNUSABLE, ColumnSummary, Leak, SiteSummary
+from fedjob_protocol.tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, SiteSummary
 
 CSV_COLUMNS: Final = "sent before round 1: the numbers of columns and classes, and the columns' names or their hashes"
 
@@ -89,8 +89,10 @@ def _survey(summary: SiteSummary) -> Iterator[str]:
     yield "sent before round 1:"
     left_out = f"{summary.without_label} without a label, {summary.incomplete} dropped for gaps"
     yield f"  rows: {summary.rows} to train on, {summary.held_out} held out, {left_out}"
-    yield f"  {summary.label.name} (label): {_column(summary.label, summary.min_cell)}"
-    if summary.design.positive is not None:
+    has_label = summary.design.outcome is not Outcome.NONE
+    if has_label:
+        yield f"  {summary.label.name} (label): {_column(summary.label, summary.min_cell)}"
+    if has_label and summary.design.positive is not None:
         yield f"  {summary.label.name} (as yes or no): {_column(summary.outcome, summary.min_cell)}"
     for column in filter(None, (summary.time, *summary.columns)):
         yield f"  {column.name}: {_column(column, summary.min_cell)}"

@@ -13,9 +13,10 @@ from fedjob_client.differential.errors import UnsupportedError
 from fedjob_client.differential.mechanism import Mechanism
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext, Params, TrainConfig, Trainer, Update, load_trainer, make_trainer
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import ClientConfig, Device
 from fedjob_protocol.privacy.settings import PrivacyUnit
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import TABLE, Outcome
 
 RECORDS: Final = "privacy.differential: with unit Record,"
 OWN_FILES: Final = frozenset({"csv", "npz", TABLE})
@@ -33,7 +34,7 @@ def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
     if config.traits.has_site_code:
         name = config.site_algorithm.name
         raise UnsupportedError(f"privacy.differential: {name} sends exact sums; use another strategy")
-    has_classes = config.trainer is None and config.model.name not in {"linear", "cox"}
+    has_classes = config.trainer is None and model_traits(config.model.name).outcome is Outcome.CLASSES
     if unit is PrivacyUnit.RECORD:
         if config.model.exclude:
             raise UnsupportedError(f"{RECORDS} personal layers are refused; remove model.exclude")

@@ -20,10 +20,11 @@ from fedjob_client.site.offers import (
 )
 from fedjob_client.site.policy import BUILT_IN, Site
 from fedjob_client.site.records import with_record_demand
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.builtin import DATA_SETS, DATA_SETS_WITH_PATH, MODELS
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig, Role
 from fedjob_protocol.privacy.settings import secure_aggregation
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import TABLE, Outcome
 
 MAX_MADE_BYTES: Final = 128 << 20
 """Largest model, and largest synthetic data set, that a member creates for a job."""
@@ -44,7 +45,8 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
         raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
     check_algorithm(site, wanted)
     trainer = wanted.trainer or f"{BUILT_IN}{wanted.model.name}"
-    if trainer not in site.trainers and (wanted.trainer is not None or site.is_complete):
+    has_model = model_traits(wanted.model.name).outcome is not Outcome.NONE  # otherwise `algorithms` decides alone
+    if trainer not in site.trainers and (wanted.trainer is not None or (site.is_complete and has_model)):
         hint = "list it in the site's policy" if site.is_complete else "start the client with --trainer"
         raise RefusedError(f"trainers: {trainer!r} is not allowed here; {hint}")
     if wanted.trainer is None and wanted.model.name in MODELS:
