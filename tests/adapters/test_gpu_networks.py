@@ -78,6 +78,14 @@ def test_training_steps_match_the_cpu(both, batch_size, optimizer, mu):
         assert by_torch == pytest.approx(by_cpu, rel=CLOSE)
 
 
+def test_a_correction_moves_both_alike(both):
+    reference, network = both
+    params = reference.init(3)
+    correction = {name: np.full_like(array, 0.2) for name, array in params.items()}
+    config = TrainConfig(round=1, batch_size=5, correction=correction)
+    assert_close(network.train(params, config)[0], reference.train(params, config).params)
+
+
 def test_the_same_seed_gives_the_same_bits(both):
     reference, network = both
     config = TrainConfig(round=1, seed=9, epochs=2, batch_size=5, learning_rate=0.05)

@@ -67,7 +67,8 @@ def _weights(state: State, totals: Totals) -> Floats:
     weights: Floats = np.pad(known, (0, max(max(totals.weights) + 1 - len(known), 0)))
     for client, weight in totals.weights.items():
         if weight and weights[client] not in (0, weight):
-            change = f"client {client} has {weight} examples, but had {weights[client]:.0f}"
-            raise AlgorithmError(f"Scaffold needs constant weights: {change}; set spec.strategy.weighting to Uniform")
+            change = f"client {client} has the weight {weight}, but had {weights[client]:.0f}"
+            remedy = "set spec.strategy.weighting to Uniform, or raise maxWeightRatio if that has limited the client"
+            raise AlgorithmError(f"Scaffold needs constant weights: {change}; {remedy}")
         weights[client] = weight or weights[client]
     return weights
