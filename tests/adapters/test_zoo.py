@@ -53,7 +53,7 @@ def test_the_pulled_model_is_that_of_a_plain_loop_and_the_one_that_was_evaluated
         rounds=2,
         seed=SEED,
         model={"name": name},
-        data={"name": "own", "partition": {"scheme": "IID"}},
+        data={"name": "own"},
         training={"learningRate": RATE},
         evaluation={"modes": ["Clients"]},
         clientGroups=[{"name": "sites", "replicas": 2, "trainer": "zoo:Trainer"}],

@@ -18,10 +18,14 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
 """Facts about the process and its setup, which differential privacy does not hide."""
 TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
     {
+        "unread",
         Notice.SECRET_NOISE,
     }
 )
-"""Facts that tell no value of an update, metric or statistic, so masks allow them, but that may depend on the data."""
+"""Facts that tell no value of an update, metric or statistic, so masks allow them, but that may depend on the data.
+
+`Notice.ZERO_UPDATE` is not among them: it tells a party's input, and leaves fewer parties to cover the others.
+"""
 
 Report = TypeVar("Report", bound=TrainingReport)
 

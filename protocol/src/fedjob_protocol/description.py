@@ -9,13 +9,14 @@ from typing import Annotated, Final, Literal
 
 from pydantic import Field
 
-from fedjob_protocol.wire import Answer
+from fedjob_protocol.wire import Answer, is_absent
 
 DESCRIPTION_KEY: Final = "fedjob.description"
 MAX_DESCRIPTION: Final = 1 << 20
 """Longest description as JSON, in characters."""
 MAX_CONSTANT_BYTES: Final = 1 << 30
 """Largest size of all constants together, unpacked."""
+MAX_POSSIBLE_VARIANCES: Final = 1000
 VARIANCES: Final = ("running_var", "moving_variance")
 STATISTICS: Final = ("running_mean", "moving_mean", *VARIANCES)
 """Endings of the names of BatchNorm's statistics in PyTorch and Keras."""
@@ -40,6 +41,10 @@ class ModelDescription(Answer):
 
     statistics: tuple[str, ...] = ()
     """Tensors that are measured, not learned. A server optimizer takes their plain mean."""
+    possible_variances: tuple[str, ...] | None = Field(
+        default=None, max_length=MAX_POSSIBLE_VARIANCES, exclude_if=is_absent
+    )
+    """Other tensors that look like variances. The job warns if its strategy takes one below zero."""
     dtypes: Mapping[str, TypeName] = Field(default={})
     """Types of the tensors that are not real numbers. A complex one is stored with a last axis of 2."""
     constants: tuple[Constant, ...] = ()

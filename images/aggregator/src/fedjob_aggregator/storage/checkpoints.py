@@ -81,6 +81,8 @@ class CheckpointStore:
         self.folder = folder
         self._inherited: tuple[str, dict[str, str]] = "", {}
         self._statistics: frozenset[str] | None = None
+        self.possible_variances: tuple[str, ...] = ()
+        """Those of the model's description, once `statistics` has read it."""
         self._disk = disk or Disk()
         self.staging_folder = folder / CHECKPOINT_FOLDER
         """Folder of the checkpoints; uploads may be staged there, too."""
@@ -168,7 +170,9 @@ class CheckpointStore:
         if self._statistics is None:
             first = self.log.record(0) or self.record
             names = (tensor.name for tensor in self.tensors.tensors)
-            self._statistics = statistics_among(names, first.description if first else None)
+            description = first.description if first else None
+            self._statistics = statistics_among(names, description)
+            self.possible_variances = (description.possible_variances if description else None) or ()
         return self._statistics
 
     def claim(self, job_uid: str, term: int) -> None:

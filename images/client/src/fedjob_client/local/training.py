@@ -16,6 +16,8 @@ import numpy as np
 from threadpoolctl import threadpool_info
 
 from fedjob_client._sgd import needs_sgd
+from fedjob_client._watched import WatchedConfig, unread_training
+from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.cuda.driver import named
 from fedjob_client.errors import (
     ArchitectureError,
@@ -26,11 +28,12 @@ from fedjob_client.errors import (
     TrainerError,
     one_line,
 )
+from fedjob_client.local._description import described
 from fedjob_client.local._site import ClientSite
 from fedjob_client.local.encoding import EncodedUpdate, encode_update, evenly_spaced
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.personal import Personal
-from fedjob_client.local.rounding import rounded_away
+from fedjob_client.local.rounding import SAMPLE, rounded_away
 from fedjob_client.local.saved_models import in_types_of
 from fedjob_client.randomness import privacy_source, secret_noise
 from fedjob_client.tables.preprocessing import continued
@@ -186,7 +189,7 @@ def _train_once(
         check_cancelled=progress.check_cancelled,
         correction=correction,
     )
-    update = trained(trainer, params, given)
+    update, unread = _watched_training(trainer, params, given)
     seconds = time.perf_counter() - began
     progress.check_cancelled()
     delta = delta_of(update, base.params)
@@ -200,11 +203,13 @@ def _train_once(
     notices = {
         Notice.SECRET_NOISE: privacy_source(),
         Notice.ROUNDED: rounded,
+        Notice.ZERO_UPDATE: update.num_examples and _is_zero(delta),
         Notice.TENSORS_MISSING: getattr(trainer, "lacks_tensors", False),
         Notice.NON_FINITE_LOSS: any(map(is_loss, left_out)) and not any(map(is_loss, metrics)),
     }
     report = TrainingReport(
         notices=tuple(notice for notice, applies in notices.items() if applies) or None,
+        unread=tuple(unread) if unread and update.num_examples else None,
         train_seconds=round(seconds, 6),
         metrics=metrics,
         epochs=evenly_spaced(progress.history, MAX_EPOCH_METRICS),
@@ -212,6 +217,19 @@ def _train_once(
     )
     sizes = {} if correction is None or not update.num_examples else _step_sizes(update, delta)
     return Training(update=delta, examples=int(update.num_examples), metrics=metrics, step_sizes=sizes), report
+
+
+def _watched_training(trainer: Trainer, params: Params, config: TrainConfig) -> tuple[Update, list[str]]:
+    """Call the trainer, and return the settings that it did not read too."""
+    if type(trainer) is BuiltinTrainer:  # it reads them all, and its steps may take only microseconds
+        return trained(trainer, params, config), []
+    reads: set[str] = set()
+    return trained(trainer, params, WatchedConfig.of(config, reads)), unread_training(config, reads)
+
+
+def _is_zero(delta: Params) -> bool:
+    """Return whether an update is all zeros. Its first values settle most, so a large one is not read again."""
+    return not any(array.reshape(-1)[:end].any() for end in (SAMPLE, None) for array in delta.values())
 
 
 def _step_sizes(update: Update, delta: Params) -> dict[str, float]:
@@ -263,7 +281,7 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
     params = {name: np.array(array) for name, array in checked.items()}  # the trainer may reuse its arrays
     seconds = time.perf_counter() - began
     report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
-    description = getattr(trainer, "describe_tensors", lambda: None)()
+    description = described(trainer, params)
     return encode_update(params, announced_examples(trainer) or 1, report, preparation, description)
 
 

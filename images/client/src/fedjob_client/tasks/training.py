@@ -3,9 +3,11 @@
 import logging
 import time
 from dataclasses import replace
-from typing import cast
+from typing import Final, cast
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._sgd import needs_sgd
+from fedjob_client._watched import unread_data
 from fedjob_client.differential.budget import Budget, Receipt
 from fedjob_client.differential.clients import clipped, zero_update
 from fedjob_client.differential.records import NoisyTrainer, NoisyUpdate
@@ -16,17 +18,23 @@ from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, announced_examples, hardware, initial, train, trainer_backend
 from fedjob_client.tables.trainer import TableTrainer, prepare
-from fedjob_client.trainer import Trainer
+from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._report_privacy import disclosed
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import InitTask, TrainTask
 from fedjob_protocol.privacy.settings import Differential, PrivacyUnit
 
+_HIDDEN_STEPS: Final = {
+    "fedjob_client.sklearn": "scikit-learn's estimators",
+    "fedjob_client.flower.client_app": "Flower apps",
+}
+"""Adapters without the hook on gradients, by the module of their ``train``."""
+
 _log = logging.getLogger(__name__)
 
 
 def admit(job: Loaded, *, may_create_ledger: bool) -> None:
-    """Refuse a job at its start if its differential privacy cannot be kept. Each training checks the same again.
+    """Refuse a job at its start if its privacy or its strategy cannot be kept. Each training checks the same again.
 
     Raises:
         ClientError: The settings or the trainer are not supported, or a ledger cannot be used.
@@ -39,6 +47,8 @@ def admit(job: Loaded, *, may_create_ledger: bool) -> None:
 def check_support(job: Loaded) -> Differential | None:
     """Return the job's differential privacy, if any; raise `ClientError` if settings or trainer do not support it."""
     settings = _checked_settings(job)
+    if job.config.traits.needs_sgd and job.config.trainer:
+        _check_steps_visible(load_trainer(job.config.trainer, job.config.trainer_path))
     # The trainer of a table exists only after the survey.
     if settings is not None and settings.unit is PrivacyUnit.RECORD and not isinstance(job.trainer, TableTrainer):
         loop_for(job.config, job.context, job.trainer)
@@ -67,7 +77,16 @@ def train_for(
         update = _train_records(job, settings, trainer, base, round_number, task, progress)
     else:
         update = _train_bounded(settings, trainer, base, round_number, task, progress)
-    return replace(update, report=disclosed(update.report, job.config.privacy))
+    report = update.report
+    if update.examples and (unread := unread_data(job.config.data, job.context.data)):
+        report = report.model_copy(update={"unread": (*unread, *(report.unread or ()))})
+    return replace(update, report=disclosed(report, job.config.privacy))
+
+
+def _check_steps_visible(factory: object) -> None:
+    module = getattr(getattr(factory, "train", None), "__module__", "")
+    if library := _HIDDEN_STEPS.get(module):
+        raise needs_sgd(f"{library} hide theirs", "use a built-in model or TorchTrainer")
 
 
 def _checked_settings(job: Loaded) -> Differential | None:

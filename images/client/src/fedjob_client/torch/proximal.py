@@ -10,10 +10,9 @@ from contextlib import contextmanager
 from typing import Any
 
 import torch
-from pydantic import PrivateAttr
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
-from typing_extensions import override
 
+from fedjob_client._watched import WatchedConfig as WatchedConfig  # noqa: PLC0414 - released here
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch._corrected_steps import CorrectedSteps
 from fedjob_client.trainer import TrainConfig
@@ -115,23 +114,6 @@ def each_step(
     finally:
         for handle in handles:
             handle.remove()
-
-
-class WatchedConfig(TrainConfig):
-    """Notes whether a training loop reads ``proximal_mu``, as one that adds the term itself has to."""
-
-    _has_told_mu: bool = PrivateAttr(default=False)
-
-    @override
-    def __getattribute__(self, name: str) -> Any:
-        if name == "proximal_mu":
-            self._has_told_mu = True
-        return super().__getattribute__(name)
-
-    @property
-    def has_told_mu(self) -> bool:
-        """True once ``proximal_mu`` was read."""
-        return self._has_told_mu
 
 
 def check_term(*, was_added: bool, was_read: bool) -> None:

@@ -7,10 +7,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import contextmanager
 from functools import cached_property, partial
-from typing import Any, ClassVar, Final, Literal, TypeAlias
+from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 
 import torch
 
+from fedjob_client._watched import WatchedConfig, reads_of
 from fedjob_client.cuda.driver import named
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, SettingsError, TrainerError
@@ -19,7 +20,7 @@ from fedjob_client.torch import _single_rows, fates, state_dict
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
 from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch.device import choose_device, devices_of_steps
-from fedjob_client.torch.proximal import WatchedConfig, check_term, each_step
+from fedjob_client.torch.proximal import check_term, each_step
 from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
 from fedjob_client.torch.tensors import _set_modes, from_array, in_mode, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
@@ -96,11 +97,12 @@ class TorchTrainer:
     device_problem: str | None = None
     """The reason why it trains on the CPU although ``device`` allows a GPU."""
     _stepped_on_cpu = False
+    _test_loader_examples: int | None = None
     _write_marks: Mapping[str, object] | None = None
     _first_modes: Mapping[Any, bool] | None = None
     """The mode of each layer after the constructor; ``None`` until `_end_construction`."""
     BOOKKEEPING: Final = frozenset(
-        {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples"}
+        {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples", "_test_loader_examples"}
         | {"_initial", "_buffers", "_fates", "_scratch_buffers", "_stepped_on_cpu", "_first_modes", "_write_marks"}
     )
     """Attributes that no training depends on beyond the constructor's work, so that a host does not store them."""
@@ -276,16 +278,11 @@ class TorchTrainer:
             seed_training(config.seed)
             self.model.train()
             constants = fates.constants_of(self.model, self._fates)
-            watched = WatchedConfig(**dict(config)) if config.proximal_mu else None
-            shared = {entry.name: tensors[entry.name] for entry in self._fates if entry.fate is fates.Fate.SHARED}
-            with each_step(config, () if self.adds_proximal_term else self.model.parameters(), shared) as term:
-                count, metrics = self._checked_fit(self._scratch_buffers.watched(self, fit), watched or config)
+            count, metrics, sizes = self._hooked_fit(self._scratch_buffers.watched(self, fit), config, tensors)
             changed = fates.changed_constants(self.model, self._fates, constants)
             after = _arrays(self._tensors())
             self._scratch_buffers.admit(self, changed, params, config)
         check_shapes(after, before, "the training resized a tensor; give it its final shape in make_model")
-        if watched and count and not self.adds_proximal_term:
-            check_term(was_added=term.was_added, was_read=watched.has_told_mu)
         if lost := [name for name in after if name not in params and (after[name] != before[name]).any()]:
             self.lacks_tensors = True
             _log.info("the job's model lacks %s, which the training changes", shortened(lost, 10))
@@ -293,7 +290,6 @@ class TorchTrainer:
             if not (tensors[name].is_floating_point() or tensors[name].is_complex()):
                 before[name] = params[name]  # not the rounded mean, so that the next model is a mean of integers
         delta = {name: after[name] - before[name] for name in params}
-        sizes = term.corrected.sizes() if term.corrected and count else None
         return Update(delta=delta, num_examples=count, metrics=metrics, step_sizes=sizes)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
@@ -322,7 +318,7 @@ class TorchTrainer:
     def module_in_evaluation(self) -> Iterator[None]:
         """Put `model` in evaluation mode for a while. The client does so around `evaluate`, also around your own."""
         self._reset_module()
-        with in_mode(self.model, training=False):
+        with in_mode(self.model, training=False), self._counting_test_loaders():
             yield
 
     def tensor_fates(self) -> dict[str, str]:
@@ -343,6 +339,31 @@ class TorchTrainer:
         """The client's part of the manifest's data set."""
         return self.context.load_data()
 
+    @contextmanager
+    def _counting_test_loaders(self) -> Iterator[None]:
+        """Note the size of the test loader that an own `evaluate` asks for."""
+        make_loader, self._test_loader_examples = self.make_loader, None
+        if "make_loader" in vars(self):  # an attribute of the user's
+            yield
+            return
+
+        def counting(*arguments: Any, **named: Any) -> Iterable[Any]:
+            loader: Any = make_loader(*arguments, **named)
+            is_test = (arguments[0] if arguments else named.get("split")) == "test"
+            if is_test and isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size:
+                self._test_loader_examples = len(loader.sampler) if isinstance(loader.sampler, Sized) else None
+            return cast("Iterable[Any]", loader)
+
+        vars(self)["make_loader"] = counting
+        try:
+            yield
+        finally:
+            del vars(self)["make_loader"]
+
+    @property
+    def _learned_tensors(self) -> list[str]:
+        return [name for name, value in self._tensors().items() if value.requires_grad]
+
     def _in_own_type(self, x: Any) -> Any:
         """Convert floating-point inputs to the type of the parameters; integers are indices of embeddings."""
         kind = next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
@@ -351,9 +372,8 @@ class TorchTrainer:
     def _new_optimizer(self, config: TrainConfig) -> Any:
         parameters = [item for item in self.model.parameters() if item.requires_grad]
         is_own = getattr(self.make_optimizer, "__func__", None) is not TorchTrainer.make_optimizer
-        # Reading config.proximal_mu would look like a loop that adds FedProx's term itself.
-        is_plain = config.optimizer.name == "SGD" and not (config.optimizer.parameters or vars(config)["proximal_mu"])
-        if is_plain and not is_own and PlainSgd.fits(parameters):
+        is_plain = not is_own and config.optimizer.name == "SGD" and not config.optimizer.parameters
+        if is_plain and PlainSgd.fits(parameters):  # which it does not with the hook on gradients
             return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
         return self.make_optimizer(parameters, config)
 
@@ -438,6 +458,21 @@ class TorchTrainer:
             self.model = self.make_model()
             vars(self).pop("_fates", None)
             return _arrays(self._tensors()), fates.constants_of(self.model, self._fates)
+
+    def _hooked_fit(
+        self, fit: Fit, config: TrainConfig, tensors: Mapping[str, Any]
+    ) -> tuple[int, dict[str, Any], dict[str, float] | None]:
+        """Call a loop with the hook on gradients; return its examples, metrics and step sizes."""
+        shared = {entry.name: tensors[entry.name] for entry in self._fates if entry.fate is fates.Fate.SHARED}
+        needs_term = config.proximal_mu and not self.adds_proximal_term
+        watched = config if isinstance(config, WatchedConfig) else WatchedConfig.of(config, set())
+        with each_step(watched, self.model.parameters() if needs_term else (), shared) as term:
+            reads_of(watched).discard("proximal_mu")  # only the loop's own reading counts
+            count, metrics = self._checked_fit(fit, watched)
+        if needs_term and count:
+            check_term(was_added=term.was_added, was_read=watched.has_told_mu)
+            reads_of(watched).add("proximal_mu")
+        return count, metrics, term.corrected.sizes() if term.corrected and count else None
 
     def _observed_fit(self, fit: Fit, config: TrainConfig) -> tuple[int, Mapping[str, Any]]:
         """Call `fit`, and note if it leaves the GPU idle."""
