@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 import numpy as np
 
+from fedjob_aggregator.aggregation._doubts import is_zero_total, negative_variances
 from fedjob_aggregator.aggregation._own_class import OwnClass
 from fedjob_aggregator.aggregation._totals import AttemptTotals
 from fedjob_aggregator.aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
@@ -212,7 +213,8 @@ class Writer:
             self._totals.updates.stop()
             self._totals = None
 
-    def _next_checkpoint(self, attempt: Attempt) -> NextCheckpoint:
+    def _next_checkpoint(self, attempt: Attempt) -> tuple[NextCheckpoint, dict[str, object]]:
+        """Return the checkpoint, and the fields of the record that tell doubts about it."""
         assert self._step is not None
         assert self._totals is not None
         spec, traits = attempt.spec, self._step.algorithm.traits
@@ -221,7 +223,14 @@ class Writer:
         self._totals.finalise(seeds, weight=sum(weights.values()), clients_per_round=spec.clients_per_round)
         if traits.needs_all_sites and not traits.trains:
             self._check_rows(sum(update.examples for update in attempt.folded.values()))
-        return self._step.finish(self._totals.read(weights, spec.num_clients or len(spec.participants)))
+        totals = self._totals.read(weights, spec.num_clients or len(spec.participants))
+        checkpoint = self._step.finish(totals)
+        is_only_masked = seeds is not None and not (spec.privacy and spec.privacy.differential)
+        negative = negative_variances(self._store.possible_variances, self._step.state, totals, checkpoint.model)
+        return checkpoint, {
+            "is_zero_total": is_only_masked and is_zero_total(totals),
+            "negative_variances": negative or None,
+        }
 
     def _check_rows(self, rows: int) -> None:
         first = self._store.log.record(0)
@@ -232,7 +241,7 @@ class Writer:
 
     def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
         started = time.monotonic()
-        checkpoint = self._next_checkpoint(attempt) if attempt.round else None
+        checkpoint, doubts = self._next_checkpoint(attempt) if attempt.round else (None, {})
 
         def record(info: CheckpointInfo) -> RoundRecord:
             return make_record(
@@ -247,7 +256,7 @@ class Writer:
                 results=checkpoint.results if checkpoint else (),
                 description=description_of(self._initial.header.metadata) if self._initial else None,
                 spending=self.budget.spending(attempt.spec, attempt.round, attempt.folded),
-            )
+            ).model_copy(update=doubts)
 
         if checkpoint is None:
             assert self._initial is not None

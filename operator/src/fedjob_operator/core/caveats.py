@@ -8,6 +8,7 @@ from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator.api.types import ObjectiveMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._doubts import doubts
 from fedjob_operator.core._transfers import given_up, with_remedy
 from fedjob_operator.core.clients import client_title
 from fedjob_protocol.aggregator_api import Notice, RoundRecord, Verdict
@@ -59,6 +60,7 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
         yield "UpdateNotDelivered", f"round {record.round} lacks the update of {transfers}"
     if f": {Reason.TRANSFER_FAILED}: " in (problem := record.evaluation_problem or ""):
         yield "EvaluationNotDelivered", with_remedy(f"the evaluation of round {record.round} is incomplete: {problem}")
+    yield from doubts(job, record)
     for notice, message in MESSAGES.items():
         clients = [item.client for item in record.contributors if notice in (item.notices or ())]
         if clients and (notice is not Notice.ROUNDED or takes_mean(job.spec.strategy)):

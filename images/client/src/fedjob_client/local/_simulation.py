@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client.local._description import described
 from fedjob_client.local._site import ClientSite
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, _train_once, checked_params
@@ -62,7 +63,7 @@ def run_rounds(
     initial = checked_params(first.init(init_seed(seed=training.seed)))
     params = {name: np.array(array, None if traits.trains else np.float64) for name, array in initial.items()}
     base = LoadedModel(digest="", round=0, params=params, preparation=preparation)
-    statistics = statistics_among(params, getattr(first, "describe_tensors", lambda: None)())
+    statistics = statistics_among(params, described(first, params))
     clip_norm = getattr(getattr(algorithm, "strategy", None), "clip_norm", None)
     with TemporaryDirectory(prefix="fedjob-memory-") as folder:
         for number in range(1, rounds + 1):

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._watched import watched_data
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.csv_order import column_order
 from fedjob_client.data.disclosure import OWN_CLIENT
@@ -46,6 +47,7 @@ class JobLoader:
         self._settings, self._shared_data = settings, shared_data
         import_algorithm(config, is_member=bool(settings.server_urls))
         self._data = _data_of(config, is_member=bool(settings.server_urls))
+        self._data_reads: set[str] = set()
         own = config.trainer
         self._factory = BuiltinTrainer.from_context if own is None else load_trainer(own, config.trainer_path)
         self._model = None
@@ -77,13 +79,14 @@ class JobLoader:
 
     def _context(self, config: ClientConfig) -> ClientContext:
         settings = self._settings
+        data = self._data.model_copy(update={"partition": config.data.partition})
         return ClientContext(
             index=config.index,
             name=config.name,
             group=config.group,
             seed=config.seed,
             model=config.model,
-            data=self._data.model_copy(update={"partition": config.data.partition}),
+            data=watched_data(data, self._data_reads) if config.trainer else data,
             device=config.device,
             role=config.role,
             is_member=bool(settings.server_urls),
