@@ -13,6 +13,7 @@ from fedjob_operator.api.status import (
     FederatedJobStatus,
 )
 from fedjob_operator.api.types import EvaluationMode, IntentState
+from fedjob_operator.core._doubts import uncounted_clients
 from fedjob_operator.core.actions import Action, Evaluate, RecordEvaluation
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
@@ -210,7 +211,8 @@ def _by_parties(context: Context, record: RoundRecord, task: EvaluateTask, limit
     problem = NON_FINITE_METRICS + ", ".join(lost) if lost else None
     problem = problem or shortened([described(context, each) for each in found.refusals], MAX_PROBLEMS, "; ") or None
     examples = sum(count for ready in found.roster for count in ready.examples.values())
-    return Result(metrics=metrics, examples=examples, problem=problem, sums=sums)
+    clients = uncounted_clients(context.job, found.roster)
+    return Result(metrics=metrics, examples=examples, problem=problem, clients=clients, sums=sums)
 
 
 def _pooled(spec: FederatedJobSpec, result: Result, views: Sequence[EvaluationView]) -> Result:

@@ -9,6 +9,7 @@ from typing import Final
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.differential.tables import check_preparation
+from fedjob_client.local._held_out import held_out_examples
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import evaluate
 from fedjob_client.site import Note, Site
@@ -108,12 +109,11 @@ def evaluation_of(job: Loaded, *, site: Site, model: LoadedModel, task: Evaluate
     trainer = job.working_trainer(task.columns)
     check_preparation(job.config, trainer, model.preparation)
     metrics, left_out = evaluate(trainer, model, task)
-    count = getattr(job.current_trainer, "num_test_examples", None)
     return EvaluationView(
         base=task.base,
         state=EvaluationState.DONE,
         metrics=site.shown(metrics),
-        examples=int(count) if count is not None else None,
+        examples=held_out_examples(trainer),
         seconds=time.perf_counter() - began,
         reason=Reason.NON_FINITE_METRIC if left_out else None,
         message=NON_FINITE_METRICS + ", ".join(left_out) if left_out else None,
