@@ -10,7 +10,8 @@ import pytest
 from aiohttp import web
 
 from fedjob_client.local.encoding import EncodedUpdate, encode_update
-from fedjob_client.tasks.transfer import MAX_ANSWER_BYTES, Transfer, TransferError, open_session
+from fedjob_client.tasks._responses import MAX_ANSWER_BYTES
+from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
 from fedjob_protocol import routes
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.client_api import Destination, ModelOrigin

@@ -11,7 +11,6 @@ import numpy as np
 from fedjob_client.program.routes import job_router
 from fedjob_client.program.service import Service
 from fedjob_client.secure.job import site_identity
-from fedjob_client.secure.routes import secure_router
 from fedjob_client.settings import Settings
 from fedjob_client.site.policy import Site
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -62,7 +61,7 @@ class Member:
 
     def __init__(self, settings, session):
         self._settings, self._session = settings, session
-        self._app = Application("member", [job_router, secure_router], lambda *_: None, is_documented=False)
+        self._app = Application("member", [job_router], lambda *_: None, is_documented=False)
         self._start()
 
     def _start(self):

@@ -81,6 +81,11 @@ class TrainTask(ModelTask):
     config: TrainingConfig
     destination: Destination
 
+    @property
+    def settings(self) -> object:
+        """All that the update depends on besides job, round and model."""
+        return self.config
+
 
 class InitTask(Message):
     """Body of ``POST /v1/init``: create the initial model, or fetch an existing one, and upload it as round 0."""
@@ -94,6 +99,11 @@ class InitTask(Message):
     """For ``csv``: the order of the model's features, as hashes of their names."""
     preparation: Preparation | None = Field(default=None, exclude_if=is_absent)
     """The result of the survey of tables, to store with the model."""
+
+    @property
+    def settings(self) -> object:
+        """All that the initial model depends on besides job and origin."""
+        return self.seed, self.preparation
 
 
 class SurveyTask(Message):
@@ -147,7 +157,7 @@ class TaskView(Answer):
     reason: Line | None = None
     message: Line | None = None
     trainings: int = 0
-    """Number of trainings of this process for this work identity: 0 or 1."""
+    """Number of clients that this process has trained for this work identity."""
     transfers_repeated: int = 0
     """Number of repeated downloads of the model and uploads of the update."""
 
@@ -212,6 +222,8 @@ class ClientInfo(Answer):
     """The reason why the client trains on the CPU although ``device`` allows a GPU."""
     identity: Identity | None = Field(default=None, exclude_if=is_absent)
     """With secure sums: its public key."""
+    steps: tuple[Name, ...] | None = Field(default=None, max_length=64, exclude_if=is_absent)
+    """The purposes that it takes at ``/v1/steps``. Without them, it has the routes of release 0.2.0."""
 
 
 class SurveyedClient(Message):

@@ -68,6 +68,7 @@ LEADERSHIP_PATH: Final = "/v1/leadership"
 STANDBY_PATH: Final = "/v1/replication/standbys/{name}"
 COPY_PATH: Final = "/v1/replication/checkpoints/{file}"
 
+STEP_PATH: Final = "/v1/steps"
 TRAIN_PATH: Final = "/v1/rounds/{round_number}/train"
 INIT_PATH: Final = "/v1/init"
 EVALUATE_PATH: Final = "/v1/evaluate"

@@ -94,11 +94,11 @@ POINTS: Final[Mapping[str, Point]] = {
     "answer": Point(AGGREGATOR, "starlette.responses:Response.__call__", flushes=True),
     # A client
     "fetch": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.fetch"),
-    "survey": Point(CLIENT, "fedjob_client.program.service:Service.survey"),
+    "survey": Point(CLIENT, "fedjob_client.tasks._answering_site:AnsweringSite.summary"),
     "train": Point(CLIENT, "fedjob_client.tasks.training:train"),
     "epoch": Point(CLIENT, "fedjob_client.local.training:TrainingProgress.on_epoch"),
     "upload": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.upload", flushes=True),
-    "upload body": Point(CLIENT, "fedjob_client.tasks.transfer:UpdatePayload.write", flushes=True),
+    "upload body": Point(CLIENT, "fedjob_client.tasks._session:UpdatePayload.write", flushes=True),
     # A party of secure sums
     "announce": Point(CLIENT, "fedjob_client.secure.party:Party.ready"),
     "report ready": Point(CLIENT, "fedjob_client.tasks.transfer:Transfer.report_ready", flushes=True),

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from fedjob_aggregator.http.access import may
-from fedjob_client.host.partial_sum import PartialSum
 from fedjob_client.local.encoding import encode_update
+from fedjob_client.tasks._delivery.partial_sum import PartialSum
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from fedjob_protocol.partial_sums import SUM_MEDIA_TYPE, largest_sum
 from fedjob_protocol.tensors import TensorSchema, encode, xxh3_of

@@ -12,13 +12,11 @@ import aiohttp
 from starlette.datastructures import Headers
 
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client.host.routes import host_router
-from fedjob_client.host.service import Host, LoadedHost
+from fedjob_client.program._hosted import LoadedHost
 from fedjob_client.program.lab import Lab
 from fedjob_client.program.registration import Membership
-from fedjob_client.program.routes import job_router, simple_router
+from fedjob_client.program.routes import job_router, probe_router, simple_router
 from fedjob_client.program.service import Service
-from fedjob_client.secure.routes import secure_router
 from fedjob_client.settings import Settings
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.transfer import open_session
@@ -42,10 +40,10 @@ _log = logging.getLogger(__name__)
 
 def create_app(
     settings: Settings | None = None,
-    loaded: Loaded | None = None,
+    loaded: Loaded | LoadedHost | None = None,
     recorder: MetricsRecorder | None = None,
 ) -> Application:
-    """Create the HTTP application of a client, which may have no job.
+    """Create the HTTP application of a host or a client, which may have no job.
 
     Without arguments, it is for ``uvicorn fedjob_client.app:create_app --factory``.
     """
@@ -62,32 +60,17 @@ def create_app(
                 member.add_done_callback(_end_with)
             yield
 
-    routers = [simple_router] if settings.server_urls else [job_router, secure_router, simple_router]
+    others = probe_router if isinstance(loaded, LoadedHost) else simple_router
+    routers = [others] if settings.server_urls else [job_router, others]
     is_model_server = loaded is not None and loaded.config.role is Role.SERVER
     public = {routes.HEALTH_PATH, routes.READY_PATH, *([routes.PREDICT_PATH] if is_model_server else [])}
     check = partial(_check, settings, public)
     app = Application(PROGRAM, routers, check, is_documented=True, lifespan=lifespan)
     api = app
     if settings.server_urls:  # a member's job API is called in memory only
-        api = Application(PROGRAM, [job_router, secure_router], lambda *_: None, is_documented=False)
+        api = Application(PROGRAM, [job_router], lambda *_: None, is_documented=False)
     app.state.lab, app.state.api = Lab(), api
     return app
-
-
-def create_host_app(settings: Settings, loaded: LoadedHost, recorder: MetricsRecorder) -> Application:
-    """Create the HTTP application of a host of several clients."""
-
-    @asynccontextmanager
-    async def lifespan(app: Application) -> AsyncIterator[None]:
-        async with _session(settings) as session:
-            app.state.service = Host(loaded, session, recorder)
-            try:
-                yield
-            finally:
-                await app.state.service.close()
-
-    check = partial(_check, settings, {routes.HEALTH_PATH, routes.READY_PATH})
-    return Application(PROGRAM, [host_router, secure_router], check, is_documented=True, lifespan=lifespan)
 
 
 def _session(settings: Settings) -> aiohttp.ClientSession:
@@ -116,11 +99,7 @@ def serve(
     settings: Settings, loaded: Loaded | LoadedHost | None, listening: socket.socket, recorder: MetricsRecorder
 ) -> bool:
     """Serve until SIGTERM or SIGINT; return whether the server started at all."""
-    if isinstance(loaded, LoadedHost):
-        app = create_host_app(settings, loaded, recorder)
-    else:
-        app = create_app(settings, loaded, recorder)
-
+    app = create_app(settings, loaded, recorder)
     tls = settings.serving_context()
     url, config = base_url(listening, has_tls=tls is not None), server_config(app, tls=tls)
 

@@ -4,11 +4,12 @@ from typing import Annotated
 
 from pydantic import Field
 
+from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, TrainingReport
 from fedjob_protocol.client_api import Destination
 from fedjob_protocol.host_api import HostEvaluateTask, HostSurveyTask, HostTask
-from fedjob_protocol.privacy.secure_api import Bytes32, Ready, Roster, SumName
+from fedjob_protocol.privacy.secure_api import Bytes32, Ready, ReadyReport, Roster, SumName
 from fedjob_protocol.tables.summary import SiteSummary
-from fedjob_protocol.wire import Answer, Line, Message, Name, Sha256Digest, ShortText, Url
+from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, Sha256Digest, ShortText, Url
 
 
 class SecureTrainTask(HostTask):
@@ -27,6 +28,13 @@ class SecureSurveyTask(HostSurveyTask):
     """Body of ``POST /v1/secure/survey?wait=``."""
 
     attempt: int = Field(ge=1)
+
+
+class ReadyWithReports(ReadyReport):
+    """Body of ``PUT /v1/rounds/{r}/ready/{party}``. An aggregator of release 0.2.0 refuses the reports."""
+
+    reports: dict[ClientIndex, TrainingReport] = Field(default={}, max_length=MAX_PARTICIPANTS)
+    """By client, for the record of the round."""
 
 
 class RosterTask(Message):

@@ -53,13 +53,16 @@ from fedjob_protocol.http_application import (
     whole_number,
 )
 from fedjob_protocol.partial_sums import SUM_MEDIA_TYPE, SumReceipt
-from fedjob_protocol.privacy.secure_api import MASKED_MEDIA_TYPE, ReadyReport, Seeds
+from fedjob_protocol.privacy.party_api import ReadyWithReports
+from fedjob_protocol.privacy.secure_api import MASKED_MEDIA_TYPE, Seeds
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tensors import BLOCK_BYTES, sha256_of
 from fedjob_protocol.wire import Answer
 
 INLINE_BYTES: Final = 256 << 10
 """Up to this size a file is read on the event loop: faster than the switch to a thread."""
+MAX_READY_BYTES: Final = 8 << 20
+"""A host sends a report for each of up to 10,000 clients."""
 MAX_CLIENT: Final = 1_000_000
 DEFAULT_PAGE: Final = 100
 LARGEST_PAGE: Final = 1000
@@ -205,10 +208,10 @@ def _add_secure_routes(router: APIRouter, service: Service) -> None:
     party = parameter("client", "path", "Index of the party: of the client, or of a host's first one.")
     body = {"required": True, "content": {MASKED_MEDIA_TYPE: SUM_BODY["content"][SUM_MEDIA_TYPE]}}
 
-    @router.put(routes.PARTY_READY_PATH, **described(Status, takes=ReadyReport, parameters=[ROUND, party]))
+    @router.put(routes.PARTY_READY_PATH, **described(Status, takes=ReadyWithReports, parameters=[ROUND, party]))
     async def report_ready(request: Request) -> Response:
         """Report that a party has its input for a secure sum. The same request again changes nothing."""
-        report = await read_message(request, ReadyReport)
+        report = await read_message(request, ReadyWithReports, limit=MAX_READY_BYTES)
         if report.ready.party != client_of(request):
             raise Refusal(ErrorCode.FORBIDDEN, f"the report is that of party {report.ready.party}")
         service.report_ready(round_of(request), report)

@@ -68,6 +68,7 @@ from fedjob_protocol.aggregator_api import (
     StorageProblem,
 )
 from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode, Refusal, backoff_seconds
+from fedjob_protocol.privacy.party_api import ReadyWithReports
 from fedjob_protocol.privacy.settings import MAX_PARTIES, secure_aggregation
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import WITH_ROSTER, RoundEvent, RoundState, advance
@@ -362,7 +363,8 @@ def _offer_ready(state: State, event: OfferReady) -> Step:
         raise Refusal(ErrorCode.ALREADY_REPORTED, f"a client of party {ready.party} has reported or failed already")
     if not current.accepts or len(parties.ready) >= MAX_PARTIES:
         raise closed_refusal(current)
-    folded = {**current.folded, **announced(ready, current.participants, event.now - current.started)}
+    reports = report.reports if isinstance(report, ReadyWithReports) else None
+    folded = {**current.folded, **announced(ready, current.participants, event.now - current.started, reports)}
     parties = replace(parties, ready={**parties.ready, ready.party: ready})
     return _close_if_due(state, replace(current, folded=folded, parties=parties))
 

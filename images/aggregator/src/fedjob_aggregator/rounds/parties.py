@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from fedjob_protocol.aggregator_api import Contribution, Participant
+from fedjob_protocol.aggregator_api import Contribution, Participant, TrainingReport
 from fedjob_protocol.privacy.secure_api import Ready
 
 NO_DIGEST: Final = "xxh3-128:" + "0" * 32
@@ -39,7 +39,12 @@ class Parties:
         return [client for party, ready in self.ready.items() if party not in self.offered for client in ready.examples]
 
 
-def announced(ready: Ready, participants: Mapping[int, Participant], seconds: float) -> dict[int, Contribution]:
+def announced(
+    ready: Ready,
+    participants: Mapping[int, Participant],
+    seconds: float,
+    reports: Mapping[int, TrainingReport] | None = None,
+) -> dict[int, Contribution]:
     """Return the records of a party's clients, before its input has arrived."""
     return {
         client: Contribution(
@@ -50,7 +55,7 @@ def announced(ready: Ready, participants: Mapping[int, Participant], seconds: fl
             digest=NO_DIGEST,
             received_seconds=seconds,
             transfer_seconds=0.0,
-            spending=ready.spending,
+            **dict((reports or {}).get(client, ())) | {"spending": ready.spending},
         )
         for client, examples in ready.examples.items()
     }

@@ -7,6 +7,7 @@ from typing import Final
 
 from fedjob_aggregator.rounds.machine import Attempt, State
 from fedjob_aggregator.rounds.parties import NO_DIGEST
+from fedjob_protocol._report_privacy import disclosed
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     CheckpointInfo,
@@ -105,7 +106,10 @@ def make_record(  # noqa: PLR0913 - the parts of a record
     contributors = [attempt.folded[client] for client in sorted(attempt.folded)]
     if spec.privacy is not None and attempt.round:
         judgements = ()
-        contributors = [item if attempt.parties else _without_details(item) for item in contributors]
+        contributors = [
+            _without_details(disclosed(item, spec.privacy), is_masked=attempt.parties is not None)
+            for item in contributors
+        ]
     return RoundRecord(
         round=attempt.round,
         attempt=spec.attempt,
@@ -138,8 +142,10 @@ def make_record(  # noqa: PLR0913 - the parts of a record
     )
 
 
-def _without_details(item: Contribution) -> Contribution:
-    return item.model_copy(update={"digest": NO_DIGEST, "metrics": {}, "epochs": (), "notices": None, "labels": None})
+def _without_details(item: Contribution, *, is_masked: bool) -> Contribution:
+    """Remove what the aggregator has added to a private report. The digest of a masked input tells nothing."""
+    digest = item.digest if is_masked else NO_DIGEST
+    return item.model_copy(update={"digest": digest, "labels": None})
 
 
 def _limited(contributors: Iterable[Contribution], spec: RoundSpec) -> list[Judgement]:

@@ -10,10 +10,11 @@ from pydantic import ValidationError
 from starlette.routing import compile_path
 
 from fedjob_client.program._auditor import NO_JOB, asked_subject
-from fedjob_client.site._outgoing import OTHER, STATISTICS, Outgoing
+from fedjob_client.site._outgoing import OTHER, Outgoing, round_task
 from fedjob_client.site.audit import Proof, TaskKind
 from fedjob_protocol import routes
-from fedjob_protocol.client_api import EvaluationState
+from fedjob_protocol.algorithms._known_statistics import STATISTICS
+from fedjob_protocol.client_api import EvaluationState, TaskState
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.reasons import Reason
@@ -25,6 +26,10 @@ _TASKS: Final[Mapping[str, TaskKind]] = {
     routes.INFO_PATH: "status",
     routes.DISMISSAL_PATH: "status",
     routes.ROUND_PATH: "status",
+    routes.STEP_PATH: "train",
+    routes.HOST_TRAIN_PATH: "train",
+    routes.HOST_SURVEY_PATH: "survey",
+    routes.HOST_EVALUATE_PATH: "evaluate",
     routes.INIT_PATH: "init",
     routes.TRAIN_PATH: "train",
     routes.SECURE_TRAIN_PATH: "train",
@@ -44,14 +49,14 @@ def described(
     request: MemberRequest, answer: MemberAnswer, job: ClientConfig | None, proofs: Mapping[str, Proof]
 ) -> Outgoing:
     """Return the description of any answer; ``proofs`` has the protection of a secure sum by the party's key."""
-    view = _fields(answer)
+    view = _own_answer(_fields(answer.body))
     told = {name: "..." if name in _NOT_COPIED else value for name, value in view.items() if value is not None}
-    about = replace(_task_of(request, view, is_newton=job is not None and job.newton), told=told)
+    about = replace(_task_of(request, view, job), told=told)
     if answer.status >= HTTPStatus.BAD_REQUEST:
         return _problem(about, request, view)
     if "sum" in view:
         return _of_party(about, view, proofs)
-    if about.task in ("init", "train", "newton") or view.get("state") == EvaluationState.RUNNING:
+    if "trainings" in view or view.get("state") == EvaluationState.RUNNING:
         return replace(about, task="status")  # result and failure are messages of their own
     if about.task == "survey" and job is not None and job.privacy is not None:
         about = replace(about, privacy={"only": "the number of rows, and settings"})
@@ -62,8 +67,11 @@ def described(
 
 def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
     """Return a short answer that says why another one cannot be delivered, in the form that the operator expects."""
-    view, failure = _fields(answer), {"reason": Reason.TRANSFER_FAILED, "message": cause[:MAX_MESSAGE]}
+    view, failure = _fields(answer.body), {"reason": Reason.TRANSFER_FAILED, "message": cause[:MAX_MESSAGE]}
     kept: dict[str, Any]
+    if clients := view.get("answers") or (view.get("party") or {}).get("ready", {}).get("examples"):
+        kept = {"purpose": view["purpose"], "round": view["round"], "state": TaskState.FAILED}
+        return answer.model_copy(update={"body": json.dumps(kept | {"answers": dict.fromkeys(clients, failure)})})
     if "sum" in view:
         kept = {"sum": view["sum"]}
     elif "question" in view:
@@ -76,20 +84,38 @@ def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
     return answer.model_copy(update={"body": json.dumps(kept | failure)})
 
 
-def _fields(answer: MemberAnswer) -> dict[str, Any]:
+def _fields(body: str) -> dict[str, Any]:
     try:
-        return {**json.loads(answer.body)}
+        return {**json.loads(body)}
     except (ValueError, TypeError):
-        return {"detail": answer.body}
+        return {"detail": body}
 
 
-def _task_of(request: MemberRequest, view: Mapping[str, Any], *, is_newton: bool) -> Outgoing:
+def _own_answer(view: dict[str, Any]) -> dict[str, Any]:
+    """Return the answer of a member's one client, if a view has one."""
+    if view.get("party"):
+        return dict(view["party"])
+    for own in view.get("clients", {}).values():
+        return dict(own)
+    for own in view.get("answers", {}).values():
+        channel, value = STATISTICS[view["purpose"]].answer_channel, own.get("value")
+        return dict(own if value is None else {channel: value} if channel in _NOT_COPIED else value)
+    return view
+
+
+def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig | None) -> Outgoing:
+    path = request.path.partition("?")[0]
     for pattern, routed in _PATTERNS.items():
-        if found := pattern.match(request.path.partition("?")[0]):
-            named, asked = view.get("sum") or view.get("base") or view, found.groupdict().get("round_number", "")
-            task = STATISTICS.get(named.get("purpose", ""), routed) if routed == "train" else routed
-            number = named.get("round", int(asked) if asked.isdecimal() else None)
-            return Outgoing(task="newton" if task == "train" and is_newton else task, round=number)
+        if matched := pattern.match(path):
+            is_step = path.startswith(routes.STEP_PATH)
+            named = view.get("sum") or view.get("base") or (_fields(request.body) if is_step else view)
+            text = str(named.get("round", matched.groupdict().get("round_number", "")))
+            number, task = int(text) if text.isdecimal() else None, routed
+            if routed == "train" and (statistic := STATISTICS.get(str(named.get("purpose")))):
+                task = statistic.audit_task
+            elif routed == "train" and job is not None:
+                task = "init" if number == 0 else round_task(job)
+            return Outgoing(task=task, round=number)
     return OTHER
 
 

@@ -256,7 +256,7 @@ def _run(settings: Settings) -> NoReturn:
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client.app import serve  # noqa: PLC0415
     from fedjob_client.cuda.choice import simple_backend  # noqa: PLC0415
-    from fedjob_client.host.service import LoadedHost  # noqa: PLC0415
+    from fedjob_client.program._hosted import LoadedHost  # noqa: PLC0415
     from fedjob_client.program.service import load_job  # noqa: PLC0415
     from fedjob_client.secure.job import check_own_key  # noqa: PLC0415
     from fedjob_client.tasks.training import admit  # noqa: PLC0415

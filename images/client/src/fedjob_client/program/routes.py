@@ -14,36 +14,29 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.cuda.driver import cuda_available
 from fedjob_client.data.parameters import first_error
 from fedjob_client.data.pictures import WRITING, parse_size, read_pictures, uploaded_files
 from fedjob_client.errors import ClientError, one_line
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_client.local.training import announced_examples
+from fedjob_client.program._data_info import data_info
+from fedjob_client.program._released_routes import released_router
 from fedjob_client.program.backend import Placement, job_placement, lab_placement
 from fedjob_client.program.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
 from fedjob_client.program.service import Service
-from fedjob_client.secure.routes import check_init, refuse_plain
 from fedjob_client.tables.prediction import predict_held_out, predict_rows, read_rows
 from fedjob_client.tables.trainer import TableTrainer, prepare
-from fedjob_client.tasks.runner import TaskRunner
 from fedjob_client.tasks.trainer_thread import Result
 from fedjob_client.trainer import Array
 from fedjob_protocol import routes
+from fedjob_protocol._step_api import StepTask, StepView
 from fedjob_protocol.client_api import (
     ClientInfo,
     Dismissal,
-    EvaluateTask,
-    EvaluationView,
-    InitTask,
-    SurveyTask,
-    SurveyView,
-    TaskView,
-    TrainTask,
 )
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.errors import ErrorCode, Refusal, quote
+from fedjob_protocol.host_api import CountRequest, Counts
 from fedjob_protocol.http_application import (
     OPENAPI_PATH,
     ROUND,
@@ -57,67 +50,63 @@ from fedjob_protocol.http_application import (
     wait_seconds,
 )
 from fedjob_protocol.http_server import check_same_origin
+from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask
+from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.process import EXIT_FATAL, exit_now
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.wire import MAX_MESSAGE, Message
 
-job_router = APIRouter(tags=["job"])
+job_router = APIRouter(tags=["job"], routes=[*released_router.routes])
 
 _log = logging.getLogger(__name__)
 
 
-@job_router.post(routes.TRAIN_PATH, **described(TaskView, takes=TrainTask, parameters=[ROUND]))
-async def train(request: Request) -> Response:
-    """Train and upload the update. Posting the task again returns its state, or uploads to a new destination."""
-    round_number, task = round_of(request), await read_message(request, TrainTask)
-    refuse_plain(request)
-    tasks = _tasks(request, task.job_uid)
-    if round_number <= task.base.round:
-        raise Refusal(
-            ErrorCode.WRONG_BASE, f"round {round_number} cannot start from the model of round {task.base.round}"
-        )
-    return answer(tasks.post(round_number, task))
+wait = parameter("wait", "query", "Seconds to wait for the end of the work, at most 60.")
 
 
-@job_router.post(routes.INIT_PATH, **described(TaskView, takes=InitTask))
-async def init(request: Request) -> Response:
-    """Create the initial model, or fetch that of another job, and upload it as round 0."""
-    task = await read_message(request, InitTask)
-    check_init(request)
-    return answer(_tasks(request, task.job_uid).post(0, task))
+@job_router.post(routes.STEP_PATH, **described(StepView, takes=StepTask, parameters=[wait]))
+async def step(request: Request) -> Response:
+    """Take a step of an algorithm. Posting it again returns its state, or delivers to a new destination."""
+    task = await read_message(request, StepTask)
+    return answer(await service_of(request).steps.answer(task, wait_seconds(request)))
 
 
-@job_router.get(routes.ROUND_PATH, **described(TaskView, parameters=[ROUND]))
+@job_router.get(routes.ROUND_PATH, **described(StepView, parameters=[ROUND]))
 async def read_task(request: Request) -> Response:
-    """Return the state of a round's task."""
-    return answer(_tasks(request).view(round_of(request)))
+    """Return the state of a round's step."""
+    return answer(service_of(request).steps.view(round_of(request)))
 
 
-wait = parameter("wait", "query", "Seconds to wait for the result, at most 60.")
+@job_router.post(routes.ROSTER_PATH, **described(PartyView, takes=RosterTask))
+async def mask(request: Request) -> Response:
+    """Check the other parties of a secure sum, and send the masked input."""
+    task = await read_message(request, RosterTask)
+    return answer(await service_of(request).steps.mask(task))
 
 
-@job_router.post(routes.EVALUATE_PATH, **described(EvaluationView, takes=EvaluateTask, parameters=[wait]))
-async def evaluate(request: Request) -> Response:
-    """Evaluate a committed model. Posting the task again returns the result."""
-    service, task = service_of(request), await read_message(request, EvaluateTask)
-    refuse_plain(request)
-    _check_job(service, task.job_uid)
-    assert service.evaluations is not None
-    return answer(await service.evaluations.post(task, wait_seconds=wait_seconds(request)))
+@job_router.post(routes.REVEAL_PATH, **described(PartyView, takes=RevealTask))
+async def reveal(request: Request) -> Response:
+    """Store the seal of a secure sum, and return the seed of the self mask."""
+    task = await read_message(request, RevealTask)
+    return answer(await service_of(request).steps.reveal(task))
 
 
-@job_router.post(routes.SURVEY_PATH, **described(SurveyView, takes=SurveyTask))
-async def survey(request: Request) -> Response:
-    """Summarise the client's table, within the limits of its site."""
-    service, task = service_of(request), await read_message(request, SurveyTask)
-    refuse_plain(request, is_survey=True)
-    return answer(await service.survey(_check_job(service, task.job_uid), task))
+@job_router.post(routes.HOST_COUNTS_PATH, **described(Counts, takes=CountRequest, parameters=[wait]))
+async def count(request: Request) -> Response:
+    """Count the training examples of some clients of a host."""
+    service, asked = service_of(request), await read_message(request, CountRequest)
+    if service.host is None:
+        raise Refusal(ErrorCode.NOT_FOUND, f"this client is no host; {routes.INFO_PATH} has its examples")
+    service.steps.check(asked.job_uid, asked.clients)
+    return answer(Counts(clients=await service.host.count(service.steps, asked, wait_seconds(request))))
 
 
 @job_router.get(routes.INFO_PATH, **described(ClientInfo))
 async def info(request: Request) -> Response:
-    """Describe this client: its job, identity and data."""
+    """Describe this client, or the first one of a host: its job, identity and data."""
     service = service_of(request)
+    if service.host is not None:
+        return answer(service.host.info)
     loaded, index = service.loaded, service.settings.index or 0
     if service.last_info is not None and loaded is not None and loaded.current_trainer is None:
         return answer(service.last_info)
@@ -129,7 +118,8 @@ async def info(request: Request) -> Response:
         index=config.index if config else index,
         name=config.name if config else f"client-{index}",
         backend=backend,
-        identity=service.secure.job.party.identity.public if service.secure else None,
+        identity=service.handshake.job.party.identity.public if service.handshake else None,
+        steps=tuple(Purpose),
         # A member keeps it to itself: it describes the site's machine, and may quote an exception.
         device_problem=problem[:MAX_MESSAGE] if problem and not service.is_outside else None,
         **({} if loaded is None else data_info(loaded)),
@@ -174,42 +164,11 @@ def backend_of(service: Service) -> Literal["cpu", "gpu"]:
 
 
 def _placement(service: Service) -> Placement:
+    if service.host is not None:
+        return service.host.info.backend, service.host.info.device_problem
     if service.loaded is None:
         return lab_placement(service.settings.device)
     return job_placement(service.loaded.config, service.loaded.trainer)
-
-
-def data_info(loaded: Loaded) -> dict[str, Any]:
-    """Return the fields of `ClientInfo` that describe a client's data."""
-    trainer, config = loaded.trainer, loaded.config
-    order = loaded.context.column_order
-    columns = {"columns": order.told(hides_names=loaded.context.disclosure is None)} if order else {}
-    if columns and config.privacy is not None:  # the reader's guesses tell about the cells
-        columns["columns"] = columns["columns"].model_copy(update={"notes": ()})
-    if config.role is not Role.TRAINER:
-        return columns
-    found: dict[str, Any] = {"examples": announced_examples(trainer), "has_table": isinstance(trainer, TableTrainer)}
-    if config.data.partition is not None and config.privacy is None and isinstance(trainer, BuiltinTrainer):
-        found["labels"] = trainer.label_counts  # never of a client's own data
-    return found | columns
-
-
-def _check_job(service: Service, job_uid: str | None = None) -> Loaded:
-    loaded = service.loaded
-    if loaded is None:
-        raise Refusal(ErrorCode.WRONG_JOB, "this client has no job: it was started without FEDJOB_CONFIG")
-    if job_uid not in {None, loaded.config.job_uid}:
-        raise Refusal(ErrorCode.WRONG_JOB, f"this client belongs to job {loaded.config.job_uid}, not to {job_uid}")
-    return loaded
-
-
-def _tasks(request: Request, job_uid: str | None = None) -> TaskRunner:
-    service = service_of(request)
-    config = _check_job(service, job_uid).config
-    if config.role is not Role.TRAINER:
-        raise Refusal(ErrorCode.FORBIDDEN, f"{config.name} does not train: its role is {config.role}")
-    assert service.tasks is not None
-    return service.tasks
 
 
 MAX_PREDICTED_SAMPLES: Final = 10_000
@@ -219,7 +178,7 @@ FORM_MARGIN: Final = 4096
 PREDICT_SECONDS: Final = 60.0
 """Longest time that a prediction waits for a running training."""
 
-simple_router = APIRouter(tags=["simple"])
+probe_router = APIRouter(tags=["simple"])
 
 
 class PredictRequest(Message):
@@ -250,16 +209,17 @@ class PredictAnswer(BaseModel):
     """For tables: guesses about the file, and cells that were replaced."""
 
 
-@simple_router.get(routes.HEALTH_PATH, **described(Status))
+@probe_router.get(routes.HEALTH_PATH, **described(Status))
 def health(request: Request) -> Response:
     """Return status, version and job."""
     # Not a coroutine, so that it runs in a thread: the first call of the GPU's driver takes a moment.
     service = service_of(request)
-    config = service.loaded.config if service.loaded is not None else None
+    job = service.host or service.loaded
+    config = job.config if job else None
     return JSONResponse(
         {
             "status": "ok",
-            "cuda_available": cuda_available(),
+            **({"clients": service.host.config.hosts} if service.host else {"cuda_available": cuda_available()}),
             "backend": backend_of(service),
             "index": config.index if config else service.settings.index or 0,
             "job": config.job_name if config else None,
@@ -268,10 +228,13 @@ def health(request: Request) -> Response:
     )
 
 
-@simple_router.get(routes.READY_PATH, **described(Status))
+@probe_router.get(routes.READY_PATH, **described(Status))
 async def ready(_request: Request) -> Response:
     """Return success: the client serves only after trainer and data are loaded."""
     return JSONResponse({"status": "ready"})
+
+
+simple_router = APIRouter(tags=["simple"], routes=[*probe_router.routes])
 
 
 @simple_router.get("/docs", include_in_schema=False)

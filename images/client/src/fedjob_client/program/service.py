@@ -2,11 +2,11 @@
 
 import asyncio
 import logging
+import os
 import uuid
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import aiohttp
 
@@ -17,28 +17,27 @@ from fedjob_client.local.personal import forget_old_jobs
 from fedjob_client.local.training import announced_examples
 from fedjob_client.program._answers import described
 from fedjob_client.program._auditor import Auditor
+from fedjob_client.program._hosted import LoadedHost
+from fedjob_client.program._steps import Steps
 from fedjob_client.program.loading import JobLoader
-from fedjob_client.secure.job import OneClient, SecureJob, party_of
+from fedjob_client.secure._handshake import Handshake
+from fedjob_client.secure.job import SecureJob, party_of
 from fedjob_client.secure.party import Party
-from fedjob_client.secure.service import SecureService
 from fedjob_client.settings import Settings
 from fedjob_client.site import TaskKind, permitted
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.site.audit import Proof
-from fedjob_client.tables.trainer import TableTrainer
-from fedjob_client.tasks.evaluations import Evaluations
-from fedjob_client.tasks.machine import TrainerFailed
+from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks.metrics import MetricsRecorder
-from fedjob_client.tasks.runner import TaskRunner
 from fedjob_client.tasks.trainer_thread import Worker
 from fedjob_client.tasks.training import admit
 from fedjob_client.tasks.transfer import Transfer, TransferError
-from fedjob_protocol.client_api import ClientInfo, ModelOrigin, SurveyTask, SurveyView
-from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.client_api import ClientInfo, ModelOrigin
+from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.old_names import moved
 from fedjob_protocol.registration import MemberAnswer, MemberRequest
 from fedjob_protocol.tables.summary import TABLE
-from fedjob_protocol.wire import MAX_MESSAGE
 
 _log = logging.getLogger(__name__)
 
@@ -60,12 +59,12 @@ def load_job(config: ClientConfig, settings: Settings) -> Loaded:
 
 
 class Service:
-    """The running parts of a client. ``loaded`` is ``None`` if it has no job; the caller closes the session."""
+    """The running parts of a client or a host. ``loaded`` is ``None`` without a job; the caller closes the session."""
 
     def __init__(
         self,
         settings: Settings,
-        loaded: Loaded | None,
+        loaded: Loaded | LoadedHost | None,
         session: aiohttp.ClientSession,
         recorder: MetricsRecorder,
     ) -> None:
@@ -85,11 +84,33 @@ class Service:
         self.loaded: Loaded | None = None
         self.last_info: ClientInfo | None = None
         """The last answer of ``/v1/info``, which stays valid while a new trainer is created."""
-        self.tasks: TaskRunner | None = None
-        self.evaluations: Evaluations | None = None
-        self.secure: SecureService | None = None
-        if loaded is not None:
+        self.host: LoadedHost | None = None
+        self._steps: Steps | None = None
+        if isinstance(loaded, LoadedHost):
+            self.host = host = loaded
+            turns = Turns(host.clients, os.environ.get(TERMINATION_LOG_VARIABLE), worker=self.worker)
+            self._take_steps(turns, host.config, host.config, host.party)
+            self.steps.observe = lambda job, _: host.observe(job)
+        elif loaded is not None:
             self._begin(loaded, loaded.config, party_of(loaded.config, settings))
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> object:
+            """Return an attribute that a release had."""
+            return moved(__name__, "service_attribute")(self, name)
+
+    @property
+    def steps(self) -> Steps:
+        """The steps of the job. Raises `Refusal` if there is none."""
+        if self._steps is None:
+            raise Refusal(ErrorCode.WRONG_JOB, "this client has no job: it was started without FEDJOB_CONFIG")
+        return self._steps
+
+    @property
+    def handshake(self) -> Handshake | None:
+        """The party, if the job has secure sums."""
+        return self._steps.handshake if self._steps else None
 
     @property
     def is_outside(self) -> bool:
@@ -102,21 +123,22 @@ class Service:
 
     def _begin(self, loaded: Loaded, asked: ClientConfig, party: Party | None) -> None:
         """Start to work for a job; ``asked`` is its configuration before the site's policy was applied."""
-        self.worker.hides_details = self._hides_errors or loaded.config.privacy is not None
         self.loaded = loaded
-        self.transfer.job_uid = loaded.config.job_uid
         self.transfer.model = loaded.model
         if self.is_outside:
             self._auditor.begin(asked, loaded)
-        self.tasks = TaskRunner(loaded, self.worker, self.transfer, self.recorder, self.settings.site)
-        self.evaluations = Evaluations(loaded, self.worker, self.transfer, self.recorder, self.settings.site)
-        self.secure = None
+        self._take_steps(Turns(loaded, None, worker=self.worker), loaded.config, asked, party)
+
+    def _take_steps(self, turns: Turns, config: ClientConfig, asked: ClientConfig, party: Party | None) -> None:
+        self.worker.hides_details = self._hides_errors or config.privacy is not None
+        self.transfer.job_uid = config.job_uid
+        site, handshake = self.settings.site, None
         if party is not None:
-            order, clients = loaded.context.column_order, OneClient(loaded, self.worker)
-            job = SecureJob(
-                config=asked, party=party, clients=clients, site=self.settings.site, note=self._note, order=order
+            order = self.loaded.context.column_order if self.loaded else None
+            handshake = Handshake(
+                SecureJob(config=asked, party=party, clients=turns, site=site, note=self._note, order=order)
             )
-            self.secure = SecureService(job, self.transfer, self.recorder)
+        self._steps = Steps(config, turns, self.transfer, self.recorder, site, handshake)
 
     def _note(
         self, task: TaskKind, number: int | None, refused: str | None, sent: int, privacy: Proof | None = None
@@ -128,7 +150,7 @@ class Service:
 
     def describer(self, request: MemberRequest) -> Callable[[MemberAnswer], Outgoing]:
         """Return a function that describes answers to a request. It names this job, even after the next began."""
-        job, secure, subject = self.loaded.config if self.loaded else None, self.secure, self._auditor.subject
+        job, secure, subject = self.loaded.config if self.loaded else None, self.handshake, self._auditor.subject
 
         def describe(answer: MemberAnswer) -> Outgoing:
             about = described(request, answer, job, secure.proofs if secure else {})
@@ -183,26 +205,12 @@ class Service:
 
     async def _end_job(self) -> None:
         """End the current job. It takes no task meanwhile, whose result the audit log would give to the next job."""
-        secure, self.secure, self.loaded = self.secure, None, None
-        if secure is not None:
-            await secure.close()
+        steps, self._steps, self.loaded = self._steps, None, None
+        if steps is not None:
+            await steps.close()
         await self.close()
         if self.settings.state_dir is not None:
             await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
-
-    async def survey(self, job: Loaded, task: SurveyTask) -> SurveyView:
-        """Answer the survey of tables.
-
-        Raises:
-            Refusal: ``not-found``: this client has no table.
-        """
-        trainer = job.trainer
-        if not isinstance(trainer, TableTrainer):
-            raise Refusal(ErrorCode.NOT_FOUND, "this client has no table")
-        found = await self.worker.call_trainer(partial(trainer.summary, task.question), "the survey")
-        if isinstance(found, TrainerFailed):
-            return SurveyView(question=task.question, reason=found.reason, message=found.message[:MAX_MESSAGE])
-        return SurveyView(question=task.question, summary=found)
 
     async def keep_model(self, model: ModelOrigin) -> None:
         """Fetch the final model of a member's job, for predictions."""
@@ -216,11 +224,7 @@ class Service:
             _log.warning("the final model cannot be fetched; /predict uses an earlier one: %s", error.message)
 
     async def close(self) -> None:
-        """Stop tasks and evaluations, and refuse all waiting calls. May be called twice."""
-        if self.tasks is not None:
-            await self.tasks.close()
-        if self.secure is not None:
-            await self.secure.close()
-        if self.evaluations is not None:
-            await self.evaluations.close()
+        """Stop all steps, and refuse all waiting calls. May be called twice."""
+        if self._steps is not None:
+            await self._steps.close()
         self.worker.stop_waiting()

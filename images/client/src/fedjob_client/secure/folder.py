@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Final, Literal
 
 import xxhash
-from pydantic import ValidationError
+from pydantic import Field, ValidationError
 
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.secure.inputs import Input
+from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.privacy.settings import Spending
 from fedjob_protocol.reasons import Reason
@@ -37,6 +38,7 @@ class _Stored(Message):
     spending: Spending | None
     checksum: str
     wide_bytes: int = 0
+    reports: dict[int, TrainingReport] = Field(default={})
 
 
 def kept_secret(folder: Path) -> bytes:
@@ -89,7 +91,7 @@ class PartyFolder:
         checksum = xxhash.xxh3_128_hexdigest(given.data)
         head = _Stored(
             context=given.context, terms=given.terms, examples=dict(given.examples), form=given.form,
-            spending=given.spending, checksum=checksum, wide_bytes=given.wide_bytes,
+            spending=given.spending, checksum=checksum, wide_bytes=given.wide_bytes, reports=dict(given.reports),
         )  # fmt: skip
         _write(self._update_file, [head.model_dump_json(exclude_defaults=True).encode(), b"\n", given.data])
 
@@ -113,6 +115,7 @@ class PartyFolder:
             data=data,
             spending=head.spending,
             wide_bytes=head.wide_bytes,
+            reports=head.reports,
         )
 
     @cached_property

@@ -1,11 +1,11 @@
 """A party's input to one secure sum, and its masking."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from fedjob_protocol.aggregator_api import SumRule
+from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from fedjob_protocol.privacy.masked_arrays import masked_array
 from fedjob_protocol.privacy.masks import Masks, masked_wide, second_key, wide_bytes
 from fedjob_protocol.privacy.metric_sums import metric_layout
@@ -33,6 +33,10 @@ class Input:
     blank: SiteSummary | None = None
     wide_bytes: int = 0
     """Length of the integers of 256 bits that follow an array."""
+    reports: Mapping[int, TrainingReport] = field(default_factory=dict)
+    """Of a round, by client."""
+    layout: Callable[[Sequence[Ready]], Sequence[str]] = field(default=metric_layout, compare=False)
+    """For integers by name: returns their order."""
 
     @property
     def parts(self) -> tuple[bytes, bytes]:
@@ -52,5 +56,5 @@ class Input:
         data = self.data
         if self.form == "metrics":
             figures = json.loads(data)
-            data = wide_bytes(figures.get(name, 0) for name in metric_layout(roster))
+            data = wide_bytes(figures.get(name, 0) for name in self.layout(roster))
         return memoryview(masked_wide(data, masks))

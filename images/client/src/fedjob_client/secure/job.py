@@ -1,20 +1,16 @@
 """A party's view of its job: its clients, and the digests by which it shows the others that they have the same."""
 
 import os
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol, TypeVar
 
-from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.data.csv_order import ColumnOrder
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.secure.folder import KEY_FILE, PartyFolder, kept_secret
 from fedjob_client.secure.party import Party
 from fedjob_client.settings import Settings
 from fedjob_client.site import Note, Site
-from fedjob_client.tasks.machine import TrainerFailed
-from fedjob_client.tasks.trainer_thread import Worker
+from fedjob_client.tasks._turns import Turns
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import IDENTITY_VARIABLE
 from fedjob_protocol.csv_columns import hashed
@@ -22,48 +18,6 @@ from fedjob_protocol.privacy.identities import IdentityKey
 from fedjob_protocol.privacy.secure_api import Purpose, digest_of
 from fedjob_protocol.privacy.settings import secure_aggregation
 from fedjob_protocol.seeds import training_seed
-from fedjob_protocol.tables.preparation import Preparation
-
-Result = TypeVar("Result")
-
-
-class Clients(Protocol):
-    """The clients of a party. A host's are its `fedjob_client.host.turns.Turns`."""
-
-    async def call(
-        self,
-        client: int,
-        what: str,
-        function: Callable[[Loaded], Result],
-        *,
-        step: tuple[int, int] | None = None,
-        columns: tuple[str, ...] | None = None,
-        preparation: Preparation | None = None,
-    ) -> Result | TrainerFailed:
-        """Call a function with one client's job, in the trainers' thread."""
-
-
-@dataclass(frozen=True, slots=True)
-class OneClient:
-    """`Clients` of a process that has one, and keeps its trainer."""
-
-    job: Loaded
-    worker: Worker
-
-    async def call(
-        self,
-        client: int,
-        what: str,
-        function: Callable[[Loaded], Result],
-        *,
-        step: tuple[int, int] | None = None,
-        columns: tuple[str, ...] | None = None,
-        preparation: Preparation | None = None,
-    ) -> Result | TrainerFailed:
-        """Call a function with the job."""
-        return await self.worker.call_trainer(
-            lambda: self.job.call(client, function, step=step, columns=columns, preparation=preparation), what
-        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,7 +27,7 @@ class SecureJob:
     config: ClientConfig
     """As the operator has sent it, before a site has put in its files."""
     party: Party
-    clients: Clients
+    clients: Turns
     site: Site
     note: Note
     order: ColumnOrder | None = None

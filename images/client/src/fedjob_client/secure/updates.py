@@ -37,6 +37,7 @@ class UpdateSum:
     def __init__(self, context: str, rule: SumRule, earlier: Input | None, **_: bool) -> None:
         self._context, self._rule = context, rule
         self._examples = dict(earlier.examples) if earlier else {}
+        self._reports = dict(earlier.reports) if earlier else {}
         self._spending = earlier.spending if earlier else None
         self._terms = earlier.terms if earlier else None
         self._data, self._wide = earlier.parts if earlier else (b"", b"")
@@ -58,7 +59,7 @@ class UpdateSum:
             begin = len(update.blocks[0]) + sum(array.nbytes for array in exact.values())
             self._add_weighted(weighted, np.frombuffer(file, dtype="<f4", offset=begin), update.examples)
         self._wide = wide
-        self._examples[client], self._terms = update.examples, terms
+        self._examples[client], self._reports[client], self._terms = update.examples, update.report, terms
         self._spending = most_spent([self._spending, update.report.spending])
 
     def input(self) -> Input | None:
@@ -74,6 +75,7 @@ class UpdateSum:
             data=data + self._wide,
             wide_bytes=len(self._wide) if data else 0,
             spending=self._spending,
+            reports=dict(self._reports),
             weights=self._rule if data else None,
         )
 

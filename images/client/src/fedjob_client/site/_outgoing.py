@@ -6,11 +6,8 @@ from typing import Any, Final, Self
 
 from fedjob_client.site.audit import Proof, TaskKind
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.reasons import Reason
 
-STATISTICS: Final[Mapping[str, TaskKind]] = {Purpose.SURVEY: "survey", Purpose.EVALUATION: "evaluate"}
-"""Tasks of the secure sums that hold no updates."""
 _RULES: Final = frozenset({Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT, Reason.SEAL_BROKEN})
 
 
@@ -37,6 +34,12 @@ OTHER: Final = Outgoing(task="other")
 """A message that its sender does not describe. It has a line all the same."""
 
 
+def round_task(config: ClientConfig) -> TaskKind:
+    """Return the word for the rounds of a job. The line ``join`` names its algorithm."""
+    traits = config.traits
+    return "train" if traits.trains else "newton" if traits.fits_regression else "analyse"
+
+
 def training_in(config: ClientConfig, number: int) -> Outgoing:
-    """Return the description of a job's training in a round."""
-    return Outgoing(task="init" if number == 0 else "newton" if config.newton else "train", round=number)
+    """Return the description of a job's work in a round."""
+    return Outgoing(task=round_task(config) if number else "init", round=number)

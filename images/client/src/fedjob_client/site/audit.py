@@ -14,7 +14,9 @@ from fedjob_protocol.wire import Name
 _log = logging.getLogger(__name__)
 
 
-TaskKind: TypeAlias = Literal["join", "survey", "init", "train", "newton", "evaluate", "reveal", "status", "other"]
+TaskKind: TypeAlias = Literal[
+    "join", "survey", "init", "train", "newton", "analyse", "evaluate", "reveal", "status", "other"
+]
 Proof: TypeAlias = dict[str, JsonValue]
 
 

@@ -1,7 +1,8 @@
 """The state machine of a client's task: events in, the next state out.
 
-The state of the task says what its next step is: to fetch the model, train, upload, or report the failure.
-`fedjob_client.tasks.runner` takes these steps. Pure: no I/O, clock or randomness; events carry the time.
+The state of the task says what its next step is: to fetch the model, compute, deliver, or report the failure.
+It is the same for rounds and statistics, and for one client or many: with many, computing and delivering alternate.
+`fedjob_client.tasks._runner` takes these steps. Pure: no I/O, clock or randomness; events carry the time.
 
 Invariants (``tests/unit/client/tasks/test_machine.py`` checks them on random histories):
 
@@ -16,6 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, assert_never
 
 from fedjob_client.tasks._giving_up import ATTEMPT_IS_OVER, last_moment, upload_failure
+from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.client_api import InitTask, TaskState, TrainTask
 from fedjob_protocol.errors import ErrorCode, Refusal, backoff_seconds
 from fedjob_protocol.reasons import Reason
@@ -28,16 +30,18 @@ MAX_BACKOFF_SECONDS: Final = 5.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Task:
-    """The client's only task."""
+    """A step of an algorithm at the clients of one process."""
 
     round: int
-    posted: TrainTask | InitTask
+    posted: StepTask | TrainTask | InitTask
     """As the operator posted it last."""
     deadline: float
     """When the aggregator must have accepted the result, in seconds on the events' clock."""
+    clients: frozenset[int] = frozenset()
     state: TaskState = TaskState.FETCHING
     failures: int = 0
     """Consecutive failed transfers."""
+    has_model: bool = False
     has_update: bool = False
     trainings: int = 0
     transfers_repeated: int = 0
@@ -48,14 +52,26 @@ class Task:
     @property
     def gives_up_at(self) -> float:
         """Time limit of the current transfer; only a failure report may take until the deadline."""
-        return self.deadline if self.state is TaskState.FAILED else last_moment(self.deadline, self.posted.destination)
+        target = self.posted.destination
+        return self.deadline if target is None or self.state is TaskState.FAILED else last_moment(self.deadline, target)
+
+    @property
+    def attempt(self) -> int | None:
+        """The operator's attempt; a statistic without masks has none."""
+        posted = self.posted
+        return posted.destination.attempt if posted.destination else getattr(posted, "masked_attempt", None)
+
+    @property
+    def address(self) -> object:
+        """Identity of the delivery. The answers to a statistic go to whichever request asks for them."""
+        target = self.posted.destination
+        return self.posted if target is None else (target.term, target.attempt, target.boot_id)
 
     @property
     def work(self) -> tuple[object, ...]:
         """Identity of the training: everything that its result depends on."""
         posted = self.posted
-        settings = posted.config if isinstance(posted, TrainTask) else (posted.seed, posted.preparation)
-        return self.round, posted.job_uid, posted.origin and posted.origin.digest, settings
+        return self.round, posted.job_uid, posted.origin and posted.origin.digest, posted.settings
 
 
 # Events
@@ -64,6 +80,9 @@ class Task:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Done:
     """The step succeeded."""
+
+    has_more: bool = False
+    """After a delivery: True if some answers are still to be computed or delivered."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,13 +130,31 @@ def advance(task: Task, event: Event) -> Next:
     """Return the task after a step ended."""
     match event:
         case Done():
-            return _done(replace(task, failures=0))
+            return _done(replace(task, failures=0), event)
         case TrainerFailed():
             return _failed(replace(task, trainings=1, traceback=event.traceback), event.reason, event.message), 0.0
         case TransferFailed():
             return _transfer_failed(task, event)
         case _:
             assert_never(event)
+
+
+def resume(task: Task, new: Task) -> Next:
+    """Return the task after the operator asked for a further message about its answers, such as the masked input.
+
+    Raises:
+        Refusal: As for `accept`.
+    """
+    check_admission(task, new)
+    return _begun(replace(task, posted=new.posted, deadline=new.deadline, failures=0), TaskState.UPLOADING)
+
+
+def failure_stands(reason: Reason | None, *, is_same_attempt: bool) -> bool:
+    """Return whether a client's failure is reported to a new destination, instead of computing again.
+
+    Non-finite values would come again; after an exception the operator decides when to retry.
+    """
+    return reason is Reason.NON_FINITE_UPDATE or (is_same_attempt and reason is not Reason.TRANSFER_FAILED)
 
 
 def pause_seconds(failures: int, key: str) -> float:
@@ -130,6 +167,8 @@ def pause_seconds(failures: int, key: str) -> float:
 def check_admission(task: Task, new: Task) -> None:
     """Refuse a task that is older than the current one."""
     current, target = task.posted.destination, new.posted.destination
+    if current is None or target is None:  # a statistic changes nothing
+        return
     if target.term < current.term:
         raise Refusal(ErrorCode.STALE_TERM, f"term {target.term} is outdated: the current term is {current.term}")
     is_same_term = target.term == current.term
@@ -151,40 +190,42 @@ def check_admission(task: Task, new: Task) -> None:
 
 def _redirected(task: Task, new: Task) -> Next:
     """Accept a new destination for the current work."""
-    before, target = task.posted.destination, new.posted.destination
-    if (target.term, target.attempt, target.boot_id) == (before.term, before.attempt, before.boot_id):
+    repeats_fetch = new.posted.destination is None and task.reason is Reason.TRANSFER_FAILED
+    if new.address == task.address and not repeats_fetch:
         return task, None
-    task = replace(task, posted=new.posted, deadline=new.deadline, failures=0)
+    stands = new.clients <= task.clients and failure_stands(task.reason, is_same_attempt=new.attempt == task.attempt)
+    task = replace(task, posted=new.posted, deadline=new.deadline, clients=new.clients, failures=0)
     if task.state is TaskState.TRAINING:
         return task, None
     if task.has_update:
         return _begun(task, TaskState.UPLOADING)
-    if task.trainings and (target.attempt == before.attempt or task.reason is Reason.NON_FINITE_UPDATE):
-        # Non-finite values would come again; after an exception the operator decides when to retry.
+    if task.state is TaskState.FAILED and task.trainings and stands:
         return task, 0.0
-    return _fetch_or_train(task)
+    return _fetch_or_train(replace(task, has_model=False))
 
 
-def _done(task: Task) -> Next:
+def _done(task: Task, event: Done) -> Next:
     match task.state:
         case TaskState.FETCHING:
-            return _begun(task, TaskState.TRAINING)
+            return _begun(replace(task, has_model=True), TaskState.TRAINING)
         case TaskState.TRAINING:
             trained = replace(task, has_update=True, trainings=1)
             return _begun(trained, TaskState.UPLOADING)
+        case TaskState.UPLOADING if event.has_more:
+            return _fetch_or_train(task)
         case TaskState.UPLOADING:
-            return replace(task, state=TaskState.REPORTED), None
+            return replace(task, state=TaskState.REPORTED, has_model=False), None
         case _:
             return task, None  # the failure was reported
 
 
 def _transfer_failed(task: Task, event: TransferFailed) -> Next:
     if event.code == ErrorCode.ALREADY_REPORTED and task.state is TaskState.UPLOADING:
-        return replace(task, state=TaskState.REPORTED, failures=0), None
+        return _done(replace(task, failures=0), Done())
     if not event.retryable:
         return _refused(task, event)
     task = replace(task, failures=task.failures + 1)
-    pause = pause_seconds(task.failures, task.posted.destination.upload_url)  # differs between clients
+    pause = pause_seconds(task.failures, f"{min(task.clients, default=0)}/{task.deadline}")  # differs between clients
     if event.now + pause < task.gives_up_at:
         return replace(task, transfers_repeated=task.transfers_repeated + 1), pause
     if task.state is TaskState.FAILED:
@@ -205,7 +246,7 @@ def _refused(task: Task, event: TransferFailed) -> Next:
 
 
 def _fetch_or_train(task: Task) -> Next:
-    return _begun(task, TaskState.TRAINING if task.posted.origin is None else TaskState.FETCHING)
+    return _begun(task, TaskState.TRAINING if task.posted.origin is None or task.has_model else TaskState.FETCHING)
 
 
 def _begun(task: Task, state: TaskState) -> Next:

@@ -1,4 +1,4 @@
-"""Give a host's clients their turns in one thread, and know whose turn it is if the host hangs or is killed."""
+"""Give the clients of a process their turns in one thread, and know whose turn it is if it hangs or is killed."""
 
 import os
 import sys
@@ -9,10 +9,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client.host.clients import HostedClients
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.trainer_thread import Worker
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
@@ -20,6 +19,25 @@ from fedjob_protocol.host_api import BUSY_WITH
 from fedjob_protocol.tables.preparation import Preparation
 
 Result = TypeVar("Result")
+
+
+class Trainers(Protocol):
+    """The trainers of a process: that of its one client, or those of a host."""
+
+    @property
+    def indices(self) -> range:
+        """The clients."""
+
+    def call(
+        self,
+        index: int,
+        function: Callable[[Loaded], Result],
+        *,
+        step: tuple[int, int] | None = None,
+        columns: tuple[str, ...] | None = None,
+        preparation: Preparation | None = None,
+    ) -> Result:
+        """Call a function with one client's job."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,10 +59,17 @@ class Turn:
 class Turns:
     """Calls the trainers of some clients, one at a time. ``termination_log`` names the client meanwhile."""
 
-    def __init__(self, clients: HostedClients, termination_log: str | None, *, hides_details: bool = False) -> None:
+    def __init__(
+        self,
+        clients: Trainers,
+        termination_log: str | None,
+        *,
+        hides_details: bool = False,
+        worker: Worker | None = None,
+    ) -> None:
         self.clients = clients
         self.current: Turn | None = None
-        self._worker = Worker(hides_details=hides_details)
+        self.worker = worker or Worker(hides_details=hides_details)
         self._log: int | None = None
         if termination_log:
             with suppress(OSError):  # then only the client's name is missing from a message
@@ -60,13 +85,14 @@ class Turns:
         columns: tuple[str, ...] | None = None,
         preparation: Preparation | None = None,
     ) -> Result | TrainerFailed:
-        """Return the result of `HostedClients.call`, or how it failed; ``what`` names it in messages."""
+        """Return the result of `Trainers.call`, or how it failed; ``what`` names it in messages."""
         call = partial(self.clients.call, client, function, step=step, columns=columns, preparation=preparation)
-        return await self._worker.call_trainer(partial(self._watched, client, what, call), f"client {client}: {what}")
+        title = f"client {client}: {what}" if self.clients.indices[1:] else what
+        return await self.worker.call_trainer(partial(self._watched, client, what, call), title)
 
     def close(self) -> None:
         """Refuse all waiting calls."""
-        self._worker.stop_waiting()
+        self.worker.stop_waiting()
 
     def _watched(self, client: int, what: str, call: Callable[[], Result]) -> Result:
         self.current = Turn(client=client, what=what, began=time.monotonic(), thread=threading.get_ident())

@@ -1,4 +1,4 @@
-"""The results of a host's clients in one round: which are missing, which wait for their upload, which are delivered.
+"""The results of some clients in one round: which are missing, which wait for their upload, which are delivered.
 
 No I/O and no clock. Delivered results are kept for another attempt: all partial sums as one, and single updates within
 a budget. A client whose result is gone, or cannot be taken out of a sum, trains again and gets the same bits.
@@ -7,8 +7,8 @@ a budget. A client whose result is gone, or cannot be taken out of a sum, trains
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from fedjob_client.host.partial_sum import PartialSum
 from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.tasks._delivery.partial_sum import PartialSum
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_protocol.aggregator_api import SumRule
 from fedjob_protocol.tensors import TensorSchema, parse_header
@@ -99,7 +99,8 @@ class Outbox:
     def single_answered(self, client: int) -> None:
         """Record that the aggregator has settled a client by its own request."""
         result = self.singles.pop(client)
-        if isinstance(result, EncodedUpdate) and (len(self._delivered) + 1) * result.size <= SINGLES_BYTES:
+        kept = len(self._delivered)  # one is kept whatever its size, so a single client never trains again
+        if isinstance(result, EncodedUpdate) and (not kept or (kept + 1) * result.size <= SINGLES_BYTES):
             self._delivered[client] = result
 
 

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from fedjob_client.host import outbox as module
-from fedjob_client.host.outbox import Outbox
 from fedjob_client.local.encoding import encode_update
+from fedjob_client.tasks._delivery import outbox as module
+from fedjob_client.tasks._delivery.outbox import Outbox
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_protocol.accumulator import Accumulator
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport

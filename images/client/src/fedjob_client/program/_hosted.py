@@ -1,0 +1,70 @@
+"""Load the clients of a host, and describe them."""
+
+import logging
+import time
+
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client.host.answers import Answers
+from fedjob_client.host.clients import HostedClients
+from fedjob_client.local import training
+from fedjob_client.program._data_info import data_info
+from fedjob_client.program._steps import Steps
+from fedjob_client.program.backend import job_placement
+from fedjob_client.secure.job import party_of
+from fedjob_client.settings import Settings
+from fedjob_client.tasks.machine import TrainerFailed
+from fedjob_protocol.client_api import ClientInfo
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.host_api import ClientCount, CountRequest
+from fedjob_protocol.privacy.secure_api import Purpose
+from fedjob_protocol.wire import MAX_MESSAGE
+
+
+class LoadedHost:
+    """A host's clients, and the description of the first one, whose trainer shows errors at the start.
+
+    Raises:
+        ClientError: The trainer, the data or the model file cannot be used.
+    """
+
+    def __init__(self, config: ClientConfig, settings: Settings) -> None:
+        if not logging.getLogger().isEnabledFor(logging.DEBUG):  # several lines for each of thousands of trainings
+            logging.getLogger(training.__name__).setLevel(logging.WARNING)
+        self.config = config
+        self.clients = HostedClients(config, settings)
+        self.party = party_of(config, settings)
+        identity = self.party.identity.public if self.party else None
+        self.info = self.clients.call(config.index, _info).model_copy(update={"identity": identity})
+        self._counted: dict[int, ClientCount] = {}
+        self._counts = Answers[ClientCount]()
+
+    def observe(self, job: Loaded) -> None:
+        """Note the device of a client that has trained. With a table, it was only expected before."""
+        if self.info.has_table:
+            self.info = self.info.model_copy(update=_device(job))
+
+    async def count(self, steps: Steps, request: CountRequest, seconds: float) -> dict[int, ClientCount]:
+        """Count examples. A client whose trainer fails announces none; its training will report the failure."""
+
+        async def ask(client: int) -> ClientCount:
+            if client not in self._counted:
+                outcome = await steps.turns.call(client, "counting the examples", data_info)
+                fields = {} if isinstance(outcome, TrainerFailed) else outcome
+                self._counted[client] = ClientCount(examples=fields.get("examples"), labels=fields.get("labels"))
+            return self._counted[client]
+
+        began = time.monotonic()
+        if request.is_ahead and steps.round is not None and not await steps.round.wait(seconds):
+            return {}
+        return await self._counts.collect(None, request.clients, ask, max(began + seconds - time.monotonic(), 1))
+
+
+def _info(job: Loaded) -> ClientInfo:
+    config = job.config
+    identity = {"job_uid": config.job_uid, "role": config.role, "index": config.index, "name": config.name}
+    return ClientInfo.model_validate(identity | {"steps": tuple(Purpose)} | _device(job) | data_info(job))
+
+
+def _device(job: Loaded) -> dict[str, str | None]:
+    backend, problem = job_placement(job.config, job.trainer)
+    return {"backend": backend, "device_problem": problem[:MAX_MESSAGE] if problem else None}

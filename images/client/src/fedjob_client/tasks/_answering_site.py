@@ -1,0 +1,62 @@
+"""A client as a statistic sees it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client.differential.evaluation import check_evaluation
+from fedjob_client.errors import ColumnError
+from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.site import Site
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.tasks.evaluations import evaluation_of
+from fedjob_client.tasks.metrics import MetricsRecorder
+from fedjob_protocol._step_api import StepTask
+from fedjob_protocol.client_api import EvaluateTask, EvaluationView
+from fedjob_protocol.tables.summary import Question, SiteSummary
+
+NO_TABLE: Final = "its data set is not table, unlike that of the others; a member names it in its policy"
+
+
+@dataclass(frozen=True, slots=True)
+class AnsweringSite:
+    """Implements `fedjob_protocol.algorithms._statistic.StatisticSite`."""
+
+    job: Loaded
+    policy: Site
+    task: StepTask
+    model: LoadedModel | None
+    recorder: MetricsRecorder
+
+    @property
+    def has_noise(self) -> bool:
+        """True if the job has differential privacy."""
+        privacy = self.job.config.privacy
+        return privacy is not None and privacy.differential is not None
+
+    def summary(self, question: Question) -> SiteSummary:
+        """Summarise the table."""
+        return self._table().summary(question)
+
+    def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
+        """Return the declared columns, and the summary as integers by name."""
+        return self._table().figures()
+
+    def check_metrics(self) -> None:
+        """Raise `RefusedError` if metrics would reveal what the job's noise hides."""
+        check_evaluation(self.job.config)
+
+    def evaluate(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
+        """Evaluate the step's model."""
+        assert self.model is not None
+        task = EvaluateTask(**self.task.about_model(), batch_size=batch_size, parameters=dict(parameters))
+        view = evaluation_of(self.job, site=self.policy, model=self.model, task=task)
+        self.recorder.evaluations.labels(outcome=view.state.value).inc()
+        self.recorder.evaluation_seconds.observe(view.seconds or 0.0)
+        return view
+
+    def _table(self) -> TableTrainer:
+        if not isinstance(trainer := self.job.trainer, TableTrainer):
+            raise ColumnError(NO_TABLE)
+        return trainer

@@ -1,0 +1,160 @@
+"""Send requests to the server. Each passes `Connection._request`, where a member writes its line in the audit log."""
+
+import asyncio
+import re
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import urlsplit
+
+import aiohttp
+
+from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes
+from fedjob_client.site._outgoing import OTHER, Outgoing
+from fedjob_client.site.proxies import Proxy
+from fedjob_client.tasks._responses import TransferError, read_answer, read_bounded, refusal_of
+from fedjob_client.tasks._session import only_https, payload_of
+from fedjob_protocol import routes
+from fedjob_protocol.client_api import ModelOrigin
+from fedjob_protocol.privacy.tls import TlsError, verified
+
+EXPECT_BYTES: Final = 1 << 20
+"""Larger updates are sent with ``Expect: 100-continue``, so that a refused one costs nothing."""
+CONNECT_SECONDS: Final = 5.0
+SILENCE_SECONDS: Final = 60.0
+"""Read timeout of all requests but uploads."""
+SHORTEST_TRY_SECONDS: Final = 1.0
+"""Minimum time for a transfer, even if its deadline is nearer."""
+
+
+class Connection:
+    """The way to the aggregator: its addresses, proxies and the client's token. Requests raise `TransferError`."""
+
+    def __init__(self, session: aiohttp.ClientSession, roots: Sequence[str]) -> None:
+        self._session = session
+        self._roots = deque(root.rstrip("/") for root in roots)
+        self.token: str | None = None
+        """Token that a member received when it registered."""
+        self.proxies: Mapping[str, Proxy] = {}
+        """Proxies of a member, by the URL of its server."""
+        self._write_line: Callable[[Outgoing, str, int, str], None] | None = None
+        self._checks: tuple[aiohttp.ClientMiddlewareType, ...] = ()
+
+    def audit_with(self, write_line: Callable[[Outgoing, str, int, str], None], *, requires_tls: bool) -> None:
+        """Call a function with description, server, size and digest before each try to send. If it raises, do not send.
+
+        ``requires_tls`` repeats the rule of the session, whose middlewares are replaced by those of a request.
+        """
+        self._write_line, self._checks = write_line, (only_https,) if requires_tls else ()
+
+    @property
+    def server_url(self) -> str:
+        """URL of an external client's current server, without a slash at the end."""
+        return self._roots[0]
+
+    def try_next_server(self) -> None:
+        """Use the next server, since the current one does not answer."""
+        self._roots.rotate(-1)
+
+    async def send_json(
+        self,
+        method: str,
+        url: str,
+        body: str,
+        headers: Mapping[str, str] | None = None,
+        *,
+        seconds: float,
+        most: int | None = None,
+        about: Outgoing | None = OTHER,
+    ) -> bytes:
+        """Send JSON, by default with the client's own token, and return the response.
+
+        If its content matters, ``most`` limits its size. ``about`` describes the message for the audit log; ``None``
+        is for registration and polls, which hold nothing of a job or of the data.
+        """
+        headers = {"Content-Type": "application/json", **(self._authority() if headers is None else headers)}
+        async with self._request(method, url, headers, body.encode(), seconds=seconds, about=about) as response:
+            return await (read_answer(response) if most is None else read_bounded(response, most))
+
+    @asynccontextmanager
+    async def _request(
+        self,
+        method: str,
+        url: str,
+        headers: Mapping[str, str],
+        body: EncodedUpdate | bytes | None = None,
+        *,
+        seconds: float,
+        other_job: ModelOrigin | None = None,
+        about: Outgoing | None = OTHER,
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        """Send a request and yield its successful response.
+
+        The model of an ``other_job`` is fetched with the TLS of that job, or without if it has none: the request holds
+        nothing of this job, and the digest proves the answer.
+        """
+        proxy = next((proxy for root, proxy in self.proxies.items() if url.startswith(f"{root}/")), None)
+        try:
+            target = verified(url) if other_job is None else {**verified(url, other_job.authority), "middlewares": ()}
+            if body is not None and about is not None:
+                target |= self._audited(about, body)
+            async with asyncio.timeout(max(seconds, SHORTEST_TRY_SECONDS)) as limit:
+                async with self._session.request(
+                    method,
+                    **target,
+                    data=payload_of(body, limit) if isinstance(body, EncodedUpdate) else body,
+                    headers=headers,
+                    expect100=isinstance(body, EncodedUpdate) and body.size > EXPECT_BYTES,
+                    timeout=aiohttp.ClientTimeout(
+                        sock_connect=CONNECT_SECONDS,
+                        sock_read=None if isinstance(body, EncodedUpdate) else SILENCE_SECONDS,
+                    ),
+                    allow_redirects=False,
+                    proxy=proxy.url if proxy else None,
+                    proxy_headers=proxy.headers if proxy else None,
+                ) as response:
+                    if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
+                        raise await refusal_of(response)
+                    yield response
+        except TlsError as error:
+            raise TransferError(str(error), retryable=False) from error
+        except (aiohttp.ClientError, OSError, TimeoutError) as error:
+            way = f" through the proxy {proxy.url}" if proxy else ""
+            message = f"{url}{way}: {type(error).__name__}: {error}".rstrip(": ")
+            raise TransferError(message + self._hint(error, url, proxy), retryable=True) from error
+
+    def _audited(self, about: Outgoing, body: EncodedUpdate | bytes) -> dict[str, object]:
+        """Return the options of a request that write its line. A middleware also sees aiohttp's own second try."""
+        if (write_line := self._write_line) is None:
+            return {}
+        if isinstance(body, EncodedUpdate):
+            about = replace(about, sent_bytes=body.size)
+        server, sent = self.server_url, encoded_bytes(memoryview(body)) if isinstance(body, bytes) else body
+
+        async def write(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+            await asyncio.to_thread(write_line, about, server, sent.size, sent.digest)
+            return await send(request)
+
+        return {"middlewares": (*self._checks, write)}
+
+    def _hint(self, error: Exception, url: str, proxy: Proxy | None) -> str:
+        is_unknown = re.search("issuer|self.signed", str(error)) is not None
+        if isinstance(error, aiohttp.ClientConnectorCertificateError) and is_unknown and self._roots:
+            return "; if another authority signed the certificate, name its file with --server-ca"
+        if isinstance(error, aiohttp.ServerDisconnectedError) and url.startswith("http://"):
+            return "; perhaps the server needs https://"
+        if getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+            return "; check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
+        return "; check HTTPS_PROXY, or add the server to NO_PROXY to connect directly" if proxy else ""
+
+    def _authority(self) -> dict[str, str]:
+        return {routes.TOKEN_HEADER: self.token} if self.token else {}
+
+    def _url(self, url: str) -> str:
+        if not self._roots:
+            return url
+        parts = urlsplit(url)
+        return f"{self.server_url}{parts.path}{f'?{parts.query}' if parts.query else ''}"

@@ -1,0 +1,93 @@
+"""Read the responses of the aggregator, each within a limit of its size."""
+
+import asyncio
+import re
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Final
+
+import aiohttp
+import numpy as np
+from pydantic import ValidationError
+
+from fedjob_protocol.client_api import ModelOrigin
+from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails
+from fedjob_protocol.tensors import Digest
+
+MAX_ANSWER_BYTES: Final = 64 << 10
+"""Largest part of a response that is read, except for models."""
+TAIL_SECONDS: Final = 1.0
+"""Time limit for the body of a successful response. It is read mainly to reuse the connection."""
+
+RETRYABLE_STATUS: Final = frozenset({HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS})
+
+
+class TransferError(FedJobError):
+    """A transfer failed, or was refused with an error code. If ``retryable``, the same transfer may succeed later."""
+
+    def __init__(self, message: str, *, retryable: bool, code: str | None = None) -> None:
+        super().__init__(message)
+        self.message = message
+        self.retryable = retryable
+        self.code = code
+
+
+async def read_model(response: aiohttp.ClientResponse, model: ModelOrigin, most: int) -> tuple[memoryview, str]:
+    """Return the file of a model with at most so many bytes, and its digest."""
+    declared = response.headers.get("Content-Length", "").strip()
+    if not re.fullmatch("[0-9]{1,20}", declared):
+        raise TransferError(f"{model.model_url} answers without a valid Content-Length", retryable=False)
+    length = int(declared)
+    has = f"{model.model_url} has {length} bytes"
+    if length > most:
+        raise TransferError(f"{has}, the limit is {most}", retryable=False, code=ErrorCode.TOO_LARGE)
+    try:
+        data = np.empty(length, dtype=np.uint8).data  # only written pages use memory, so a false length costs nothing
+    except MemoryError:
+        raise TransferError(f"{has}, more than fit into memory", retryable=False, code=ErrorCode.TOO_LARGE) from None
+    hasher, received = Digest(), 0
+    async for chunk in response.content.iter_any():  # never more than the length
+        data[received : received + len(chunk)] = chunk
+        received += len(chunk)
+        hasher.update(chunk)
+    if received != length:
+        raise TransferError(f"{model.model_url} ended after {received} of {length} bytes", retryable=True)
+    return data, hasher.digest()
+
+
+async def read_answer(response: aiohttp.ClientResponse) -> bytes:
+    """Return the body of a successful response, or nothing if it does not arrive in time."""
+    with suppress(aiohttp.ClientError, OSError, TimeoutError):  # then the connection is not reused
+        async with asyncio.timeout(TAIL_SECONDS):
+            return await read_bounded(response)
+    return b""
+
+
+async def read_bounded(response: aiohttp.ClientResponse, most: int = MAX_ANSWER_BYTES) -> bytes:
+    """Return the start of a body."""
+    body = bytearray()
+    async for chunk in response.content.iter_any():
+        body += chunk
+        if len(body) >= most:
+            break
+    return bytes(body)
+
+
+async def refusal_of(response: aiohttp.ClientResponse) -> TransferError:
+    """Convert an error response to an exception."""
+    raw = await read_bounded(response)
+    status = response.status
+    by_status = status in RETRYABLE_STATUS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    try:
+        problem = ProblemDetails.model_validate_json(raw)
+    except ValidationError:
+        message = f"{response.method} {response.url} answers with status {status}"
+        size = response.request_info.headers.get("Content-Length")
+        if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and size:
+            message += f": a request of {size} bytes is too large for a proxy"
+        return TransferError(message, retryable=by_status)
+    try:
+        retryable = ErrorCode(problem.code).retryable
+    except ValueError:  # an unknown code
+        retryable = by_status
+    return TransferError(problem.detail, retryable=retryable, code=problem.code)

@@ -1,0 +1,98 @@
+"""The part of a step that computes a client's answer: for a round, or for a statistic."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from typing_extensions import override
+
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client.errors import RefusedError
+from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.local.training import TrainingProgress, trainer_backend
+from fedjob_client.site import Site, check_epochs
+from fedjob_client.tasks._answering_site import AnsweringSite
+from fedjob_client.tasks.metrics import MetricsRecorder
+from fedjob_client.tasks.training import initial_for, train_for
+from fedjob_protocol._step_api import StepTask
+from fedjob_protocol.algorithms import DisclosureError
+from fedjob_protocol.algorithms._known_statistics import STATISTICS
+from fedjob_protocol.client_api import InitTask, TrainTask
+
+
+class Work(ABC):
+    """Computes answers in the trainers' thread."""
+
+    title: str
+    """Its name in messages."""
+    step: tuple[int, int] | None
+    """Its place in a client's life, by which the client's state is stored."""
+    needs_state = False
+    """True if it needs the arrays of the job's algorithm with the model."""
+
+    def __init__(self, site: Site, recorder: MetricsRecorder) -> None:
+        self._site, self._recorder = site, recorder
+        self.progress = TrainingProgress()
+
+    @abstractmethod
+    def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Any:
+        """Return the answer of one client."""
+
+
+class RoundWork(Work):
+    """Computes updates; in round 0 the initial model. ``observe`` is called with a client's job and its update."""
+
+    def __init__(
+        self, task: StepTask, site: Site, recorder: MetricsRecorder, observe: Callable[[Loaded, EncodedUpdate], None]
+    ) -> None:
+        super().__init__(site, recorder)
+        self.title, self.step, self.needs_state = f"round {task.round}: training", (task.round, 0), task.round > 0
+        self._observe = observe
+
+    @override
+    def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
+        progress, recorder = self.progress, self._recorder
+        try:
+            with recorder.training_seconds.time():
+                update = self._train(job, task, model) if task.round else _initial(job, task, model)
+        finally:
+            recorder.trainings.labels(backend=trainer_backend(job.trainer) if task.round else "cpu").inc()
+        update = replace(update, report=self._site.shown_report(update.report))
+        progress.metrics = update.report.metrics or progress.metrics
+        recorder.model.values = update.report.metrics
+        self._observe(job, update)
+        return update
+
+    def _train(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
+        assert task.config is not None
+        assert model is not None
+        check_epochs(self._site, task.config.epochs)
+        config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
+        own = TrainTask(**task.about_model(), config=config, destination=task.destination)
+        return train_for(job, job.trainer, model, task.round, own, self.progress)
+
+
+def _initial(job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
+    own = InitTask(**{name: getattr(task, name) for name in InitTask.model_fields})
+    return initial_for(job, job.trainer, model or job.model, own)
+
+
+class StatisticWork(Work):
+    """Computes contributions to a statistic."""
+
+    def __init__(self, task: StepTask, site: Site, recorder: MetricsRecorder) -> None:
+        super().__init__(site, recorder)
+        self._statistic = STATISTICS[task.purpose]
+        self.title = f"{self._statistic.title} of round {task.round}" if task.origin else self._statistic.title
+        self.step = (task.round, 1) if task.origin else None
+
+    @override
+    def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Mapping[str, Any]:
+        state, site = task.inquiry, AnsweringSite(job, self._site, task, model, self._recorder)
+        try:
+            self._statistic.check_disclosure(state, site)
+            return self._statistic.contribute(state, site)
+        except DisclosureError as error:
+            raise RefusedError(str(error)) from None

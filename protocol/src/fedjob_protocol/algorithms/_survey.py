@@ -1,0 +1,92 @@
+"""The survey of tables: sites summarise their columns, and the pooled summaries say how rows become examples."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, TypeAlias
+
+from typing_extensions import override
+
+from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
+from fedjob_protocol.algorithms._statistic import EXAMPLES, SCHEMA, Inquiry, Statistic, StatisticSite
+from fedjob_protocol.privacy.secure_api import Purpose
+from fedjob_protocol.privacy.settings import Privacy
+from fedjob_protocol.tables.mismatches import other_designs
+from fedjob_protocol.tables.pooling import next_question, pool
+from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
+from fedjob_protocol.tables.totals import pool_totals, survey_layout, without_figures
+
+PooledSurvey: TypeAlias = tuple[TableSurvey, Preparation | None]
+SurveyState: TypeAlias = Inquiry[Question, PooledSurvey]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Survey(Statistic[Question, PooledSurvey]):
+    """Asks again as long as the answers change the question; under masks, the manifest fixes the columns."""
+
+    traits = Traits(trains=False, needs_all_sites=True, stops_itself=True)
+    purpose = Purpose.SURVEY
+    title = "the survey"
+    question_type = Question
+    answer_type = SiteSummary
+    answer_channel = "summary"
+    max_clients = 8
+
+    model: str | None = None
+    """Name of the built-in model; ``None`` for a custom trainer."""
+    site_names: Mapping[int, str] = field(default_factory=dict)
+    has_noise: bool = False
+
+    @override
+    def is_masked(self, privacy: Privacy | None) -> bool:
+        # With differential privacy, sites answer from the manifest.
+        return privacy is not None and privacy.differential is None and super().is_masked(privacy)
+
+    @override
+    def ask(self, state: SurveyState) -> Mapping[str, Channel]:
+        if not state.is_masked:
+            return {self.answer_channel: Each(about="counts, sums and common values of each column")}
+        return {EXAMPLES: Each(), SCHEMA: Each(), **dict.fromkeys(survey_layout(self._schema(state)), Sum())}
+
+    @override
+    def check_disclosure(self, state: SurveyState, site: StatisticSite) -> None:
+        if state.is_masked and site.has_noise:
+            raise DisclosureError("this job has differential privacy, so no figures come from its tables")
+
+    @override
+    def contribute(self, state: SurveyState, site: StatisticSite) -> Mapping[str, Any]:
+        if not state.is_masked:
+            return {self.answer_channel: site.summary(state.question)}
+        schema, sums = site.summary_sums()
+        return {EXAMPLES: sums["rows"], SCHEMA: schema, **sums}
+
+    @override
+    def agreed(self, state: SurveyState) -> tuple[object, ...]:
+        return (self._schema(state),)
+
+    @override
+    def update(self, state: SurveyState, totals: Totals) -> SurveyState:
+        if state.is_masked:
+            return replace(state, result=pool_totals(self._schema(state), totals.values, self.model))
+        sites = self._sites(totals[self.answer_channel])
+        if (question := next_question(sites)) != state.question:
+            return replace(state, question=question)
+        survey, preparation = pool(sites, self.model)
+        return replace(state, result=(without_figures(survey) if self.has_noise else survey, preparation))
+
+    def _schema(self, state: SurveyState) -> SiteSummary:
+        first = next(iter(state.schemas.values()), None)
+        if first is None or any(other != first for other in state.schemas.values()):
+            differences = other_designs(self._sites(state.schemas))
+            raise AlgorithmError(next(differences, "the sites read the columns of privacy.columns differently"))
+        return first
+
+    def _sites(self, summaries: Mapping[int, SiteSummary | None]) -> list[SurveyedSite]:
+        names = {index: self.site_names.get(index, f"client {index}") for index in sorted(summaries)}
+        if len(set(names.values())) < len(names):
+            names = {index: f"{name} ({index})" for index, name in names.items()}
+        return [
+            SurveyedSite(client=index, name=name, summary=summary)
+            for index, name in names.items()
+            if (summary := summaries[index])
+        ]
