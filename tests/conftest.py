@@ -63,3 +63,11 @@ def _cold_starts(request: pytest.FixtureRequest) -> Iterator[None]:
     is_cold = request.node.get_closest_marker("cold") or request.path.parent.name in COLD_SUITES
     with forking(None) if is_cold else nullcontext():
         yield
+
+
+@pytest.fixture(autouse=True)
+def _no_identity() -> Iterator[None]:
+    """Remove the identity of a client that was loaded in this process, which later programs would inherit."""
+    yield
+    for name in ("INDEX", "NAME", "GROUP"):
+        os.environ.pop(f"FEDJOB_CLIENT_{name}", None)

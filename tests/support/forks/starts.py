@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol.config import ONE_THREAD
 
 PR_SET_CHILD_SUBREAPER = 36
@@ -45,7 +46,12 @@ class Launcher:
     def __init__(self, control: socket.socket | None = None) -> None:
         self._control = control
         self._process: subprocess.Popen[bytes] | None = None
-        self._environment = {**os.environ, **ONE_THREAD, "JE_ARROW_MALLOC_CONF": "background_thread:false"}
+        self._environment = {
+            **FIXED_HASH_SEED,
+            **os.environ,
+            **ONE_THREAD,
+            "JE_ARROW_MALLOC_CONF": "background_thread:false",
+        }
         self._lock = threading.Lock()
 
     def start(self) -> None:

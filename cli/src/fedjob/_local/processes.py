@@ -11,6 +11,7 @@ from pydantic import ValidationError
 
 from fedjob._errors import ProgramError
 from fedjob._observer import observer
+from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 from fedjob_protocol.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol.process import Announcement
@@ -53,7 +54,7 @@ def run_module(
                 cwd=folder,
                 input=text,
                 capture_output=True,
-                env={**os.environ, **UTF8_STREAMS},
+                env={**FIXED_HASH_SEED, **os.environ, **UTF8_STREAMS},
                 encoding="utf-8",
                 errors="replace",
                 timeout=TASK_SECONDS,
@@ -89,7 +90,7 @@ class Program:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=errors,
-                env={**environment, **UTF8_STREAMS, LIFELINE_VARIABLE: LIFELINE_ON_STDIN},
+                env={**FIXED_HASH_SEED, **environment, **UTF8_STREAMS, LIFELINE_VARIABLE: LIFELINE_ON_STDIN},
                 cwd=folder,
                 **DETACHED,
             )

@@ -23,6 +23,7 @@ from fedjob_operator.build.config import client_config
 from fedjob_operator.core.clients import client_group, client_indices, clients_per_pod
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.rounds import training_config
+from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 from fedjob_protocol.system import UTF8_STREAMS
 from fedjob_protocol.training import TrainingConfig
@@ -83,7 +84,7 @@ def trial_settings(
     by_clients = EvaluationMode.CLIENTS in evaluation_modes(job.spec)
     options = TrialOptions(clients_evaluate=by_clients, leaks=_leak_check(job, index, import_path, hosting))
     arguments = [_training(job, index).model_dump_json(by_alias=True), options.model_dump_json(by_alias=True)]
-    return arguments, {**os.environ, CONFIG_VARIABLE: config}
+    return arguments, {**FIXED_HASH_SEED, **os.environ, CONFIG_VARIABLE: config}
 
 
 def _training(job: FederatedJob, index: int) -> TrainingConfig:

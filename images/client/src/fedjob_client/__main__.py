@@ -1,16 +1,28 @@
 """Entry point of ``fedjob-client``."""
 
 import os
+import sys
 
+from fedjob_protocol._environment import FIXED_HASH_SEED, HASH_SEED_VARIABLE
 from fedjob_protocol.lifeline import hold_lifeline
 
 
 def main() -> None:
     """Run the program. Watch the parent process first, since the imports take time."""
+    _fix_hash_seed()
     hold_lifeline(os.environ)
     from fedjob_client.program import command  # noqa: PLC0415
 
     command.main()
+
+
+def _fix_hash_seed() -> None:
+    """Start again if a person has started this program, as at a member: Python reads the seed only at its start."""
+    if os.environ.get(HASH_SEED_VARIABLE) or not sys.flags.hash_randomization or not hasattr(os, "fork"):
+        return
+    program = sys.orig_argv[-len(sys.argv) :][0] if sys.orig_argv else ""
+    if program.rpartition(os.sep)[2] in ("fedjob-client", "fedjob_client"):  # not another program that calls `main`
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], os.environ | FIXED_HASH_SEED)  # noqa: S606
 
 
 if __name__ == "__main__":

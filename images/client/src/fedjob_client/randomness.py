@@ -33,11 +33,15 @@ TWISTER: Final = slice(24, 24 + 624 * 8)
 """Bytes of the Mersenne Twister's words in the state of a CPU generator (ATen/CPUGeneratorImpl.cpp)."""
 
 _marked: set[str] = set()
+_on_mark: list[Callable[[], None]] = []
 
 
 def mark_private(name: str) -> None:
     """Declare that this process adds noise for privacy with something that is not in `PRIVACY_LIBRARIES`."""
+    was_private = privacy_source() is not None
     _marked.add(name)
+    for protect in () if was_private else tuple(_on_mark):
+        protect()
 
 
 def privacy_source() -> str | None:
@@ -63,7 +67,24 @@ def secret_noise(replace_seed: Callable[[int], None]) -> Iterator[None]:
 
     if privacy_source() is not None:
         protect()
-    watcher = _ImportWatcher(protect)
+    with _once_private(protect):
+        yield
+
+
+@contextmanager
+def _once_private(protect: Callable[[], None]) -> Iterator[None]:
+    """Call a function when the block imports a privacy library, or is the first to call `mark_private`."""
+    _on_mark.append(protect)
+    try:
+        with _after_import(PRIVACY_LIBRARIES, protect):
+            yield
+    finally:
+        _on_mark.remove(protect)
+
+
+@contextmanager
+def _after_import(names: Sequence[str], imported: Callable[[], None]) -> Iterator[None]:
+    watcher = _ImportWatcher(names, imported)
     sys.meta_path.insert(0, watcher)
     try:
         yield
@@ -72,13 +93,13 @@ def secret_noise(replace_seed: Callable[[int], None]) -> Iterator[None]:
 
 
 class _ImportWatcher:
-    """Calls a function after the import of a privacy library."""
+    """Calls a function after the import of one of some libraries."""
 
-    def __init__(self, imported: Callable[[], None]) -> None:
-        self._imported = imported
+    def __init__(self, names: Sequence[str], imported: Callable[[], None]) -> None:
+        self._names, self._imported = names, imported
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        if name not in PRIVACY_LIBRARIES:
+        if name not in self._names:
             return None
         others = (finder for finder in sys.meta_path if not isinstance(finder, _ImportWatcher))
         spec = next(filter(None, (finder.find_spec(name, path, target) for finder in others)), None)

@@ -7,6 +7,7 @@ import importlib
 import inspect
 import os
 import sys
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -108,6 +109,21 @@ class Trainer(Protocol):
     def predict(self, params: Params, inputs: Array) -> Array:
         """Return one output per row of ``inputs``: values, or class probabilities. ``params`` is read-only."""
         ...
+
+
+class Stateful(ABC):
+    """Base class of a trainer that says what it keeps between rounds, such as the moments of an optimizer.
+
+    The client stores that, and nothing else of the trainer. Without this class, it stores the attributes that change.
+    """
+
+    @abstractmethod
+    def state_dict(self) -> Mapping[str, Any]:
+        """Return the values to keep, which are pickled at once. Called after ``init``, ``train`` and ``evaluate``."""
+
+    @abstractmethod
+    def load_state_dict(self, state: dict[str, Any]) -> None:
+        """Take back a state that is not empty: after the constructor of a new trainer, or before a repeated step."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

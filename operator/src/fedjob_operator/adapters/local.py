@@ -37,6 +37,7 @@ from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import Cause, OriginSeen, PodCheck, PodPhase, PodRole, PodView
 from fedjob_operator.core.startup import choose_checkpoint
 from fedjob_operator.ports import CallError, StatusConflictError, StoreUnavailableError
+from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol.aggregator_api import checkpoint_name
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, TERMINATION_LOG_VARIABLE
 from fedjob_protocol.credentials import REQUIRE_TLS_OPTION, credential, pod_environment, pod_holder
@@ -267,6 +268,7 @@ class LocalPods:
         module, arguments, extra = self._command(job, action)
         environment = {
             **ONE_THREAD,
+            **FIXED_HASH_SEED,
             **settings.environment,
             **UTF8_STREAMS,
             **pod_environment(

@@ -39,6 +39,7 @@ from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.pods import is_admitted_together
+from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol.code_settings import ConfigWithCode
 from fedjob_protocol.config import (
     CONFIG_VARIABLE,
@@ -365,6 +366,7 @@ def _container(
         "HOME": "/home/fedjob",
         "NUMBA_CACHE_DIR": "/tmp/numba",  # noqa: S108 - a volume of the pod's own
         **ONE_THREAD,
+        **FIXED_HASH_SEED,
         **environment,
     }
     return {

@@ -1,14 +1,19 @@
-"""Hold a job's trainer."""
+"""Call a client's trainer. Every step of every client passes through `Loaded.call`."""
 
 import gc
+import os
 from collections.abc import Callable
 from typing import TypeVar
 
+from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
+from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._lifecycle.state_files import Step
 from fedjob_client.data.dataset import Dataset, Split
-from fedjob_client.errors import (
-    Cancelled,
-)
+from fedjob_client.differential.tables import check_preparation
+from fedjob_client.errors import Cancelled
 from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.settings import set_identity
+from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
@@ -21,14 +26,21 @@ class Loaded:
     """A job with its trainer and model in memory. A trainer that failed is replaced by a new one."""
 
     def __init__(
-        self, config: ClientConfig, context: ClientContext, make: Callable[[], Trainer], model: LoadedModel | None
+        self,
+        config: ClientConfig,
+        context: ClientContext,
+        make: Callable[[], Trainer],
+        model: LoadedModel | None,
+        keeper: StateKeeper | None = None,
     ) -> None:
         self.config = config
         self.context = context
         self.model = model
         """The job's model file, if it has one."""
+        self.keeper = keeper or StateKeeper(config.index, TrainerProfile(), StateSettings())
+        """Has the state of the trainers that were created through it."""
         self._make = make
-        self._has_failed = False
+        self._is_stale = False
         self.current_trainer: Trainer | None = make()
         """The trainer, which may have failed; ``None`` while a new one is created."""
 
@@ -54,10 +66,11 @@ class Loaded:
         ``columns`` is the order of a task. A trainer that has read its examples in another one is replaced.
         """
         order = self.context.column_order
-        if (columns and order and order.adopt(columns)) or self._has_failed:
+        if (columns and order and order.adopt(columns)) or self._is_stale:
             self.current_trainer = None
+            self.keeper.release()
             gc.collect()  # memory, also a GPU's, may not be enough for two trainers
-            self._has_failed = False
+            self._is_stale = False
         if self.current_trainer is None:
             self.current_trainer = self._make()
         return self.current_trainer
@@ -70,7 +83,7 @@ class Loaded:
         except Cancelled:
             raise
         except BaseException:
-            self._has_failed = True
+            self._is_stale = True
             raise
 
     @property
@@ -83,9 +96,41 @@ class Loaded:
         index: int,  # noqa: ARG002 - there is one
         function: Callable[["Loaded"], Result],
         *,
-        step: tuple[int, int] | None = None,  # noqa: ARG002 - as on a host
+        step: Step | None = None,
         columns: tuple[str, ...] | None = None,
-        preparation: Preparation | None = None,  # noqa: ARG002 - as on a host
+        preparation: Preparation | None = None,
     ) -> Result:
-        """Call a function with this job, as a host does for one of its clients."""
-        return self.use_trainer(lambda _: function(self), columns)
+        """Call a function with this job, and store what its trainer keeps.
+
+        Args:
+            index: The client.
+            function: Finds the state that the last earlier step has left. If it raises, nothing is stored.
+            step: The round, and 0 for the initial model or a training, 1 for an evaluation. ``None`` for a question,
+                which neither needs nor leaves a state.
+            columns: The order of the features of the data set ``csv``.
+            preparation: For the data set ``table``.
+
+        Raises:
+            ClientError: The trainer, its data or its stored state cannot be used.
+        """
+        set_identity(os.environ, self.config)
+        try:
+            self._begin(step, columns, preparation)
+            with self.keeper.running():
+                return function(self)
+        except Cancelled:
+            raise
+        except BaseException:
+            self._is_stale |= step is not None and step[1] == 0  # the failure may have damaged more than the state
+            raise
+        finally:
+            self.keeper.end()
+
+    def _begin(self, step: Step | None, columns: tuple[str, ...] | None, preparation: Preparation | None) -> None:
+        self.keeper.step = step
+        was_stale, self._is_stale = self._is_stale, True  # until the state is restored in full
+        self._is_stale = was_stale or not self.keeper.begin(step)
+        trainer = self.working_trainer(columns)
+        if preparation is not None and isinstance(trainer, TableTrainer):
+            check_preparation(self.config, trainer, preparation)  # first: the errors of preparing tell about the rows
+            trainer.prepare(preparation)

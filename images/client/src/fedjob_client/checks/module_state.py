@@ -1,25 +1,12 @@
 """Digests of the globals and class attributes in a trainer's own modules, which name the state that leaks."""
 
-import os
-import sys
 from collections.abc import Iterable
-from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from fedjob_client.host.attributes import Attributes
-from fedjob_client.host.fingerprints import Snapshot
-from fedjob_protocol.config import ClientConfig
-
-
-def own_modules(config: ClientConfig) -> list[ModuleType]:
-    """Return the imported modules of the trainer's package, and those that come from its folders."""
-    package = (config.trainer or "").partition(":")[0].partition(".")[0]
-    folders = [Path(folder) for folder in (config.trainer_path or "").split(os.pathsep) if folder]
-    tops = {name.partition(".")[0] for name in sys.modules}
-    files = {top: (f"{top}.py", f"{top}/__init__.py") for top in tops}
-    own = {package} | {top for top in tops for file in files[top] for folder in folders if (folder / file).is_file()}
-    return [module for name, module in list(sys.modules.items()) if name.partition(".")[0] in own]
+from fedjob_client._lifecycle.attributes import Attributes
+from fedjob_client._lifecycle.fingerprints import Snapshot
+from fedjob_client._lifecycle.loader import own_modules as own_modules  # noqa: PLC0414 - released here
 
 
 def digests_of(modules: Iterable[ModuleType]) -> dict[str, object]:

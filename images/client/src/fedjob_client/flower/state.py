@@ -19,6 +19,10 @@ class States:
         self._folder = folder
         self._memory: dict[Step, RecordDict] = {}
 
+    def __bool__(self) -> bool:
+        """Return whether any message has left a state."""
+        return bool(self._steps())
+
     def before(self, step: Step) -> RecordDict:
         """Return the state that a message finds."""
         previous = self._previous(step)

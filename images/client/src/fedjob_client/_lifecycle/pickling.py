@@ -2,6 +2,8 @@
 
 import io
 import pickle
+import random
+import secrets
 import sys
 from collections.abc import Callable, Collection, Iterable
 from itertools import pairwise
@@ -11,8 +13,9 @@ import numpy as np
 from numpy.lib.array_utils import byte_bounds
 from typing_extensions import override
 
-from fedjob_client.errors import one_line
-from fedjob_client.host.fingerprints import Snapshot, is_array, without_callbacks
+from fedjob_client._lifecycle.fingerprints import Snapshot, is_array, without_callbacks
+from fedjob_client.errors import TrainerError, one_line
+from fedjob_client.randomness import _scrambled, privacy_source
 from fedjob_client.trainer import TrainConfig
 
 LARGE_BYTES: Final = 1 << 16
@@ -26,8 +29,35 @@ class NotStorableError(Exception):
     """An attribute cannot be stored. The message names it and says why."""
 
 
+class TooLargeError(NotStorableError):
+    """A state needs a folder."""
+
+
+def dumps(state: dict[str, Any], max_bytes: int | None) -> bytes:
+    """Pickle the result of ``state_dict``; raise `TrainerError` or `TooLargeError`."""
+    stream = _Stream(max_bytes)
+    try:
+        _Pickler(stream, {}).dump(state)
+    except (TooLargeError, MemoryError):
+        raise
+    except Exception as error:
+        remedy = "return only numbers, arrays, tensors and other plain data"
+        raise TrainerError(f"the result of state_dict cannot be pickled ({one_line(error)}); {remedy}") from error
+    return stream.getvalue()
+
+
+def loads(data: bytes) -> Any:
+    """Undo `dumps`."""
+    return pickle.loads(data)  # noqa: S301 - written by this client, never received
+
+
 def pickled(
-    fresh: Snapshot, now: Snapshot, changed: list[str], unstable: Collection[str], is_shared: Callable[[Any], bool]
+    fresh: Snapshot,
+    now: Snapshot,
+    changed: list[str],
+    unstable: Collection[str],
+    is_shared: Callable[[Any], bool],
+    max_bytes: int | None = None,
 ) -> tuple[bytes, list[Any]]:
     """Return some attributes as one stream, so that they keep their common objects, and the arrays that it contains.
 
@@ -37,20 +67,25 @@ def pickled(
         changed: The attributes to store.
         unstable: Attributes that the constructor creates differently each time.
         is_shared: Tells the arrays that belong to the process.
+        max_bytes: Limit of the stream.
 
     Raises:
         NotStorableError: A new trainer would not get the same attributes back.
     """
-    stream = io.BytesIO()
+    stream = _Stream(max_bytes)
     pickler = _Pickler(stream, _references(fresh, now, changed, unstable))
     arrays: list[tuple[str, Any]] = []
     for name in changed:
         try:
             pickler.dump(now.attributes.values[name])
+        except TooLargeError:
+            raise
         except Exception as error:
             raise NotStorableError(f"{name} cannot be pickled ({one_line(error)})") from error
         if any(item.nbytes >= LARGE_BYTES and is_shared(item) for item in pickler.arrays.values()):
             raise NotStorableError(f"{name} has data of all clients, which each would store; set it in the constructor")
+        if any(getattr(item, "requires_grad", False) and is_shared(item) for item in pickler.arrays.values()):
+            raise NotStorableError(f"{name} refers to parameters of a global module; create that in the trainer")
         arrays += [(name, item) for item in pickler.arrays.values()]
         pickler.arrays.clear()
     _check_separate(arrays, now.attributes.named)
@@ -101,10 +136,45 @@ def _set_gradient(parameter: Any, gradient: Any) -> None:
     parameter.grad = gradient
 
 
+def _secret_config(values: dict[str, Any]) -> TrainConfig:
+    return _config(values | {"seed": secrets.randbits(63)})
+
+
+def _secret_generator(device: Any) -> Any:
+    return _scrambled(sys.modules["torch"].Generator(device))
+
+
+def _without_secret(item: Any) -> Any:
+    """Return how to pickle a source of noise so that it starts anew: its state would reveal the noise so far."""
+    if isinstance(item, TrainConfig):
+        return _secret_config, (without_callbacks(item) | {"seed": 0},)
+    if isinstance(item, random.Random | np.random.RandomState | np.random.BitGenerator | np.random.SeedSequence):
+        return type(item), ()
+    if isinstance(item, np.random.Generator):
+        return type(item), (item.bit_generator,)
+    if (torch := sys.modules.get("torch")) and isinstance(item, torch.Generator):
+        return _secret_generator, (item.device,)
+    return None
+
+
+class _Stream(io.BytesIO):
+    def __init__(self, max_bytes: int | None) -> None:
+        super().__init__()
+        self._max_bytes = max_bytes
+
+    @override
+    def write(self, data: Any, /) -> int:
+        view = pickle.PickleBuffer(data).raw()  # a large array arrives as it is, perhaps in Fortran's order
+        if self._max_bytes is not None and self.tell() + len(view) > self._max_bytes:
+            raise TooLargeError(f"it has more than {self._max_bytes >> 20} MiB, and there is no lasting state folder")
+        return super().write(view)
+
+
 class _Pickler(pickle.Pickler):
     def __init__(self, stream: io.BytesIO, references: dict[int, Reference]) -> None:
         super().__init__(stream, pickle.HIGHEST_PROTOCOL)
         self._references = references
+        self._adds_noise = privacy_source() is not None
         self.arrays: dict[int, Any] = {}
         self._contents: dict[int, Any] = {}
         """The tensors as which parameters are pickled. They share their memory, but are no second view of it."""
@@ -115,6 +185,8 @@ class _Pickler(pickle.Pickler):
 
     @override
     def reducer_override(self, obj: Any) -> Any:
+        if self._adds_noise and (reduced := _without_secret(obj)):
+            return reduced
         if isinstance(obj, TrainConfig):
             return _config, (without_callbacks(obj),)
         if is_array(obj):

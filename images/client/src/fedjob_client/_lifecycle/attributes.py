@@ -12,6 +12,8 @@ from fedjob_client.trainer import Trainer
 FROZEN: Final = "requires_grad of model"
 """Stands for the flags of a module's parameters, as if they were one attribute."""
 HOOKS: Final = ("_forward_hooks", "_forward_pre_hooks", "_backward_hooks", "_backward_pre_hooks")
+TENSOR_HOOKS: Final = ("_backward_hooks", "_post_accumulate_grad_hooks")
+LIGHTNING_PACKAGES: Final = ("lightning.pytorch", "pytorch_lightning")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,6 +38,12 @@ def keeps_nothing(trainer: Any) -> bool:
     return type(trainer) is BuiltinTrainer or (flower is not None and type(trainer) is flower.App)
 
 
+def stores_itself(trainer: Any) -> bool | None:
+    """Return whether a Flower app has stored a ``context.state``; ``None`` for other trainers."""
+    flower = sys.modules.get("fedjob_client.flower.client_app")
+    return bool(trainer._states) if flower and isinstance(trainer, flower.App) else None  # noqa: SLF001 - our own
+
+
 def seeds_each_training(trainer: Any) -> bool:
     """Return whether a training does not depend on the earlier states of the global generators."""
     base = _torch_base(trainer)
@@ -52,10 +60,13 @@ def attributes_of(trainer: Any) -> Attributes:
     values = {name: value for name, value in values.items() if name not in base.BOOKKEEPING}
     own = sys.modules["fedjob_client.torch.trainer"].MODULE_BOOKKEEPING
     flags, structure = [], []
+    lightning = tuple(sys.modules[name].LightningModule for name in LIGHTNING_PACKAGES if name in sys.modules)
     for path, layer in trainer.model.named_modules(prefix="model"):
         found = vars(layer)
         named[path] = layer
         values |= {f"{path}.{name}": value for name, value in found.items() if name not in own}
+        if isinstance(layer, lightning):  # each fit attaches its own, and Lightning does not pickle it either
+            values.pop(f"{path}._trainer", None)
         tensors = {
             name: item for name, item in {**found["_buffers"], **found["_parameters"]}.items() if item is not None
         }

@@ -14,9 +14,11 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 import xxhash
 
+from fedjob_client._lifecycle.attributes import Attributes
+from fedjob_client._watched import reads_of
 from fedjob_client.data.dataset import Dataset
-from fedjob_client.host.attributes import Attributes
 from fedjob_client.trainer import ClientContext, TrainConfig
+from fedjob_protocol.config import DataConfig, PartitionConfig
 
 ATOMS: Final = frozenset({type(None), bool, int, float, complex, str, bytes})
 WITHOUT_STATE: Final = (ClientContext, ModuleType, type, weakref.ref, type(threading.Lock()), type(threading.RLock()))
@@ -108,11 +110,12 @@ class Snapshot:
 
     def _leaf(self, item: Any) -> object:
         if is_array(item):
-            return _array_digest(item)
+            gradient = item.grad if getattr(item, "is_leaf", False) else None
+            return array_digest(item), array_digest(gradient) if is_array(gradient) else None
         if isinstance(item, Dataset):
             was_unread = self._earlier is not None and self._earlier.leaves.get(id(item)) == "unread"
             train = None if was_unread else vars(item).get("train")
-            return "unread" if train is None else (_array_digest(train.x), _array_digest(train.y))
+            return "unread" if train is None else (array_digest(train.x), array_digest(train.y))
         if isinstance(item, FunctionType):
             held = _contents(item)
             if all(type(value) in ATOMS or id(value) in self._names for value in held):
@@ -135,8 +138,9 @@ def without_callbacks(config: TrainConfig) -> dict[str, Any]:
     return {name: value for name, value in vars(config).items() if name not in CALLBACKS}
 
 
-def _array_digest(item: Any) -> tuple[object, ...]:
-    if isinstance(item, np.memmap) and item.mode == "r":  # may be larger than the memory
+def array_digest(item: Any) -> tuple[object, ...]:
+    """Return the type, shape and a hash of the values of an array or a tensor."""
+    if isinstance(item, np.memmap) and item.mode in ("r", "r+"):  # its file keeps it, and may exceed the memory
         return str(item.filename), item.shape, item.strides
     if isinstance(item, np.ndarray):
         content = np.ravel(item, order="K").view(np.uint8).data if item.itemsize else b""
@@ -176,7 +180,10 @@ def _contents(item: Any) -> tuple[Any, ...]:
     if isinstance(item, TrainConfig):
         return (without_callbacks(item),)
     reducer = copyreg.dispatch_table.get(kind)
+    reads = reads_of(item) if isinstance(item, DataConfig | PartitionConfig) else set()
+    by_trainer = set(reads)
     reduced = reducer(item) if reducer else item.__reduce_ex__(4)
+    reads &= by_trainer  # a fingerprint is no use of a setting
     if isinstance(reduced, str):
         return (reduced,)
     return (*reduced[1:3], *(tuple(iterator or ()) for iterator in reduced[3:5]))

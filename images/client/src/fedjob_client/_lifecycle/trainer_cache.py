@@ -1,4 +1,4 @@
-"""Let one `TorchTrainer` train all clients whose own would be the same. Creating a module costs a small training."""
+"""Reuse one stateless `TorchTrainer` across the clients of a host, to avoid rebuilding its module."""
 
 import sys
 from collections.abc import Callable
@@ -7,18 +7,17 @@ from typing import Any
 
 import xxhash
 
-from fedjob_client.host.attributes import HOOKS, attributes_of
-from fedjob_client.host.fingerprints import Snapshot
-from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_client._lifecycle.attributes import HOOKS, TENSOR_HOOKS, attributes_of
+from fedjob_client._lifecycle.fingerprints import Snapshot
+from fedjob_client.trainer import ClientContext, Stateful, Trainer
 
 _OWN_LOOP = ("train", "train_with", "fit", "load")
-_TENSOR_HOOKS = ("_backward_hooks", "_post_accumulate_grad_hooks")
 
 
-class Spare:
+class TrainerCache:
     """A trainer that has kept nothing of its trainings.
 
-    A client's first trainer is always its own. It gets the spare later only if that one had the same fingerprint.
+    A client's first trainer is always its own. It gets the cached one later only if that had the same fingerprint.
 
     Args:
         is_shared: Tells the objects that belong to the process.
@@ -33,7 +32,7 @@ class Spare:
         self._last: tuple[bytes | None, Any] = None, None
 
     def trainer(self, make: Callable[[], Trainer], context: ClientContext, *, is_training: bool) -> Trainer:
-        """Return the spare for a training if it fits the client, otherwise a new trainer."""
+        """Return the cached trainer for a training if it fits the client, otherwise a new trainer."""
         self._last, likeness = (None, None), self._likeness.get(context.index)
         if is_training and likeness in self._trainers:
             trainer = self._trainers.pop(likeness)
@@ -58,13 +57,15 @@ class Spare:
         module = sys.modules.get("fedjob_client.torch.trainer")
         if module is None or not isinstance(trainer, module.TorchTrainer) or trainer.shared != "all":
             return None
-        # Own code may have changed the data, which the spare would read anew.
+        if isinstance(trainer, Stateful):  # nothing tells whether its other attributes have changed
+            return None
+        # Own code may have changed the data, which a cached trainer would read anew.
         inherited = (*_OWN_LOOP, "__init__", "make_loader", "data") if "data" in vars(trainer) else _OWN_LOOP
         if any(getattr(type(trainer), name) is not getattr(module.TorchTrainer, name) for name in inherited):
             return None
         layers, tensors = list(trainer.model.modules()), trainer.model.state_dict(keep_vars=True)
         has_hooks = any(vars(layer).get(name) for layer in layers for name in HOOKS) or any(
-            getattr(item, name, None) for item in tensors.values() for name in _TENSOR_HOOKS
+            getattr(item, name, None) for item in tensors.values() for name in TENSOR_HOOKS
         )
         if has_hooks or not trainer._is_loaded_whole():  # noqa: SLF001 - no part of the interface for subclasses
             return None

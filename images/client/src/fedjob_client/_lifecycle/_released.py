@@ -1,0 +1,25 @@
+"""Names of release 0.2.0, in which only hosts stored the state of trainers."""
+
+from pathlib import Path
+
+from typing_extensions import override
+
+from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
+from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._lifecycle.trainer_cache import TrainerCache
+
+Observations = TrainerProfile
+Spare = TrainerCache
+
+
+class Keeper(StateKeeper):
+    """The keeper of a host's client, which raises if the state cannot be stored."""
+
+    def __init__(self, index: int, folder: Path | None, observations: TrainerProfile) -> None:
+        super().__init__(index, observations, StateSettings(folder=folder, is_dropped=folder is not None))
+
+    @override
+    def store(self) -> None:
+        super().store()
+        if self.problem:
+            raise self.problem

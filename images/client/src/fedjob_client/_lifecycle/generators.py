@@ -1,0 +1,183 @@
+"""The global random number generators of Python, NumPy and PyTorch, which each client has for itself."""
+
+import hashlib
+import importlib
+import random
+import secrets
+import sys
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
+from copy import copy
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+
+from fedjob_client.data.dataset import seed_torch
+from fedjob_client.randomness import _after_import, _once_private, _scrambled, privacy_source
+
+States: TypeAlias = dict[str, Any]
+"""States of generators by library, as plain values that can be compared."""
+
+CHOSEN_SEEDS: Final = 2**32
+"""Our seeds for PyTorch are above this, so that they differ from those that people choose."""
+KERAS_GLOBALS: Final = "keras.src.backend.common.global_state"
+"""The public ``clear_session`` would also drop settings that the import has made, such as mixed precision."""
+
+
+def current_states() -> States:
+    """Return the states of all generators."""
+    numpy: Any = np.random.get_state()  # noqa: NPY002 - trainers use the global generator
+    states: States = {"python": random.getstate(), "numpy": (numpy[0], numpy[1].tobytes(), *numpy[2:])}
+    if torch := sys.modules.get("torch"):
+        states["torch"] = torch.get_rng_state().numpy().tobytes()
+        if torch.cuda.is_initialized():
+            states["cuda"] = [state.numpy().tobytes() for state in torch.cuda.get_rng_state_all()]
+    return states
+
+
+def set_states(states: States) -> None:
+    """Set the states of some generators."""
+    if "python" in states:
+        random.setstate(states["python"])
+    if "numpy" in states:
+        kind, key, *others = states["numpy"]
+        np.random.set_state((kind, np.frombuffer(key, np.uint32), *others))  # noqa: NPY002
+    if "torch" in states:
+        importlib.import_module("torch").set_rng_state(_tensor(states["torch"]))
+    if "cuda" in states:
+        importlib.import_module("torch").cuda.set_rng_state_all(map(_tensor, states["cuda"]))
+
+
+def _tensor(state: bytes) -> Any:
+    return sys.modules["torch"].from_numpy(np.frombuffer(state, np.uint8).copy())
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AfterImport:
+    """The global state that the import of a trainer has chosen."""
+
+    seeded: States = field(default_factory=dict)
+    torch_seed: int | None = None
+    keras_names: dict[str, int] | None = None
+    """The counters from which Keras names layers ``dense_1``, ``dense_2`` and so on."""
+
+
+class FirstStates:
+    """The generators with which a client's constructor starts, in whichever process.
+
+    One that the import did not seed follows from the job's seed and the client's index. So clients draw different
+    numbers, and a constructor draws the same ones each time.
+
+    Args:
+        secret: Takes the place of a seed that is absent, or that must not be used. Default: a random one.
+        seed: The job's seed, which the server knows.
+        is_private: The job has differential privacy.
+    """
+
+    def __init__(self, secret: bytes | None = None, *, seed: int | None = None, is_private: bool = False) -> None:
+        self._secret = secret or secrets.token_bytes(32)
+        self._seed, self._is_private = seed, is_private
+        self.after_import = AfterImport()
+
+    @property
+    def is_secret(self) -> bool:
+        """True if random numbers may be noise for privacy."""
+        return self._is_private or privacy_source() is not None
+
+    @contextmanager
+    def importing(self) -> Iterator[None]:
+        """Note which generators the block seeds. A changed state would not tell, since drawing changes it too."""
+        self.reset(-1)
+        with self.watching(-1) as seeded:
+            yield
+        names = seeded()
+        keras = sys.modules.get(KERAS_GLOBALS)
+        self.after_import = AfterImport(
+            seeded={name: state for name, state in current_states().items() if name in names},
+            torch_seed=_torch_seed() if "torch" in names else None,
+            keras_names=copy(keras.get_global_attribute("object_name_uids")) if keras else None,
+        )
+
+    @contextmanager
+    def watching(self, index: int) -> Iterator[Callable[[], set[str]]]:
+        """Run a trainer's code, and yield a function that returns the generators that it has seeded.
+
+        The others become secret as soon as it turns out to add noise. PyTorch is seeded if the code imports it.
+        """
+        names: set[str] = set()
+        ours = {_torch_seed()}
+
+        def seeded() -> set[str]:
+            return names if _torch_seed() in ours else names | {"torch", "cuda"}
+
+        def define_torch() -> None:
+            seed_torch(int.from_bytes(self._key(index)[56:]) | CHOSEN_SEEDS)
+            ours.add(_torch_seed())
+
+        def protect() -> None:
+            chosen = seeded()
+            self.scramble(keep=chosen)
+            if "torch" not in chosen:
+                ours.add(_torch_seed())
+
+        with (
+            _watching_seed(random, lambda: names.add("python")),
+            _watching_seed(np.random, lambda: names.add("numpy")),
+            _after_import(("torch",), define_torch),
+            _once_private(protect),
+        ):
+            yield seeded
+
+    def reset(self, index: int) -> None:
+        """Give all generators the first state of a client."""
+        self.seed(index)
+        if self.after_import.torch_seed is not None:
+            seed_torch(self.after_import.torch_seed)
+        set_states(self.after_import.seeded)
+        if keras := sys.modules.get(KERAS_GLOBALS):
+            keras.set_global_attribute("object_name_uids", copy(self.after_import.keras_names))
+            keras.set_global_attribute("global_seed_generator", None)
+
+    def seed(self, *numbers: int) -> None:
+        """Seed all generators from the job's seed and some numbers."""
+        key = self._key(*numbers)
+        random.seed(int.from_bytes(key[:24]))
+        np.random.seed(np.frombuffer(key[24:56], np.uint32))  # noqa: NPY002
+        seed_torch(int.from_bytes(key[56:]) | CHOSEN_SEEDS)
+
+    @staticmethod
+    def scramble(keep: Collection[str] = ()) -> None:
+        """Give generators a state from the operating system."""
+        if "python" not in keep:
+            random.seed()
+        if "numpy" not in keep:
+            np.random.seed()  # noqa: NPY002
+        if "torch" not in keep and (torch := sys.modules.get("torch")):
+            seed_torch(secrets.randbits(63))
+            _scrambled(torch.default_generator)
+
+    def _key(self, *numbers: int) -> bytes:
+        key = self._secret if self._seed is None or self.is_secret else self._seed.to_bytes(8)
+        return hashlib.blake2b("/".join(map(str, numbers)).encode(), key=key).digest()
+
+
+def _torch_seed() -> int | None:
+    torch = sys.modules.get("torch")
+    return torch.initial_seed() if torch else None
+
+
+@contextmanager
+def _watching_seed(module: Any, note: Callable[[], None]) -> Iterator[None]:
+    original = module.seed
+
+    def seed(*arguments: Any, **named: Any) -> None:
+        if any(value is not None for value in (*arguments, *named.values())):
+            note()
+        original(*arguments, **named)
+
+    module.seed = seed
+    try:
+        yield
+    finally:
+        module.seed = original

@@ -1,0 +1,223 @@
+"""Import a job's trainer, and create it for a client: in a process of its own, on a host, at a member or in a trial."""
+
+import hashlib
+import os
+import sys
+import weakref
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from types import ModuleType
+from typing import Final, TypeAlias
+
+from fedjob_client._lifecycle.base_cache import BaseCache
+from fedjob_client._lifecycle.generators import AfterImport, FirstStates
+from fedjob_client._lifecycle.identity import hosting_problem, identity_reads
+from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._lifecycle.state_files import Step
+from fedjob_client._watched import watched_data
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.data.csv_order import column_order
+from fedjob_client.data.disclosure import OWN_CLIENT
+from fedjob_client.data.downloads import local_data
+from fedjob_client.data.shared import SharedData
+from fedjob_client.data.table import NotSurveyedError
+from fedjob_client.errors import RefusedError, TrainerError
+from fedjob_client.local._algorithm import import_algorithm
+from fedjob_client.local.model_files import LoadedModel, read_model_file
+from fedjob_client.local.personal import Folder, Personal, Store
+from fedjob_client.local.training import announced_examples
+from fedjob_client.settings import Settings, set_identity
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer
+from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol.config import ClientConfig, DataConfig, Role
+from fedjob_protocol.tables.summary import TABLE
+
+Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
+"""Runs the construction of a trainer; a host may take one from its cache instead."""
+
+_IMPORTS: Final = weakref.WeakKeyDictionary[ModuleType, tuple[AfterImport, dict[str, str]]]()
+"""The seeds that the import of a module has set, and the identity that it has read. A member's next job finds the
+module imported."""
+
+
+class TrainerLoader:
+    """Downloads a job's data, imports its trainer and reads its model file, once for all clients of a process.
+
+    Args:
+        config: The job, as the first client has it.
+        settings: Of the process.
+        shared_data: Given by a host, which drops each trainer after its call.
+        secret: Replaces the job's seed for the global generators.
+
+    Raises:
+        ClientError: One of them cannot be used.
+    """
+
+    def __init__(
+        self,
+        config: ClientConfig,
+        settings: Settings,
+        shared_data: SharedData | None = None,
+        secret: bytes | None = None,
+    ) -> None:
+        self._settings, self._shared_data = settings, shared_data
+        self.profile = TrainerProfile(modules=partial(own_modules, config))
+        is_private = bool(config.privacy and config.privacy.differential)
+        self.profile.first_states = FirstStates(secret, seed=None if secret else config.seed, is_private=is_private)
+        self.profile.keeps_nothing = config.trainer is None
+        self.bases = BaseCache(self.profile)
+        self.hosting_problem: str | None = None
+        """Why several clients cannot share this import."""
+        set_identity(os.environ, config)
+        self._data = _data_of(config, is_member=bool(settings.server_urls))
+        self._data_reads: set[str] = set()
+        self._factory = self._import(config.trainer, config) if config.trainer else BuiltinTrainer.from_context
+        if shared_data is not None:
+            self._factory = self.bases.wrap(self._factory)
+        import_algorithm(config, is_member=bool(settings.server_urls))  # last: it may be in the trainer's module
+        self._model = None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
+        self._declares_state = config.role is Role.TRAINER and bool(config.model.exclude or config.traits.keeps_memory)
+
+    def state_folder(self, config: ClientConfig) -> Path | None:
+        """Return the folder of a client, if this process has a state directory."""
+        root = self._settings.state_dir
+        return root.joinpath(config.job_uid, f"client-{config.index}") if root else None
+
+    def load(
+        self,
+        config: ClientConfig,
+        columns: tuple[str, ...] | None = None,
+        create: Create = lambda make, _: make(),
+        step: Step | None = None,
+    ) -> Loaded:
+        """Create a client's trainer, which reads its examples in the order of ``columns``; on a host, for a ``step``.
+
+        Raises:
+            ClientError: The trainer or its data cannot be used.
+        """
+        set_identity(os.environ, config)
+        context = self._context(config)
+        if columns and context.column_order:
+            context.column_order.adopt(columns)
+        store: Store = {}
+        if context.state_folder is not None and config.role is Role.TRAINER:
+            store = Folder(context.state_folder)
+        keeper = StateKeeper(config.index, self.profile, self._state_settings(config, context))
+        keeper.begin(step)
+
+        def make_for(context: ClientContext) -> Trainer:
+            return keeper.create(partial(create, partial(self._make_for, config, store, context), context))
+
+        return Loaded(config, context, partial(self._make, config, context, make_for), self._model, keeper)
+
+    def _import(self, reference: str, config: ClientConfig) -> TrainerFactory:
+        first = self.profile.first_states
+        with first.importing(), identity_reads() as reads:
+            factory = load_trainer(reference, config.trainer_path)
+        if isinstance(module := sys.modules.get(reference.partition(":")[0]), ModuleType):
+            first.after_import, reads = _IMPORTS.setdefault(module, (first.after_import, reads))
+        self.hosting_problem = hosting_problem(reference, reads)
+        if self.hosting_problem and (config.hosts or 1) > 1:
+            raise TrainerError(f"{self.hosting_problem}; or set clientsPerPod: 1")
+        for name, value in reads.items():
+            if os.environ[name] != value:
+                raise TrainerError(
+                    f"trainer {reference} has read {name}={value} on import, but in this job it is {os.environ[name]}; "
+                    "read it in the constructor, or restart the client"
+                )
+        return factory
+
+    def _state_settings(self, config: ClientConfig, context: ClientContext) -> StateSettings:
+        folder, is_host = context.state_folder, self._shared_data is not None
+        is_durable = folder is not None and os.environ.get(TEMPORARY_STATE_VARIABLE) != "1"
+        if not (is_durable or is_host):  # no other process would read the files, and they could fill the pod's space
+            folder = None
+        if folder and config.role is not Role.TRAINER:
+            folder = folder.with_name("evaluator")  # its index is that of a client
+        # The server chooses a job's id, and must not carry the state of one data set over to another.
+        job = (
+            config.model_dump_json(include={"trainer", "data", "privacy"}, exclude_defaults=True)
+            if context.is_member
+            else ""
+        )
+        return StateSettings(
+            folder=folder,
+            is_durable=is_durable,
+            is_dropped=is_host and folder is not None,
+            is_declared=self._declares_state,
+            job_digest=job and hashlib.sha256(job.encode()).hexdigest(),
+        )
+
+    def _context(self, config: ClientConfig) -> ClientContext:
+        settings = self._settings
+        data = self._data.model_copy(update={"partition": config.data.partition})
+        return ClientContext(
+            index=config.index,
+            name=config.name,
+            group=config.group,
+            seed=config.seed,
+            model=config.model,
+            data=watched_data(data, self._data_reads) if config.trainer else data,
+            device=config.device,
+            role=config.role,
+            is_member=bool(settings.server_urls),
+            threads=settings.threads,
+            max_model_bytes=config.max_model_bytes,
+            column_order=column_order(config),
+            disclosure=settings.site.statistics if settings.server_urls else OWN_CLIENT,
+            state_folder=self.state_folder(config),
+            shared_data=self._shared_data,
+        )
+
+    def _make(
+        self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
+    ) -> Trainer:
+        if not _has_table(config, self._model):
+            with suppress(NotSurveyedError):  # which shows that a custom trainer means our data set by that name
+                trainer = make_for(context)
+                if not config.traits.trains:
+                    name = config.site_algorithm.name
+                    raise RefusedError(f"data: {name} needs a table; offer the file as one in the site's policy")
+                return trainer
+        if context.disclosure is None:
+            raise RefusedError(
+                "statistics: a table needs a survey; allow it with `statistics: {}` in the site's policy"
+            )
+        return TableTrainer(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
+
+    def _make_for(self, config: ClientConfig, store: Store, context: ClientContext) -> Trainer:
+        trainer = make_trainer(self._factory, context)
+        if config.model.exclude:
+            trainer = Personal(trainer, config.model.exclude, seed=config.seed, store=store)
+        if config.role is Role.TRAINER:
+            announced_examples(trainer)
+        elif config.role is Role.EVALUATOR and config.data.name == TABLE and context.dataset is None:
+            with suppress(TrainerError):
+                announced_examples(trainer)  # a TorchTrainer asks for its data only now
+        return trainer
+
+
+def _data_of(config: ClientConfig, *, is_member: bool) -> DataConfig:
+    """Download the data, except for a model server. A custom trainer may open a manifest's URL itself."""
+    keeps_url = config.trainer is not None and config.data.name != TABLE and not is_member
+    return config.data if keeps_url or config.role is Role.SERVER else local_data(config.data)
+
+
+def _has_table(config: ClientConfig, model: LoadedModel | None) -> bool:
+    """Return whether a model server has a model of tables; its job may know the data by a member's name only."""
+    return config.role is Role.SERVER and model is not None and model.preparation is not None
+
+
+def own_modules(config: ClientConfig) -> list[ModuleType]:
+    """Return the imported modules of the trainer's package, and those that come from its folders."""
+    package = (config.trainer or "").partition(":")[0].partition(".")[0]
+    folders = [Path(folder) for folder in (config.trainer_path or "").split(os.pathsep) if folder]
+    tops = {name.partition(".")[0] for name in sys.modules}
+    files = {top: (f"{top}.py", f"{top}/__init__.py") for top in tops}
+    own = {package} | {top for top in tops for file in files[top] for folder in folders if (folder / file).is_file()}
+    return [module for name, module in list(sys.modules.items()) if name.partition(".")[0] in own]

@@ -1,0 +1,172 @@
+"""The files with what a client's trainer keeps. A step starts from the last one before it, also if it is repeated."""
+
+import os
+import pickle
+import re
+from contextlib import suppress
+from dataclasses import dataclass, field, fields
+from functools import cached_property, partial
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, Final, TypeAlias
+
+import xxhash
+from typing_extensions import override
+
+from fedjob_client.errors import DataError
+from fedjob_protocol.system import retry_while_busy
+
+Step: TypeAlias = tuple[int, int]
+"""Round, and 0 for the initial model or the training, 1 for the evaluation."""
+
+NAME: Final = re.compile(r"trainer-(\d+)-(\d+)\.state")
+CHECKSUM_BYTES: Final = 16
+REMEDY: Final = "delete the client's files trainer-*.state to start it with a new trainer"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Kept:
+    """The difference between a client's trainer and a new one."""
+
+    changed: list[str] = field(default_factory=list)
+    values: bytes = b""
+    """The pickled values of the changed attributes."""
+    removed: list[str] = field(default_factory=list)
+    shared: dict[str, list[int]] = field(default_factory=dict)
+    """By attribute: positions of the objects that were not looked into. The positions of others depend on them."""
+    generators: dict[str, Any] = field(default_factory=dict)
+    is_explicit: bool = False
+    """`values` is the result of ``state_dict``, and `changed` has its keys."""
+    since: int | None = None
+    """The round in which the client's state began. If the job sees it change, the earlier state was lost."""
+
+    @property
+    def has_values(self) -> bool:
+        """True if the trainer itself differs from a new one."""
+        return bool(self.changed or self.removed)
+
+
+NOTHING: Final = Kept()
+
+
+def is_training(step: Step | None) -> bool:
+    """Return whether a step is the training of a round."""
+    return step is not None and step[0] > 0 and step[1] == 0
+
+
+class StateFiles:
+    """One step's view of a client's folder. Raises `DataError` if a file cannot be read or written.
+
+    A file that was written under another ``job_digest`` counts as empty.
+    """
+
+    def __init__(self, folder: Path, step: Step, job_digest: str = "") -> None:
+        self._folder, self._step, self._job_digest = folder, step, job_digest
+        self._steps = self._list()
+        self.is_late = step[1] > 0 and any(other > step for other in self._steps)
+        """An evaluation that comes after the next training finds its state, and must not replace it."""
+        self.previous = max((other for other in self._steps if other < step or self.is_late), default=None)
+        """The step that has left `kept`."""
+
+    @cached_property
+    def kept(self) -> Kept:
+        """The state that the step starts from."""
+        return NOTHING if self.previous is None else self._read(self.previous)
+
+    def write(self, kept: Kept) -> None:
+        """Store the state that the step leaves, unless it is the one that it found."""
+        if not self.is_late:
+            self.leave(None if kept == self.kept else kept)
+
+    def leave(self, kept: Kept | None) -> Step | None:
+        """End the step with a new state, or ``None`` for the one that it found; return the step that holds it."""
+        if kept is None or kept == vars(self).get("kept"):  # it is not read just to compare
+            self._remove(self._steps - {self.previous})
+            return self.previous
+        self._remove(self._steps - {self.previous, self._step})  # first, to make room
+        self._write(kept)
+        return self._step
+
+    def clear(self) -> None:
+        """Delete all states."""
+        self._remove(self._steps)
+
+    def unfit(self, problem: str) -> DataError:
+        """Return the error for a state that does not fit the trainer."""
+        return DataError(
+            f"the state in {self._folder} does not fit the trainer: {problem}; undo its change, or {REMEDY}"
+        )
+
+    def _list(self) -> set[Step]:
+        try:
+            names = os.listdir(self._folder)  # noqa: PTH208 - several times as fast
+        except FileNotFoundError:
+            names = []
+        except OSError as error:
+            raise DataError(f"cannot read the trainer's state in {self._folder}: {error}") from error
+        return {(int(match[1]), int(match[2])) for match in map(NAME.fullmatch, names) if match}
+
+    def _read(self, step: Step) -> Kept:
+        file = self._file(step)
+        try:
+            data = memoryview(file.read_bytes())
+        except OSError as error:
+            raise DataError(f"cannot read the trainer's state from {file}: {error}") from error
+        if xxhash.xxh3_128_digest(data[CHECKSUM_BYTES:]) != data[:CHECKSUM_BYTES]:
+            raise DataError(f"the trainer's state in {file} is damaged; restore it, or {REMEDY}")
+        content = pickle.loads(data[CHECKSUM_BYTES:])  # noqa: S301 - written by this client, never received
+        return Kept(**content) if content.pop("job_digest", "") == self._job_digest else NOTHING
+
+    def _write(self, kept: Kept) -> None:
+        content = {item.name: getattr(kept, item.name) for item in fields(kept)} | {"job_digest": self._job_digest}
+        parts: list[bytes] = []  # the values are not copied
+        pickle.dump(content, SimpleNamespace(write=parts.append), pickle.HIGHEST_PROTOCOL)
+        checksum, new = xxhash.xxh3_128(), self._folder / "trainer.new"
+        for part in parts:
+            checksum.update(part)
+        try:
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with open(new, "wb", opener=partial(os.open, mode=0o600)) as stream:  # a state may hold examples
+                stream.writelines((checksum.digest(), *parts))
+                stream.flush()
+                os.fsync(stream.fileno())
+            retry_while_busy(lambda: new.replace(self._file(self._step)))
+        except OSError as error:
+            with suppress(OSError):
+                new.unlink()
+            raise DataError(f"cannot write the trainer's state to {self._folder}: {error}") from error
+
+    def _remove(self, steps: set[Step]) -> None:
+        try:
+            for step in sorted(steps):
+                self._file(step).unlink(missing_ok=True)
+        except OSError as error:
+            raise DataError(f"cannot delete an old state of the trainer in {self._folder}: {error}") from error
+
+    def _file(self, step: Step) -> Path:
+        return self._folder / f"trainer-{step[0]}-{step[1]}.state"
+
+
+class StatesInMemory(StateFiles):
+    """Stands in for the folder of a client that has none, so that it can repeat a step."""
+
+    def __init__(self, states: dict[Step, Kept], step: Step) -> None:
+        self._states = states
+        super().__init__(Path("memory"), step)
+
+    @override
+    def _list(self) -> set[Step]:
+        return set(self._states)
+
+    @override
+    def _read(self, step: Step) -> Kept:
+        return self._states[step]
+
+    @override
+    def _write(self, kept: Kept) -> None:
+        self._states[self._step] = kept
+
+    @override
+    def _remove(self, steps: set[Step]) -> None:
+        for step in steps:
+            self._states.pop(step, None)

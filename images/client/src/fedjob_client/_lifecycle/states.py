@@ -1,0 +1,162 @@
+"""Take the state out of a trainer, and put it into a new one: as the trainer declares it, or from its attributes."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import cached_property
+from typing import Any, Final
+
+import xxhash
+from typing_extensions import override
+
+from fedjob_client._lifecycle.attributes import attributes_of, put_back
+from fedjob_client._lifecycle.fingerprints import Snapshot
+from fedjob_client._lifecycle.pickling import NotStorableError, dumps, loads, pickled, unpickled
+from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._lifecycle.state_files import NOTHING, Kept
+from fedjob_client.data.dataset import Dataset
+from fedjob_client.errors import TrainerError, one_line
+from fedjob_client.trainer import Stateful
+
+MAX_VERIFIED_BYTES: Final = 64 << 20
+"""A larger state is not read back as a test, since there may be no memory for a second copy."""
+
+
+class TrainerState:
+    """The state of a trainer that has none."""
+
+    def restore(self, kept: Kept) -> None:
+        """Give a new trainer a stored state. Raises any exception if that does not fit."""
+
+    def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:  # noqa: ARG002 - for subclasses
+        """Return the state; with ``if_changed``, ``None`` if it is known to be that of the last capture.
+
+        Raises:
+            NotStorableError: A new trainer would not get it back, or it is too large.
+        """
+        return NOTHING
+
+    def rewind(self, kept: Kept, *, is_last_capture: bool) -> bool:  # noqa: ARG002 - for subclasses
+        """Return a used trainer to a stored state; return false if that takes a new trainer."""
+        return True
+
+
+class ExplicitState(TrainerState):
+    """The ``state_dict`` of a `Stateful` trainer. Its attributes are never looked at."""
+
+    def __init__(self, trainer: Stateful, profile: TrainerProfile) -> None:
+        self._trainer, self._profile = trainer, profile
+        self._digest: bytes | None = None
+
+    @override
+    def restore(self, kept: Kept) -> None:
+        self._digest = None
+        if kept.is_explicit:
+            self._trainer.load_state_dict(loads(kept.values))
+        elif kept.has_values:  # the class became Stateful while its job was stopped
+            InferredState(self._trainer, self._profile, is_dropped=False).restore(kept)
+
+    @override
+    def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:
+        state: object = self._trainer.state_dict()
+        if not isinstance(state, Mapping):
+            raise TrainerError(f"state_dict returned {type(state).__name__}, expected a dict")
+        values = dumps(dict(state), max_bytes) if state else b""
+        before, self._digest = self._digest, xxhash.xxh3_128_digest(values)
+        if if_changed and before == self._digest:
+            return None
+        return Kept(changed=[*map(str, state)], values=values, is_explicit=True) if state else NOTHING
+
+    @override
+    def rewind(self, kept: Kept, *, is_last_capture: bool) -> bool:
+        if kept.is_explicit:
+            self.restore(kept)
+        return kept.is_explicit or not (kept.has_values or self._trainer.state_dict())
+
+
+class InferredState(TrainerState):
+    """The attributes that differ from those after the constructor. ``is_dropped``: the trainer serves one call."""
+
+    _fresh: Snapshot
+
+    def __init__(self, trainer: Any, profile: TrainerProfile, *, is_dropped: bool) -> None:
+        self._trainer, self._profile, self._is_dropped = trainer, profile, is_dropped
+        self._digests: object = None
+        self._is_verified = False
+
+    @override
+    def restore(self, kept: Kept) -> None:
+        profile = self._profile
+        if kept.is_explicit:
+            raise TypeError("it was stored by a Stateful trainer")
+        if not self._is_dropped:
+            profile.find_globals(self._trainer)
+
+        def is_shared(name: str, position: int, item: Any) -> bool:
+            is_fixed = name in kept.shared and name not in (profile.unstable or ())
+            return position in kept.shared[name] if is_fixed else profile.is_shared(item)
+
+        self._fresh = fresh = Snapshot(attributes_of(self._trainer), is_shared)
+        profile.watch(fresh)
+        if kept.has_values:
+            put_back(self._trainer, fresh.attributes, unpickled(kept.values, kept.changed, fresh), kept.removed)
+            self._is_verified = True
+
+    @override
+    def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:
+        fresh, profile, now = self._fresh, self._profile, self._snapshot()
+        kept = self._differences(now)
+        before, self._digests = self._digests, None if self._is_dropped else _digests(now)
+        if if_changed and before is not None and before == self._digests:
+            return None
+        if not kept.changed:
+            return kept
+        profile.watch(now)
+        values, arrays = pickled(fresh, now, kept.changed, profile.unstable or (), profile.is_shared, max_bytes)
+        if self._is_dropped:
+            profile.remember(arrays)
+        self._verify(values, kept.changed)
+        return replace(kept, values=values, shared={name: each.shared for name, each in fresh.prints.items()})
+
+    @override
+    def rewind(self, kept: Kept, *, is_last_capture: bool) -> bool:
+        now = self._snapshot()
+        try:
+            is_fresh = not self._differences(now).has_values
+        except NotStorableError:
+            return False
+        return is_last_capture and _digests(now) == self._digests if kept.has_values else is_fresh
+
+    def _snapshot(self) -> Snapshot:
+        shared = {id(each.objects[position]) for each in self._fresh.prints.values() for position in each.shared}
+        return Snapshot(attributes_of(self._trainer), lambda _name, _position, item: id(item) in shared, self._fresh)
+
+    def _differences(self, now: Snapshot) -> Kept:
+        fresh = self._fresh
+        if now.attributes.structure != fresh.attributes.structure:
+            raise NotStorableError("model has other layers, hooks or types than make_model gave it")
+        for name, each in now.prints.items():
+            if each.unreadable:
+                raise NotStorableError(f"{name} holds an object of the type {each.unreadable}, which cannot be pickled")
+        names = {*now.differences(fresh), *(self._profile.unstable or ())}
+        return Kept(
+            changed=[name for name in now.attributes.values if name in names and not self._is_cached_data(name, now)],
+            removed=[name for name in fresh.attributes.values if name not in now.attributes.values],
+        )
+
+    def _is_cached_data(self, name: str, now: Snapshot) -> bool:
+        """Return whether an attribute is a data set that the next trainer reads again at its first use."""
+        is_new_data = name not in self._fresh.attributes.values and isinstance(now.attributes.values[name], Dataset)
+        return is_new_data and isinstance(getattr(type(self._trainer), name, None), cached_property)
+
+    def _verify(self, values: bytes, names: list[str]) -> None:
+        """Read the first state back, while the trainer can still stay in memory instead."""
+        if not self._is_verified and len(values) <= MAX_VERIFIED_BYTES:
+            try:
+                unpickled(values, names, self._fresh)
+            except Exception as error:
+                raise NotStorableError(f"{' or '.join(names[:5])} cannot be unpickled ({one_line(error)})") from error
+        self._is_verified = True
+
+
+def _digests(snapshot: Snapshot) -> dict[str, object]:
+    return {name: snapshot.digest(name) for name in snapshot.attributes.values}

@@ -1,0 +1,10 @@
+"""Environment variables that a program's starter sets. This module imports next to nothing."""
+
+from typing import Final
+
+HASH_SEED_VARIABLE: Final = "PYTHONHASHSEED"
+FIXED_HASH_SEED: Final = {HASH_SEED_VARIABLE: "0"}
+"""The default of all programs. Otherwise a set of strings has another order in each process, and so have the labels
+that a trainer numbers with one."""
+TEMPORARY_STATE_VARIABLE: Final = "FEDJOB_TEMPORARY_STATE"
+"""``1`` if a client's state directory is deleted with its pod."""
