@@ -12,6 +12,8 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
     {
         "machine",
         "spending",
+        "state_since",  # with noise, only of a state that the manifest or the class declares
+        Notice.STATE_NOT_KEPT,
         "train_seconds",
     }
 )
@@ -20,6 +22,7 @@ TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
     {
         "unread",
         Notice.SECRET_NOISE,
+        Notice.STATE_NOT_STORABLE,
     }
 )
 """Facts that tell no value of an update, metric or statistic, so masks allow them, but that may depend on the data.

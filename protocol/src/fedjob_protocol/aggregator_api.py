@@ -290,6 +290,10 @@ class Notice(StrEnum):
     ZERO_UPDATE = "ZeroUpdate"
     """It has examples, but did not change the model."""
     NON_FINITE_LOSS = "NonFiniteLoss"
+    STATE_NOT_KEPT = "StateNotKept"
+    """It has state, and no folder that outlasts its pod or process."""
+    STATE_NOT_STORABLE = "StateNotStorable"
+    """It has state that cannot be written to its folder."""
 
 
 class TrainingReport(Answer):
@@ -311,6 +315,8 @@ class TrainingReport(Answer):
     """Members of `Notice`; strings, because a newer peer may know more."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     """With differential privacy for records: of this client in this job, including this training."""
+    state_since: RoundNumber | None = Field(default=None, exclude_if=is_absent)
+    """If the client keeps state: the round in which that began."""
 
 
 class Contribution(TrainingReport):
@@ -505,6 +511,8 @@ class RoundRecord(Answer):
     """The first of the description's possible variances that the strategy has taken below zero."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     """With differential privacy: the most that any client has spent in this job, up to this round."""
+    lost_state: tuple[int, ...] | None = Field(default=None, exclude_if=is_absent)
+    """Contributors that have trained without the state of their last contribution."""
     seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
     """With secure sums: digest of the parties and their inputs. Sites have it in their audit logs."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)

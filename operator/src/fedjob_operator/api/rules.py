@@ -370,6 +370,7 @@ def local_notes(job: FederatedJob) -> list[Problem]:
         )
     }
     ignored |= {
+        "spec.clientState": spec.client_state,
         "spec.code": spec.code,
         "spec.objectStore": spec.object_store,
         "spec.aggregator.storage": "storage" in spec.aggregator.model_fields_set,
@@ -420,7 +421,7 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
 ALWAYS: Final = re.compile(
     r"spec\.(?:suspend|rounds|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
     r"|roundPolicy\.deadlineSeconds|evaluation\.deadlineSeconds|clientGroups\[\d+\]\.replicas"
-    r"|clientGroups\[\d+\]\.external\.members)"
+    r"|clientGroups\[\d+\]\.external\.members|clientState)"
 )
 """Fields that may be changed at any time, within limits."""
 WHILE_SUSPENDED: Final = re.compile(

@@ -325,6 +325,18 @@ class ObjectStore(Message):
     """Secret whose keys become environment variables of clients, evaluator and servers, such as AWS_ACCESS_KEY_ID."""
 
 
+class ClientState(Message):
+    """The volumes for the state that clients keep between rounds."""
+
+    persistent: Bool = True
+    """Give each client, or each host, a PersistentVolumeClaim, which is deleted with the job. With false, state is lost
+    with its pod. Default true."""
+    size: Quantity = "1Gi"
+    """Size of each volume; three times the state of its clients. Default 1Gi."""
+    storage_class_name: ObjectName | None = None
+    """StorageClass of the volumes. Default: that of `spec.aggregator.storage`."""
+
+
 class FederatedJobSpec(Message):
     """Desired state of the job."""
 
@@ -361,6 +373,9 @@ class FederatedJobSpec(Message):
     that other clients can use its GPUs. Immutable. Default PerJob."""
     client_groups: tuple[ClientGroup, ...] = Field(min_length=1, max_length=MAX_GROUPS)
     """Groups of similar clients. Groups and their order are immutable."""
+    client_state: ClientState | None = None
+    """Volumes for the state of clients, such as an optimizer. May be changed; pods and claims that exist stay as
+    they are. Default: only with `model.exclude`, or a strategy with memory such as Scaffold."""
     code: CodeSpec | None = None
     """Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images."""
     object_store: ObjectStore | None = None

@@ -140,6 +140,7 @@ class JobWarning(Answer):
 
     reason: Text
     """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
+    StateNotKept, StateNotStorable, StateLost,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     UpdateNotDelivered or EvaluationNotDelivered."""
     round: RoundNumber

@@ -81,3 +81,4 @@ spec:
   ttlSecondsAfterFinished: 86400
   serve: {replicas: 2}
   managedBy: kueue.x-k8s.io/multikueue
+  clientState: {persistent: false, size: 5Gi, storageClassName: fast}

@@ -76,6 +76,7 @@ OF_PODS = {
     f"{GROUP}.volumeClaimTemplates": "[{metadata: {name: data}, spec: {}}]",
     f"{GROUP}.template": "{spec: {}}",
     "code": f"{{configMap: code, digest: 'sha256:{'0' * 64}'}}",
+    "clientState": "{size: 7Gi}",
     "objectStore": "{secretRef: {name: store}}",
     "aggregator.storage": "{size: 7Gi}",
     "aggregator.template": "{spec: {}}",
