@@ -7,7 +7,9 @@ import pytest
 
 import fedjob
 from tests.support.cluster.access import ApiError
+from tests.support.own_algorithm import NAME, TRAITS_LINE, an_algorithm_project
 from tests.support.own_code import FILES, a_project, write_files
+from tests.support.runs import manifest
 from tests.support.waiting import wait_until
 
 
@@ -27,6 +29,7 @@ def stock(cluster, home):
 
     def spec(image):
         jobs = {"client": {"image": image}, "clientTorch": {"image": "r/client-torch:1"}}
+        jobs["aggregator"] = {"image": "r/aggregator:1"}
         container = {"name": "operator", "image": "r/operator:1", "args": [f"--jobs={json.dumps(jobs)}"]}
         template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [container]}}
         return {"spec": {"replicas": 0, "selector": {"matchLabels": {"a": "b"}}, "template": template}}
@@ -169,3 +172,29 @@ def test_the_status_names_a_library_that_the_image_lacks(cluster, home, where, f
     message = cluster.until_reason(home, "walk", "TrainerError")["message"]
     assert "no module absent_library" in message
     assert "RUN pip install" in message
+
+
+def test_a_submitted_algorithm_runs_and_an_applied_one_needs_its_traits(cluster, home, where, folder):
+    run = fedjob.Job.from_yaml(an_algorithm_project(folder, group={"backoffLimit": 0})).submit(**where)
+    cluster.until_phase(home, "tally", "Complete")
+    assert run.files == ["tally.py", "tally_units.py"]
+    with cluster.proxy() as proxy:
+        kubeconfig = cluster.access.at(proxy.url).kubeconfig(folder / "proxied", home)
+        assert set(fedjob.open("tally", kubeconfig=kubeconfig).model()["w"].flat) == {25}
+
+    spec = cluster.job(home, "tally")["spec"]
+    for name, traits in (("undeclared", {}), ("misdeclared", {"traits": {}})):
+        cluster.submit(home, manifest(name, **spec | {"strategy": {"name": NAME, **traits}}))
+    for name in ("undeclared", "misdeclared"):
+        cluster.until_phase(home, name, "Failed")
+        status = cluster.status(home, name)
+        assert status["reason"] == "InvalidSpec"
+        assert TRAITS_LINE in status["message"]
+
+
+@pytest.mark.usefixtures("stock")
+def test_an_algorithm_that_the_aggregator_could_not_import_is_refused(where, folder):
+    job = fedjob.Job.from_yaml(an_algorithm_project(folder))
+    write_files(folder, {"tally_units.py": "import yaml\nUNIT = 1"})
+    with pytest.raises(fedjob.UsageError, match="needs yaml, which the stock aggregator image lacks"):
+        job.submit(**where)

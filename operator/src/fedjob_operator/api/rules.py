@@ -23,7 +23,6 @@ from fedjob_operator.api.resolve import (
     min_reports,
     num_clients,
     over_select,
-    runs_own_code,
     schedule_of,
 )
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
@@ -297,7 +296,8 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
     if file is not None and is_object_url(file) and all(group.external for group in spec.client_groups):
         message = "is read by a client's pod, but all groups are external; use claim or federatedJob"
         problems.append(Problem("spec.model.initFrom.file", message))
-    with_code = {group.name for group in spec.client_groups if runs_own_code(spec, group)}
+    # Undeclared traits are left to the aggregator, which knows the right ones.
+    with_code = {group.name for group in spec.client_groups if group.trainer or module_of(spec.strategy.name)}
     unknown = [name for name in spec.code.groups if name not in with_code] if spec.code else []
     problems += [Problem("spec.code.groups", f'there is no group "{name}" with a trainer') for name in unknown]
     for index, group in enumerate(spec.client_groups):
