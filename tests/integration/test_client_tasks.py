@@ -195,19 +195,6 @@ async def test_an_answer_that_is_final_ends_the_task(api, aggregator, number, st
         assert (view["reason"], view["message"]) == ("UpdateRefused", f"{code}: the explanation")
 
 
-async def test_an_unreachable_destination_fails_the_task_at_the_deadline(api, aggregator, number):
-    async def was_repeated():
-        return (await api.view(number))["transfersRepeated"] >= 2
-
-    nowhere = {"uploadUrl": "http://127.0.0.1:1/up"}
-    await api.train(number, aggregator.task(number, aggregator.destination(seconds=3600) | nowhere))
-    await async_wait_until(was_repeated, "two retries")
-    await api.train(number, aggregator.task(number, aggregator.destination(attempt=2, seconds=0.1) | nowhere))
-    view = await api.until(number, "Failed")
-    assert view["reason"] == "TransferFailed"
-    assert "could not be delivered before the deadline" in view["message"]
-
-
 @pytest.mark.parametrize(
     ("parameters", "reason", "message", "trainings"),
     [

@@ -109,7 +109,8 @@ def test_a_survey_that_is_too_large_for_a_proxy_fails_the_job_with_the_remedy(tm
 def test_metrics_that_a_proxy_refuses_are_a_warning_with_the_remedy(tmp_path, sites, changes):
     def refuse(_name, path, body):
         view = json.loads(json.loads(body)["body"]) if "/answers/" in path else {}
-        return 413 if view.get("sums") or (view.get("masked") and view["sum"]["purpose"] == "Evaluation") else None
+        has_sums = any((each.get("value") or {}).get("sums") for each in view.get("answers", {}).values())
+        return 413 if has_sums or (view.get("masked") and view["sum"]["purpose"] == "Evaluation") else None
 
     with proxied_study(tmp_path, sites, refuse, **changes) as run:
         assert run.finish() == 0, run.output

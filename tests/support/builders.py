@@ -9,11 +9,12 @@ from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from typing import Any, Literal, Self
 
+from fedjob_operator.adapters._released_clients import step_view
 from fedjob_operator.api.resolve import layout
 from fedjob_operator.api.status import Clients, CommittedModel, CurrentRound, FederatedJobStatus, Images, Rounds
 from fedjob_operator.api.types import IntentState
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import Action, Call, StartTask
+from fedjob_operator.core.actions import Action, AskClients, Call, StartTask
 from fedjob_operator.core.context import LOCAL, Platform, Step
 from fedjob_operator.core.decide import decide
 from fedjob_operator.core.observed import (
@@ -27,6 +28,8 @@ from fedjob_operator.core.observed import (
     ReplicaSeen,
     incarnation_of,
 )
+from fedjob_operator.observations import Observations
+from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     CheckpointInfo,
@@ -38,7 +41,8 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     StorageProblem,
 )
-from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView
+from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, ModelOrigin
+from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import DURABLE, RoundState
 
@@ -233,7 +237,23 @@ def info(
         name=f"clients-{index}",
         backend=backend,
         examples=examples,
+        steps=tuple(Purpose),
     )
+
+
+def learned(observed: Observed, action: Action, answer: Any) -> Observed:
+    """Return the observations with a reply, as the loop stores it."""
+    observations = Observations()
+    observations.update(replies=observed.replies)
+    observations.learn(action, answer)
+    return replace(observed, replies=observations.look(()).replies)
+
+
+def with_evaluation(observed: Observed, asked: PodView, view: EvaluationView) -> Observed:
+    """Return the observations with a pod's answer to an evaluation with the default batch size."""
+    origin = ModelOrigin(**dict(view.base), model_url="http://aggregator")
+    task = StepTask(job_uid=UID, purpose=Purpose.EVALUATION, round=origin.round, clients=(asked.index,), origin=origin)
+    return learned(observed, AskClients(pod=asked, task=task), step_view(task, view))
 
 
 def contribution(client: int) -> Contribution:
@@ -429,7 +449,15 @@ class SeenBuilder:
     def evaluation(self, round_number: int, state: EvaluationState = EvaluationState.DONE, **fields: Any) -> Self:
         """Add the evaluator's response."""
         base = ModelReference(round=round_number, digest=chain_digest(round_number))
-        return self.with_observed(evaluation=EvaluationView(base=base, state=state, **fields))
+        return self.evaluated_by(pod(PodRole.EVALUATOR), EvaluationView(base=base, state=state, **fields))
+
+    def evaluated_by(self, asked: PodView, view: EvaluationView) -> Self:
+        """Add the evaluation by a pod."""
+        return self.with_observed(replies=with_evaluation(self.observed, asked, view).replies)
+
+    def answered(self, action: Action, answer: Any) -> Self:
+        """Add the answer of a client or a party."""
+        return self.with_observed(replies=learned(self.observed, action, answer).replies)
 
     def acknowledged(self, action: StartTask) -> Self:
         """Record that a client accepted a task."""

@@ -63,6 +63,7 @@ from tests.support.builders import (
     info,
     pod,
     record,
+    with_evaluation,
 )
 
 T = TypeVar("T")
@@ -240,8 +241,10 @@ class RandomContext:
             aggregators = (pod.incarnation for pod in pods if pod.role is PodRole.AGGREGATOR)
             seen = replace(seen, replicas=dict.fromkeys(aggregators, answers))
         evaluations = {index: self._evaluation(view) for index in range(5) if self._maybe(0.6)}
-        seen = replace(seen, client_evaluations=evaluations, origin=self._origin(), model_servers=self._servers())
-        seen = replace(seen, evaluation=self._evaluation(view)) if self._maybe(0.6) else seen
+        for index, evaluation in evaluations.items():
+            seen = with_evaluation(seen, pod(PodRole.CLIENT, index), evaluation)
+        seen = replace(seen, origin=self._origin(), model_servers=self._servers())
+        seen = with_evaluation(seen, pod(PodRole.EVALUATOR), self._evaluation(view)) if self._maybe(0.6) else seen
         return self._with_members(seen) if self._maybe(0.8) else seen
 
     def _with_members(self, seen: Observed) -> Observed:

@@ -9,19 +9,21 @@ from fedjob_operator.core import actions
 from fedjob_operator.core.actions import Action, Call
 from fedjob_operator.core.observed import (
     CallFailure,
+    Exchange,
     ModelServersSeen,
     Observed,
     OriginSeen,
     PodCheck,
     PodLog,
-    PodRole,
     PodView,
     ReplicaSeen,
+    Reply,
     incarnation_of,
 )
 from fedjob_operator.ports import (
     Answer,
 )
+from fedjob_protocol._step_api import StepTask, StepView
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     CheckpointInfo,
@@ -31,10 +33,10 @@ from fedjob_protocol.aggregator_api import (
     RoundLog,
     RoundView,
 )
-from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView, SurveyView, TaskView
+from fedjob_protocol.client_api import ClientInfo, TaskView
 from fedjob_protocol.errors import ErrorCode
-from fedjob_protocol.host_api import Counts, HostEvaluations, Summaries
-from fedjob_protocol.privacy.party_api import PartyView
+from fedjob_protocol.host_api import Counts
+from fedjob_protocol.privacy.party_api import PartyView, RosterTask
 
 Item = TypeVar("Item")
 
@@ -60,7 +62,6 @@ class Observations:
 
     def __init__(self, began_at: datetime | None = None, *, has_rival: bool = False) -> None:
         self._seen = Observed(began_at=began_at, has_rival=has_rival)
-        self._evaluator: str | None = None
         self._members: frozenset[str] = frozenset()
 
     def look(self, pods: tuple[PodView, ...], *, others_lack_room: bool = False) -> Observed:
@@ -74,9 +75,6 @@ class Observations:
         if not running.issuperset(self._seen.logs):
             self.update(logs={key: log for key, log in self._seen.logs.items() if key in running})
         self._keep_failures(lambda _, failure: failure.incarnation is None or failure.incarnation in running)
-        evaluation = self._seen.evaluation
-        if evaluation and evaluation.state is EvaluationState.FAILED and self._evaluator not in running:
-            self.update(evaluation=None)  # the next evaluator may succeed
         return replace(self._seen, pods=pods, others_lack_room=others_lack_room)
 
     def update(self, **fields: Any) -> None:
@@ -97,28 +95,17 @@ class Observations:
                 self.update(model_servers=answer)
             case _, OriginSeen():
                 self.update(origin=answer)
-            case actions.Evaluate(pod=PodView(role=PodRole.EVALUATOR)), EvaluationView():
-                self._evaluator = action.pod.incarnation
-                self.update(evaluation=answer)
-            case actions.Evaluate(), EvaluationView():
-                self.update(client_evaluations={**self._seen.client_evaluations, action.pod.index: answer})
             case ((actions.ReadState() | actions.Appoint()), AggregatorState()):
                 self._set(action.pod.incarnation, ReplicaSeen(state=answer, round=answer.current))
             case actions.ListReplaced(), ReplacedClients():
                 self._learn_replaced(answer.clients)
                 self._learn_members(answer.members)
-            case actions.AskSummary(), SurveyView():
-                known = {key: view for key, view in self._seen.summaries.items() if key in self._seen.infos}
-                view = answer.model_copy(update={"question": action.task.question})
-                self.update(summaries={**known, action.pod.incarnation: view})
-            case actions.Evaluate(), HostEvaluations():
-                self.update(client_evaluations={**self._seen.client_evaluations, **answer.clients})
             case actions.CountExamples(), Counts():
                 self.update(counts=self._with_clients(self._seen.counts, action.pod, answer.clients))
-            case actions.AskSummary(), Summaries():
-                self.update(host_summaries=self._with_clients(self._seen.host_summaries, action.pod, answer.clients))
+            case actions.AskClients(), StepView():
+                self._learn_answers(action, answer)
             case actions.AskParty(), PartyView():
-                self._learn_party(action.pod.incarnation, answer.model_copy(update={"sum": action.sum}))
+                self._learn_party(action, answer)
             case actions.Dismiss(), ClientInfo():
                 self.update(dismissed=self._seen.dismissed | {action.pod.incarnation})
             case actions.FetchInfo(), ClientInfo() if action.is_recheck:
@@ -170,11 +157,32 @@ class Observations:
         running = {key: each for key, each in known.items() if key in self._seen.infos}
         return running | {host.incarnation: {**running.get(host.incarnation, {}), **answers}}
 
-    def _learn_party(self, incarnation: str, view: PartyView) -> None:
-        parties = {key: each for key, each in self._seen.parties.items() if key in self._seen.infos}
-        if (before := parties.get(incarnation)) is not None and before.sum == view.sum:
-            view = before.model_copy(update={name: value for name, value in view if value})
-        self.update(parties=parties | {incarnation: view})
+    def _learn_answers(self, action: actions.AskClients, view: StepView) -> None:
+        """Keep the answers of the clients that were asked: a member must not speak for others."""
+        pod, task = action.pod, action.task
+        if view.purpose is not task.purpose or (task.sum_name and any(at.value for at in view.answers.values())):
+            return
+        empty = Reply(task=task, incarnation=pod.incarnation, attempt=task.masked_attempt)
+        replies = {index: replace(empty, answer=view.answers[index]) for index in task.clients if index in view.answers}
+        if view.party is not None and view.party.sum == task.sum_name:
+            replies[pod.index] = replace(replies.get(pod.index, empty), party=view.party)
+        self._add_replies(Exchange.of(task), pod, replies)
+
+    def _learn_party(self, action: actions.AskParty, view: PartyView) -> None:
+        pod, name = action.pod, action.sum
+        exchange = Exchange(purpose=name.purpose, round=name.round)
+        reply = self._seen.replies.get(exchange, {}).get((pod.role, pod.index))
+        if reply is None or (reply.incarnation, reply.attempt) != (pod.incarnation, name.attempt):
+            reply = Reply(incarnation=pod.incarnation, attempt=name.attempt)
+        party = (reply.party or view).model_copy(update={key: value for key, value in view if value} | {"sum": name})
+        size = len(action.task.roster) if isinstance(action.task, RosterTask) else reply.roster_size
+        self._add_replies(exchange, pod, {pod.index: replace(reply, party=party, roster_size=size)})
+
+    def _add_replies(self, exchange: Exchange, pod: PodView, replies: Mapping[int, Reply]) -> None:
+        known = {key: each for key, each in self._seen.replies.items() if key.round >= exchange.round}
+        if all(key.round == exchange.round for key in known):  # otherwise it is a late answer
+            added = {(pod.role, index): reply for index, reply in replies.items()}
+            self.update(replies=known | {exchange: {**known.get(exchange, {}), **added}})
 
     def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
         """Keep the rest of the first answer: weights depend on it."""
@@ -216,6 +224,8 @@ class Observations:
 def _round_of(action: Action) -> int | None:
     if isinstance(action, actions.AskParty):
         return action.sum.round
+    if isinstance(action, actions.AskClients):
+        return action.task.round if isinstance(action.task, StepTask) else None
     return action.round if isinstance(action, (*_ON_ROUNDS, actions.StartTask)) else None
 
 

@@ -78,10 +78,8 @@ class StepTask(Message):
             )
         if self.base is None or self.config is None or self.seeds.keys() != set(self.clients):
             return "a round needs a committed model as its origin, a config, and the seed of each client"
-        if self.masked_attempt and not (
-            self.sum_rule and self.sum_url and self.masked_attempt == self.destination.attempt
-        ):
-            return "a secure sum needs a sumRule, a sumUrl, and the attempt of its destination"
+        if self.masked_attempt and not (self.sum_url and self.masked_attempt == self.destination.attempt):
+            return "a secure sum needs a sumUrl, and the attempt of its destination"
         return None
 
     def _statistic_problem(self) -> str | None:
@@ -103,6 +101,11 @@ class StepTask(Message):
         if origin is None or origin.round is None or origin.digest is None or origin.token is not None:
             return None
         return ModelReference(round=origin.round, digest=origin.digest)
+
+    @property
+    def model_url(self) -> str | None:
+        """The address of the origin."""
+        return self.origin.model_url if self.origin else None
 
     def about_model(self) -> dict[str, Any]:
         """Return the fields of the `fedjob_protocol.client_api.ModelTask` of a step with a `base`."""

@@ -6,16 +6,13 @@ from dataclasses import dataclass
 
 from fedjob_aggregator.rounds.machine import TaskReference
 from fedjob_client.tasks.machine import Done, Event, Next, Task, TrainerFailed, TransferFailed, accept, advance
+from fedjob_protocol._step_api import ClientAnswer, StepTask, StepView
 from fedjob_protocol.aggregator_api import FailureReport, ModelReference
 from fedjob_protocol.client_api import (
     NON_FINITE_METRICS,
-    EvaluateTask,
     EvaluationState,
     EvaluationView,
-    InitTask,
     TaskState,
-    TaskView,
-    TrainTask,
 )
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.reasons import Reason
@@ -79,19 +76,21 @@ class SimulatedClient:
         """``GET /v1/info``."""
         reply(info(self._index))
 
-    def post(self, number: int, task: TrainTask | InitTask, reply: Reply) -> None:
-        """``POST /v1/rounds/{r}/train`` and ``POST /v1/init``."""
-        goal = task.destination
+    def post(self, task: StepTask, reply: Reply) -> None:
+        """``POST /v1/steps``."""
+        goal, number = task.destination, task.round
         before = self._task
         deadline = self._simulation.seconds + goal.deadline_seconds
         try:
-            following = accept(before, Task(round=number, posted=task, deadline=deadline))
+            following = accept(
+                before, Task(round=number, posted=task, deadline=deadline, clients=frozenset(task.clients))
+            )
         except Refusal as refusal:
             reply(refusal)
             return
         self._fence.taken("a task", goal.term, has_effect=following[0] != before)
         self._follow(following)
-        reply(TaskView(round=number, state=following[0].state, term=goal.term, attempt=goal.attempt))
+        reply(StepView(round=number, state=following[0].state, term=goal.term, attempt=goal.attempt))
 
     def _follow(self, following: Next) -> None:
         self._task, pause = following
@@ -198,15 +197,15 @@ class SimulatedEvaluator:
         self.alive = True
         self._simulation = simulation
         self._behaviour = behaviour
-        self._done: dict[ModelReference, EvaluationView] = {}
+        self._done: dict[ModelReference, StepView] = {}
         self._waiting: dict[ModelReference, list[Reply]] = {}
 
     def read_info(self, reply: Reply) -> None:
         """``GET /v1/info``."""
         reply(info(0, role="Evaluator"))
 
-    def evaluate(self, task: EvaluateTask, reply: Reply) -> None:
-        """``POST /v1/evaluate?wait=``: one evaluation per model, however often it is asked for."""
+    def post(self, task: StepTask, reply: Reply) -> None:
+        """``POST /v1/steps?wait=``: one evaluation per model, however often it is asked for."""
         base = task.base
         if base in self._done:
             reply(self._done[base])
@@ -218,12 +217,15 @@ class SimulatedEvaluator:
 
     def _end(self, base: ModelReference) -> None:
         diverged = base.round == self._behaviour.diverged
-        self._done[base] = EvaluationView(
+        view = EvaluationView(
             base=base,
             state=EvaluationState.DONE,
             metrics={} if diverged else {"accuracy": accuracy_of(base.digest)},
             examples=50,
             message=NON_FINITE_METRICS + "accuracy, loss" if diverged else None,
+        )
+        self._done[base] = StepView(
+            purpose="Evaluation", round=base.round, state=TaskState.REPORTED, answers={0: ClientAnswer(value=view)}
         )
         for reply in self._waiting.pop(base):
             reply(self._done[base])

@@ -26,8 +26,8 @@ from fedjob_operator.api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL,
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.driver import Supervisor
 from fedjob_operator.service import OperatorSettings
+from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ReplacedClients, RoundSpec
-from fedjob_protocol.client_api import EvaluateTask, InitTask, TrainTask
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT
 from tests.support.builders import JobBuilder
@@ -438,11 +438,7 @@ def serve(program: Any, request: Request, answer: Answer) -> None:
             program.report_failure(int(number), int(client), FailureReport.model_validate_json(body), reply)
         case ["PUT", "rounds", number, "evaluation"]:
             program.record_evaluation(int(number), EvaluationReport.model_validate_json(body), reply)
-        case ["POST", "init"]:
-            program.post(0, InitTask.model_validate_json(body), reply)
-        case ["POST", "rounds", number, "train"]:
-            program.post(int(number), TrainTask.model_validate_json(body), reply)
-        case ["POST", "evaluate"]:
-            program.evaluate(EvaluateTask.model_validate_json(body), reply)
+        case ["POST", "steps"]:
+            program.post(StepTask.model_validate_json(body), reply)
         case other:
             raise AssertionError(f"no program of a simulation answers {other}")

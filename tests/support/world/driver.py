@@ -217,7 +217,5 @@ def _serve(program: Any, action: Action, reply: Reply) -> None:
             program.report_failure(action.round, action.client, action.report, reply)
         case actions.RecordEvaluation():
             program.record_evaluation(action.round, action.evaluation, reply)
-        case actions.StartTask():
-            program.post(action.round, action.task, reply)
-        case actions.Evaluate():
-            program.evaluate(action.task, reply)
+        case actions.StartTask() | actions.AskClients():
+            program.post(action.task, reply)

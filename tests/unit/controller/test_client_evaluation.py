@@ -3,13 +3,14 @@
 import pytest
 
 from fedjob_operator.api.types import Phase
-from fedjob_operator.core.actions import Evaluate, RecordEvaluation
-from fedjob_operator.core.evaluation import combined
+from fedjob_operator.core.actions import AskClients, RecordEvaluation
+from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.aggregator_api import ClientEvaluation, ModelReference
+from fedjob_protocol.algorithms._evaluation import combined
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluationState, EvaluationView
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
-from tests.support.builders import a_job, at, chain_digest, of_type, only, record, seen, settled
+from tests.support.builders import a_job, at, chain_digest, of_type, only, pod, record, seen, settled
 
 BASE = ModelReference(round=1, digest=chain_digest(1))
 BY_CLIENTS = a_job().rounds(5).having(evaluation={"modes": ["Clients"], "deadlineSeconds": 60}).objective()
@@ -23,12 +24,11 @@ def committed(*ready):
 
 def answering(what, **by_client):
     """Build responses by client: metrics and example counts, or a problem."""
-    answers = {}
     for name, response in by_client.items():
         index = int(name.removeprefix("c"))
         values = {"state": EvaluationState.DONE, **response} if isinstance(response, dict) else response
-        answers[index] = EvaluationView(**{"base": BASE, **values})
-    return what.with_observed(client_evaluations=answers)
+        what = what.evaluated_by(pod(PodRole.CLIENT, index), EvaluationView(**{"base": BASE, **values}))
+    return what
 
 
 def accuracy(value, examples):
@@ -39,7 +39,7 @@ def test_only_clients_without_a_response_are_queried_again():
     running = {"state": EvaluationState.RUNNING}
     what = answering(committed(), c0=accuracy(0.5, 10), c1=running)
     _, decision = settled(IN_ROUND, what)
-    assert [action.pod.index for action in of_type(decision, Evaluate)] == [1, 2]
+    assert [action.pod.index for action in of_type(decision, AskClients)] == [1, 2]
     assert of_type(decision, RecordEvaluation) == []
 
 

@@ -56,5 +56,5 @@ def test_a_job_that_can_do_without_the_client_only_warns():
 def test_released_clients_and_released_runs_get_no_order(fixed):
     there = telling(seen().aggregator(committed=0), file(), file("ba"), None).round(1)
     step = settled(JOB.in_round(1, 0, 1, 2).with_status(columns=fixed), there)[1]
-    sent = [call.task.model_dump().get("columns", "absent") for call in of_type(step, StartTask)]
+    sent = [call.task.model_dump(exclude_none=True).get("columns", "absent") for call in of_type(step, StartTask)]
     assert sent == ["absent", tuple(map(hashed, "ab")) if fixed else "absent", "absent"]

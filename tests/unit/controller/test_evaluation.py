@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator.api.types import ConditionType, Phase
-from fedjob_operator.core.actions import Evaluate, RecordEvaluation
+from fedjob_operator.core.actions import AskClients, RecordEvaluation
 from fedjob_operator.core.clients import is_due
 from fedjob_operator.core.observed import PodPhase, PodRole
 from fedjob_protocol.client_api import NON_FINITE_METRICS, EvaluationState
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
-from tests.support.builders import a_job, at, chain_digest, of_type, only, pod, record, seen, settled
+from tests.support.builders import a_job, at, chain_digest, info, of_type, only, pod, record, seen, settled
 
 JOB = a_job().rounds(5).evaluated(deadlineSeconds=60).objective()
 IN_ROUND = JOB.in_round(1, 0, 1, 2)
@@ -26,8 +26,8 @@ def committed(*, evaluator=True, **fields):
 
 def test_the_evaluator_gets_the_committed_model_and_the_batch_size_of_the_training():
     job, decision = settled(IN_ROUND.having(training={"batchSize": 4}), committed())
-    action = only(decision, Evaluate)
-    assert action.task.batch_size == 4
+    action = only(decision, AskClients)
+    assert action.task.question.batch_size == 4
     assert action.pod.url == "http://evaluator-0-0"
     assert (action.task.base.round, action.task.base.digest) == (1, chain_digest(1))
     assert action.task.model_url == "http://aggregator-0-0/v1/models/1"
@@ -43,9 +43,9 @@ def test_an_objective_that_is_not_finite_never_stops_the_rounds():
 
 def test_the_evaluator_gets_a_new_aggregator_address_immediately():
     # With the same key it would wait for the previous call, which is stuck on the old address.
-    first = only(settled(IN_ROUND, committed())[1], Evaluate)
+    first = only(settled(IN_ROUND, committed())[1], AskClients)
     moved = committed().pod(replace(pod(PodRole.AGGREGATOR), url="http://elsewhere"))
-    again = only(settled(IN_ROUND, moved)[1], Evaluate)
+    again = only(settled(IN_ROUND, moved)[1], AskClients)
     assert again.task.model_url == "http://elsewhere/v1/models/1"
     assert again.task.base == first.task.base
     assert again.key != first.key
@@ -73,13 +73,13 @@ def test_an_evaluated_round_is_adopted_with_its_metrics():
 
 def test_an_answer_about_another_model_does_not_count():
     _, decision = settled(IN_ROUND, committed().evaluation(0, metrics={"accuracy": 0.9}))
-    assert only(decision, Evaluate)
+    assert only(decision, AskClients)
     assert of_type(decision, RecordEvaluation) == []
 
 
 def test_a_slow_evaluation_is_requested_again():
     _, decision = settled(IN_ROUND, committed().evaluation(1, EvaluationState.RUNNING))
-    assert only(decision, Evaluate)
+    assert only(decision, AskClients)
 
 
 def test_metrics_that_no_status_can_hold_are_omitted():
@@ -104,7 +104,7 @@ def test_the_time_limit_does_not_run_while_the_job_is_interrupted():
     """The record is a day old, but the evaluator has just started."""
     what = committed(committed_at=at(-100_000))
     _, decision = settled(IN_ROUND, what, now=at(59))
-    assert only(decision, Evaluate)
+    assert only(decision, AskClients)
     assert decision.wake_at == at(60)
     starting = committed(evaluator=False, committed_at=at(-100_000)).pod(
         pod(PodRole.EVALUATOR, phase=PodPhase.STARTING)
@@ -116,7 +116,7 @@ def test_the_time_limit_does_not_run_while_the_job_is_interrupted():
 def test_an_evaluator_that_comes_back_is_waited_for():
     what = committed(evaluator=False).exited(PodRole.EVALUATOR, ordinal=0)
     job, decision = settled(IN_ROUND, what, now=at(1))
-    assert not of_type(decision, RecordEvaluation | Evaluate)
+    assert not of_type(decision, RecordEvaluation | AskClients)
     assert job.status.current_round.number == 1
 
 
@@ -142,10 +142,18 @@ def test_training_continues_without_an_evaluation_unless_stopping_depends_on_it(
     assert "`stop` needs its metrics" in job.status.message
 
 
+@pytest.mark.parametrize(("state", "calls"), [(EvaluationState.DONE, 0), (EvaluationState.FAILED, 1)])
+def test_only_a_failed_evaluation_is_repeated_by_the_next_evaluator(state, calls):
+    successor = pod(PodRole.EVALUATOR, ordinal=1)
+    what = committed(evaluator=False).evaluation(1, state).pod(successor)
+    what = what.with_observed(infos={**what.observed.infos, successor.incarnation: info(0, role="Evaluator")})
+    assert len(of_type(settled(IN_ROUND, what)[1], AskClients)) == calls
+
+
 def test_a_failed_evaluation_is_not_retried_immediately():
     """The same evaluator would fail again immediately; only a new one may succeed."""
     _, decision = settled(JOB.having(stop={"patienceRounds": 3}).in_round(1, 0, 1, 2), FAILED)
-    assert of_type(decision, Evaluate) == []
+    assert of_type(decision, AskClients) == []
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,11 @@
 """Decisions about self-registering clients: never created, verified before they get work, not waited for."""
 
 from fedjob_operator.core.actions import (
+    AskClients,
     ConfigureClient,
     CreatePod,
     DeletePod,
     Dismiss,
-    Evaluate,
     ListReplaced,
     ReportFailure,
     StartTask,
@@ -35,7 +35,7 @@ def test_an_external_client_evaluates_like_a_pod():
     job = JOB.having(evaluation={"modes": ["Clients"]}).objective().in_round(1, 0, 1, 2)
     there = seen().aggregator(committed=0).ready(0).configured(1, 2)
     committed = there.round(1, RoundState.COMMITTED, record=record(1, 0, 1, 2, expects_evaluation=True))
-    asked = of_type(decided(job, committed), Evaluate)
+    asked = of_type(decided(job, committed), AskClients)
     assert {call.pod.index: call.holder for call in asked} == {0: "client/0", 1: "aggregator/0", 2: "aggregator/0"}
 
 

@@ -15,9 +15,10 @@ from fedjob_operator.adapters.http import HttpPrograms
 from fedjob_operator.adapters.kube.pod_cache import PodCache
 from fedjob_operator.adapters.kube.pods import through_api_server
 from fedjob_operator.core.actions import (
+    AskClients,
+    ClientApi,
     ConfigureClient,
     Dismiss,
-    Evaluate,
     FetchInfo,
     OpenRound,
     ReadState,
@@ -28,6 +29,7 @@ from fedjob_operator.core.actions import (
 )
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.ports import CallError
+from fedjob_protocol._step_api import StepTask, StepView
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ModelReference, Participant, RoundSpec
 from fedjob_protocol.client_api import (
     Destination,
@@ -72,6 +74,13 @@ RESULT = EvaluationReport(job_uid=UID, term=1, digest=chain_digest(3), metrics={
 QUESTION = EvaluateTask(job_uid=UID, base=BASE, model_url="http://a/m")
 ACCEPTED = TaskView(round=3, state=TaskState.FETCHING, term=1, attempt=2)
 EVALUATED = EvaluationView(base=BASE, state=EvaluationState.DONE, metrics={"accuracy": 0.5})
+MEASURE = StepTask(job_uid=UID, purpose="Evaluation", round=BASE.round, clients=(0,), origin=QUESTION.origin)
+MEASURED = StepView(purpose="Evaluation", round=BASE.round, state="Reported", answers={0: {"value": EVALUATED}})
+STEP = StepTask(
+    job_uid=UID, round=3, clients=(0,), origin=TRAIN.origin, config=TRAIN.config, seeds={0: 1}, destination=GOAL
+)
+FIRST_STEP = StepTask(job_uid=UID, round=0, clients=(0,), seed=1, destination=GOAL)
+OLD = ClientApi.RELEASED_CLIENT
 INFO = info(0)
 
 
@@ -161,13 +170,14 @@ CALLS = [
         RESULT,
         VIEW,
     ),
-    (lambda url: StartTask(pod=client(url), round=3, task=TRAIN), "POST /v1/rounds/3/train", TRAIN, ACCEPTED),
-    (lambda url: StartTask(pod=client(url), round=0, task=INIT), "POST /v1/init", INIT, ACCEPTED),
+    (lambda url: StartTask(pod=client(url), round=3, task=STEP, api=OLD), "POST /v1/rounds/3/train", TRAIN, ACCEPTED),
+    (lambda url: StartTask(pod=client(url), round=0, task=FIRST_STEP, api=OLD), "POST /v1/init", INIT, ACCEPTED),
+    (lambda url: StartTask(pod=client(url), round=3, task=STEP), "POST /v1/steps", STEP, StepView(**dict(ACCEPTED))),
     (
-        lambda url: Evaluate(pod=callee(PodRole.EVALUATOR, url), task=QUESTION),
-        "POST /v1/evaluate?wait=25",
-        QUESTION,
-        EVALUATED,
+        lambda url: AskClients(pod=callee(PodRole.EVALUATOR, url), task=MEASURE),
+        "POST /v1/steps?wait=25",
+        MEASURE,
+        MEASURED,
     ),
 ]
 
@@ -178,7 +188,8 @@ HOLDERS = {
     "POST /v1/dismissal": "client/0",
     "POST /v1/rounds/3/train": "client/0",
     "POST /v1/init": "client/0",
-    "POST /v1/evaluate?wait=25": "evaluator/0",
+    "POST /v1/steps": "client/0",
+    "POST /v1/steps?wait=25": "evaluator/0",
 }
 """The callee, if it is not an aggregator."""
 
@@ -351,3 +362,10 @@ async def test_proxied_calls_carry_their_credential():
         assert line.startswith("GET /api/v1/namespaces/lab/pods/mnist-client-3-0:")
         assert line.endswith("/proxy/v1/state HTTP/1.1")
         assert headers["fedjob-token"] == credential("secret", "aggregator/0")
+
+
+async def test_an_older_evaluator_is_asked_at_its_own_route():
+    async with connected(document(EVALUATED)) as (peer, programs):
+        assert await programs.perform(AskClients(pod=client(peer.url), task=MEASURE, api=OLD)) == MEASURED
+    [(request, _, sent)] = peer.requests
+    assert (request, EvaluateTask.model_validate_json(sent)) == ("POST /v1/evaluate?wait=25 HTTP/1.1", QUESTION)

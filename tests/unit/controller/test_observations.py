@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator.core.actions import (
+    AskClients,
     CreatePod,
-    Evaluate,
     FetchInfo,
     OpenRound,
     ReadState,
@@ -15,7 +15,8 @@ from fedjob_operator.core.actions import (
 )
 from fedjob_operator.core.observed import PodRole, ReplicaSeen
 from fedjob_operator.observations import Observations
-from fedjob_protocol.client_api import EvaluationState, TaskState, TaskView
+from fedjob_protocol._step_api import ClientAnswer, StepView
+from fedjob_protocol.client_api import TaskState, TaskView
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.round import RoundState
 from tests.support.builders import BOOT, a_job, at, callee, chain_digest, info, of_type, pod, record, seen, settled
@@ -40,7 +41,7 @@ OPEN = asked(OpenRound)
 TASK = asked(StartTask, what=ROUND.round(1))
 COMMITTED = ROUND.evaluator().round(1, RoundState.COMMITTED, reported=[0, 1, 2])
 EVALUATED = a_job().evaluated().in_round(1, 0, 1, 2)
-EVALUATE = asked(Evaluate, job=EVALUATED, what=COMMITTED)
+EVALUATE = asked(AskClients, job=EVALUATED, what=COMMITTED)
 
 
 def knowing_state():
@@ -180,18 +181,11 @@ def test_failures_outlive_answers_about_a_round_unless_they_are_of_an_earlier_on
     assert observations.look(PODS).failures.keys() == {action.key for action in (*refused, silent, same)}
 
 
-@pytest.mark.parametrize(
-    ("state", "is_kept"),
-    [(EvaluationState.DONE, True), (EvaluationState.RUNNING, True), (EvaluationState.FAILED, False)],
-)
-def test_a_failed_evaluation_is_forgotten_with_its_evaluator(state, is_kept):
-    """The replacement may succeed; completed evaluations are kept."""
-    observations = knowing_state()
-    answer = seen().evaluation(1, state, message="no").observed.evaluation
-    observations.learn(EVALUATE, answer)
-    assert observations.look(PODS).evaluation == answer
-    after = observations.look((AGGREGATOR, CLIENT, pod(PodRole.EVALUATOR, ordinal=1)))
-    assert (after.evaluation is not None) == is_kept
+def test_a_pod_answers_only_for_the_clients_that_it_was_asked_about():
+    observations, failure = knowing_state(), ClientAnswer(reason="TrainerError", message="no")
+    answer = StepView(purpose="Evaluation", round=1, state="Failed", answers={0: failure, 1: failure})
+    observations.learn(replace(EVALUATE, pod=CLIENT), answer)
+    assert list(observations.look(PODS).client_evaluations) == [0]
 
 
 def test_a_response_that_does_not_match_the_call_is_ignored():

@@ -5,7 +5,7 @@ from fedjob_operator.api.types import Phase
 from fedjob_operator.core.actions import AskParty, DeletePod, ReportFailure, SendSeeds
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.secure_sums import FINISH_SECONDS
-from fedjob_protocol.privacy.party_api import PartyView, RevealTask
+from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask
 from fedjob_protocol.privacy.secure_api import Purpose, SumName, seal_of
 from fedjob_protocol.round import RoundState
 from tests.support.builders import EPOCH, a_job, at, decided, failure, info, of_type, only, pod, seen, settled
@@ -25,8 +25,12 @@ def masked(state=RoundState.UNMASKING, roster=ROSTER, seed=None, **view):
     infos = {
         key: info(index).model_copy(update={"identity": a_ready(index).identity}) for index, key in enumerate(pods)
     }
-    parties = {pods[ready.party]: PartyView(sum=NAME, is_masked=True, seed=seed) for ready in roster}
-    ready = seen().aggregator(committed=0).ready(*range(5)).with_observed(infos=infos, parties=parties)
+    ready = seen().aggregator(committed=0).ready(*range(5)).with_observed(infos=infos)
+    for each in roster:
+        call = AskParty(
+            pod=pod(PodRole.CLIENT, each.party), sum=NAME, task=RosterTask(job_uid="j", sum=NAME, roster=roster)
+        )
+        ready = ready.answered(call, PartyView(sum=NAME, is_masked=True, seed=seed))
     return ready.round(1, state, reported=range(3), roster=roster, **view)
 
 
@@ -49,7 +53,7 @@ def test_a_sealed_round_is_repeated_with_the_same_clients_and_fails_with_other_i
 
 def test_an_aggregator_cannot_put_its_own_key_in_a_roster():
     forged = (*ROSTER[:2], ROSTER[2].model_copy(update={"identity": a_ready(9).identity}))
-    job, step = settled(JOB, masked(roster=forged).with_observed(parties={}))
+    job, step = settled(JOB, masked(roster=forged).with_observed(replies={}))
     assert (job.status.secure_sum, of_type(step, AskParty), only(step, ReportFailure).client) == (None, [], 2)
 
 

@@ -7,7 +7,6 @@ from fedjob_operator.core.actions import CreatePod, DeletePod, OpenRound, StartT
 from fedjob_operator.core.context import LOCAL
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.startup import claimed, retry_delay
-from fedjob_protocol.client_api import InitTask
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from tests.support.builders import CLUSTER, EPOCH, UID, a_job, at, decided, of_type, only, seen, settled
@@ -81,7 +80,7 @@ def test_the_initial_model_is_made_by_the_ready_client_with_the_lowest_index():
     assert written.status.current_round.selected == (1,)
     task = only(decision, StartTask)
     assert task.pod.index == 1
-    assert isinstance(task.task, InitTask)
+    assert (task.task.round, task.task.config) == (0, None)
 
 
 def test_the_initial_model_has_one_participant_and_no_base():

@@ -4,12 +4,13 @@ import pytest
 
 from fedjob_operator.api.status import SurveyStatus
 from fedjob_operator.api.table_rules import table_problems
-from fedjob_operator.core.actions import AskSummary, OpenRound
-from fedjob_protocol.client_api import SurveyView
+from fedjob_operator.core.actions import AskClients, OpenRound
+from fedjob_operator.core.observed import PodRole
+from fedjob_protocol._step_api import ClientAnswer, StepTask, StepView
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.tables.fit import Fit
 from fedjob_protocol.tables.summary import Question
-from tests.support.builders import a_job, at, of_type, only, record, seen, settled
+from tests.support.builders import a_job, at, of_type, only, pod, record, seen, settled
 from tests.support.cohorts import cohort, trainers
 
 JOB = a_job().having(model={"name": "logistic"}, data={"name": "table"})
@@ -25,8 +26,12 @@ def answered(tmp_path):
     def answers(what, *indices, seed=0):
         infos = {key: info.model_copy(update={"has_table": True}) for key, info in what.observed.infos.items()}
         loaded = trainers(tmp_path, {f"client-{index}-0": cohort(seed + index) for index in indices})
-        views = {key: SurveyView(question=Question(), summary=each.summary(Question())) for key, each in loaded.items()}
-        return what.with_observed(infos=infos, summaries=views)
+        for index, trainer in zip(indices, loaded.values(), strict=True):
+            task = StepTask(job_uid="job", purpose="Survey", round=0, clients=(index,))
+            own = {index: ClientAnswer(value=trainer.summary(Question()))}
+            view = StepView(purpose="Survey", round=0, state="Reported", answers=own)
+            what = what.answered(AskClients(pod=pod(PodRole.CLIENT, index), task=task), view)
+        return what.with_observed(infos=infos)
 
     return answers
 
@@ -36,7 +41,7 @@ ALL = seen().aggregator().ready(0, 1, 2)
 
 def test_round_0_opens_once_all_have_answered(answered):
     _, step = settled(surveying(), answered(ALL, 1))
-    assert ([action.pod.index for action in of_type(step, AskSummary)], of_type(step, OpenRound)) == ([0, 2], [])
+    assert ([action.pod.index for action in of_type(step, AskClients)], of_type(step, OpenRound)) == ([0, 2], [])
     _, step = settled(surveying(), answered(ALL, 0, 1, 2))
     assert [site.client for site in only(step, OpenRound).spec.survey.sites] == [0, 1, 2]
 
@@ -59,7 +64,7 @@ def test_a_lost_site_is_waited_for_unless_enough_are_left(answered):
 
 def test_a_site_that_does_not_answer_is_given_up_at_the_deadline(answered):
     job, what = surveying(JOB.having(minClients=2).policy(minReports=2, deadlineSeconds=60)), answered(ALL, 0, 1)
-    what = what.failing(only(settled(job, what)[1], AskSummary))
+    what = what.failing(only(settled(job, what)[1], AskClients))
     assert [settled(job, what, now=at(seconds))[0].status.survey.clients for seconds in (59, 61)] == [(0, 1, 2), (0, 1)]
 
 

@@ -10,7 +10,6 @@ from fedjob_operator.core.actions import CreatePod, FindOrigin, StartTask
 from fedjob_operator.core.conditions import describe, finish
 from fedjob_operator.core.observed import OriginSeen
 from fedjob_operator.core.startup import choose_checkpoint
-from fedjob_protocol.client_api import InitTask
 from fedjob_protocol.reasons import Reason
 from tests.support.builders import EPOCH, UID, a_job, at, chain_digest, decided, of_type, only, seen, settled
 
@@ -120,7 +119,7 @@ def test_the_initializing_client_gets_the_model_location_and_a_credential():
     served = OriginSeen(attempt=1, origin=ORIGIN, url="http://before", token="secret")
     _, decision = settled(written, finding(served, begun))
     task = only(decision, StartTask).task
-    assert isinstance(task, InitTask)
+    assert (task.round, task.config) == (0, None)
     assert (task.origin.model_url, task.origin.token) == ("http://before/v1/models/4", "secret")
     assert (task.origin.round, task.origin.digest) == (4, chain_digest(4))
     assert "secret" not in repr(served)

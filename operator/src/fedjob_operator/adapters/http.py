@@ -10,24 +10,23 @@ from typing import Any, Final
 import aiohttp
 from pydantic import BaseModel, ValidationError
 
+from fedjob_operator.adapters._released_clients import RELEASED_ROUTES, released_task, step_view
 from fedjob_operator.api.problems import path_of
 from fedjob_operator.core import actions
 from fedjob_operator.core.actions import AnyCall, Call
 from fedjob_operator.ports import CallError
 from fedjob_protocol import routes
+from fedjob_protocol._step_api import StepTask, StepView
 from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundLog, RoundView
-from fedjob_protocol.client_api import ClientInfo, EvaluationView, InitTask, SurveyView, TaskView
+from fedjob_protocol.client_api import ClientInfo, EvaluationView, SurveyView, TaskView
 from fedjob_protocol.credentials import credential
 from fedjob_protocol.errors import ErrorCode, ProblemDetails, Refusal
-from fedjob_protocol.host_api import Counts, HostEvaluateTask, HostEvaluations, HostSurveyTask, HostTask, Summaries
+from fedjob_protocol.host_api import Counts
 from fedjob_protocol.privacy.certificates import Authority
 from fedjob_protocol.privacy.party_api import (
     PartyView,
     RevealTask,
     RosterTask,
-    SecureEvaluateTask,
-    SecureSurveyTask,
-    SecureTrainTask,
 )
 from fedjob_protocol.privacy.tls import verified
 from fedjob_protocol.routes import check_protocol
@@ -47,12 +46,12 @@ ANSWER_SECONDS: Final = 10.0
 MAX_ANSWER_BYTES: Final = 8 << 20
 """Size limit of an aggregator's answer; a round with 10,000 contributors takes half of it."""
 MAX_CLIENT_BYTES: Final = 1 << 20
-_OF_CLIENTS: Final = (ClientInfo, TaskView, EvaluationView, SurveyView, PartyView)
-_PARTY_PATHS: Final = {
-    SecureSurveyTask: routes.SECURE_SURVEY_PATH,
-    SecureEvaluateTask: routes.SECURE_EVALUATE_PATH,
-    RosterTask: routes.ROSTER_PATH,
-    RevealTask: routes.REVEAL_PATH,
+_OF_CLIENTS: Final = (ClientInfo, StepView, TaskView, EvaluationView, SurveyView, PartyView)
+_STEP_ROUTES: Final[Mapping[type[Message], tuple[str, type[Message]]]] = {
+    StepTask: (routes.STEP_PATH, StepView),
+    RosterTask: (routes.ROSTER_PATH, PartyView),
+    RevealTask: (routes.REVEAL_PATH, PartyView),
+    **RELEASED_ROUTES,
 }
 
 
@@ -87,7 +86,7 @@ class HttpPrograms:
             raise _error(where, status, raw)
         try:
             check_protocol(headers.get(routes.PROTOCOL_HEADER))
-            return request.answer.model_validate_json(raw)
+            answer = request.answer.model_validate_json(raw)
         except Refusal as error:
             raise CallError(f"{error.detail} ({where})", code=error.code) from error
         except ValidationError as error:
@@ -99,6 +98,9 @@ class HttpPrograms:
                 raise CallError(message) from error
             versions = f"the peer is fedjob {printable(release)}, this program is {routes.__version__}"
             raise CallError(f"{versions}; {message}", code=ErrorCode.UNSUPPORTED_PROTOCOL) from error
+        if isinstance(action, actions.AskClients) and action.api is not actions.ClientApi.STEPS:
+            return step_view(action.task, answer)
+        return answer
 
     async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, Mapping[str, str]]:
         """Return status, body and headers of the answer."""
@@ -115,7 +117,11 @@ class HttpPrograms:
             headers["Content-Type"] = "application/json"
         # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
-        most = MAX_CLIENT_BYTES if request.answer in _OF_CLIENTS else MAX_ANSWER_BYTES
+        most = (
+            MAX_CLIENT_BYTES
+            if request.answer in _OF_CLIENTS and not _is_for_several(request.body)
+            else MAX_ANSWER_BYTES
+        )
         try:
             # No redirects: they would carry the credential elsewhere.
             async with (
@@ -175,30 +181,31 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
             return _HttpCall("PUT", routes.JOB_PATH, ClientInfo, action.config, wait=LOAD_SECONDS)
         case actions.Dismiss():
             return _HttpCall("POST", routes.DISMISSAL_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
-        case actions.StartTask(task=InitTask()):
-            return _HttpCall("POST", routes.INIT_PATH, TaskView, action.task)
-        case actions.StartTask(task=SecureTrainTask()):
-            return _HttpCall("POST", routes.SECURE_TRAIN_PATH.format(round_number=action.round), TaskView, action.task)
+        case actions.StartTask() | actions.AskClients():
+            return _step_request(action)
         case actions.AskParty():
-            return _to_host(_PARTY_PATHS[type(action.task)], PartyView, action.task)
+            return _to_host(*_STEP_ROUTES[type(action.task)], action.task)
         case actions.SendSeeds():
             return _HttpCall("PUT", routes.SEEDS_PATH.format(round_number=action.round), RoundView, action.seeds)
-        case actions.StartTask(task=HostTask()):
-            return _HttpCall("POST", routes.HOST_TRAIN_PATH.format(round_number=action.round), TaskView, action.task)
         case actions.CountExamples():
             return _to_host(routes.HOST_COUNTS_PATH, Counts, action.request)
-        case actions.AskSummary(task=HostSurveyTask()):
-            return _to_host(routes.HOST_SURVEY_PATH, Summaries, action.task)
-        case actions.Evaluate(task=HostEvaluateTask()):
-            return _to_host(routes.HOST_EVALUATE_PATH, HostEvaluations, action.task)
-        case actions.StartTask():
-            path = routes.TRAIN_PATH.format(round_number=action.round)
-            return _HttpCall("POST", path, TaskView, action.task)
-        case actions.AskSummary():
-            return _HttpCall("POST", routes.SURVEY_PATH, SurveyView, action.task, wait=LOAD_SECONDS)
-        case actions.Evaluate():
-            path = f"{routes.EVALUATE_PATH}?wait={EVALUATE_WAIT_SECONDS}"
-            return _HttpCall("POST", path, EvaluationView, action.task, wait=EVALUATE_WAIT_SECONDS)
+
+
+def _step_request(action: actions.StartTask | actions.AskClients) -> _HttpCall:
+    is_host = action.api is actions.ClientApi.RELEASED_HOST
+    body = action.task if action.api is actions.ClientApi.STEPS else released_task(action.task, is_host=is_host)
+    path, answer = _STEP_ROUTES[type(body)]
+    if isinstance(action, actions.StartTask):
+        return _HttpCall("POST", path.format(round_number=action.round), answer, body)
+    if _is_for_several(body):
+        return _to_host(path, answer, body)
+    # The released survey has no poll.
+    wait = EVALUATE_WAIT_SECONDS if answer in (StepView, EvaluationView) else LOAD_SECONDS
+    return _HttpCall("POST", f"{path}?wait={EVALUATE_WAIT_SECONDS}", answer, body, wait=wait)
+
+
+def _is_for_several(body: BaseModel | None) -> bool:
+    return len(getattr(body, "clients", ())) > 1
 
 
 def _to_host(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:

@@ -5,6 +5,7 @@ is harmless. An action is not started while another one with the same key is run
 """
 
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import ClassVar
 
 from typing_extensions import override
@@ -12,12 +13,13 @@ from typing_extensions import override
 from fedjob_operator.api.spec import JobCheckpoint
 from fedjob_operator.api.status import Origin
 from fedjob_operator.core.observed import PodRole, PodView
+from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, Leadership, RoundSpec
-from fedjob_protocol.client_api import Dismissal, EvaluateTask, InitTask, SurveyTask, TrainTask
+from fedjob_protocol.client_api import Dismissal
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import pod_holder
 from fedjob_protocol.host_api import CountRequest
-from fedjob_protocol.privacy.party_api import RevealTask, RosterTask, SecureEvaluateTask, SecureSurveyTask
+from fedjob_protocol.privacy.party_api import RevealTask, RosterTask
 from fedjob_protocol.privacy.secure_api import Seeds, SumName
 from fedjob_protocol.registration import ExternalGroups
 
@@ -192,17 +194,27 @@ class WatchRound(Call):
     """The state of a secure sum that was seen last, in which the call waits as well."""
 
 
+class ClientApi(StrEnum):
+    """The routes at which a pod takes steps."""
+
+    STEPS = "Steps"
+    RELEASED_CLIENT = "ReleasedClient"
+    RELEASED_HOST = "ReleasedHost"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StartTask(Call):
     """Send a client its task of a round, or a host those of its participants."""
 
     round: int
-    task: TrainTask | InitTask
+    task: StepTask
+    api: ClientApi = ClientApi.STEPS
 
     @property
     @override
     def key(self) -> str:
         target = self.task.destination
+        assert target is not None  # a round
         return task_key(self.pod, self.round, target.term, target.attempt, target.boot_id)
 
 
@@ -222,20 +234,18 @@ class ReportFailure(Call):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Evaluate(Call):
-    """Ask the evaluator or a client to evaluate a committed model, and wait for the result."""
+class AskClients(Call):
+    """Ask the clients of a pod, or the evaluator, for their answers to a statistic, and wait some seconds for them."""
 
-    # The URL changes when the aggregator restarts: the evaluation is repeated then.
-    KEY = "evaluate/{0.pod.incarnation}/{0.task.base.round}/{0.task.base.digest}/{0.task.model_url}"
-    task: EvaluateTask
+    task: StepTask
+    api: ClientApi = ClientApi.STEPS
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AskSummary(Call):
-    """Ask a client for the summary of its table."""
-
-    KEY = "survey/{0.pod.incarnation}"
-    task: SurveyTask
+    @property
+    @override
+    def key(self) -> str:
+        # The URL changes when the aggregator restarts, and the last call may be stuck on the old one.
+        task = self.task
+        return f"ask/{self.pod.incarnation}/{task.purpose}/{task.round}/{task.masked_attempt}/{task.model_url}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -257,11 +267,11 @@ class RecordEvaluation(Call):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AskParty(Call):
-    """Ask a party of a secure sum for its next step."""
+    """Ask a party of a secure sum to mask its input, or for its seed."""
 
     KEY = "party/{0.pod.incarnation}/{0.sum.purpose}/{0.sum.round}/{0.sum.attempt}/{0.task.__class__.__name__}"
     sum: SumName
-    task: SecureSurveyTask | SecureEvaluateTask | RosterTask | RevealTask
+    task: RosterTask | RevealTask
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -285,8 +295,7 @@ AnyCall = (
     | WatchRound
     | StartTask
     | ReportFailure
-    | Evaluate
-    | AskSummary
+    | AskClients
     | CountExamples
     | RecordEvaluation
     | AskParty

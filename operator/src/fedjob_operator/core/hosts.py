@@ -9,18 +9,16 @@ from typing import Final
 
 from fedjob_operator.api.resolve import has_on_demand_pods
 from fedjob_operator.api.spec import FederatedJobSpec
-from fedjob_operator.core.actions import AskSummary, CountExamples, Evaluate
+from fedjob_operator.core.actions import ClientApi, CountExamples
 from fedjob_operator.core.clients import clients_per_pod, hosted_clients
 from fedjob_operator.core.context import Context
-from fedjob_operator.core.csv_columns import with_columns
 from fedjob_operator.core.observed import PodView
 from fedjob_operator.core.selection import draw
-from fedjob_protocol.client_api import ClientInfo, EvaluateTask, SurveyTask
-from fedjob_protocol.host_api import ClientCount, CountRequest, HostEvaluateTask, HostSurveyTask
+from fedjob_protocol.client_api import ClientInfo
+from fedjob_protocol.host_api import ClientCount, CountRequest
 
 MAX_ASKED: Final = 1000
-"""Clients in one request for counts or metrics, so that the answer stays within the limit."""
-MAX_SURVEYED: Final = 8
+"""Clients in one request for counts, so that the answer stays within the limit."""
 
 
 def has_hosts(spec: FederatedJobSpec) -> bool:
@@ -75,19 +73,9 @@ def countings_ahead(context: Context, number: int) -> list[CountExamples]:
     return countings(context, draw(context, round_number=number + 1, resample=0), is_ahead=True)
 
 
-def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) -> tuple[Evaluate, ...]:
-    """Return the calls that ask the ready ones among some clients to evaluate a model."""
-    calls = []
-    for pod, share in by_pod(context, clients):
-        own = HostEvaluateTask(**dict(task), clients=tuple(share[:MAX_ASKED])) if is_host(context, pod) else task
-        calls.append(Evaluate(pod=pod, task=with_columns(context, pod, own)))
-    return tuple(calls)
-
-
-def surveys(context: Context, clients: Iterable[int], task: SurveyTask) -> tuple[AskSummary, ...]:
-    """Return the calls that ask the ready ones among some clients for the summaries of their tables."""
-    calls = []
-    for pod, share in by_pod(context, clients):
-        own = HostSurveyTask(**dict(task), clients=tuple(share[:MAX_SURVEYED])) if is_host(context, pod) else task
-        calls.append(AskSummary(pod=pod, task=own))
-    return tuple(calls)
+def api_of(context: Context, pod: PodView) -> ClientApi:
+    """Return the routes at which a ready pod takes steps."""
+    info = context.seen.infos.get(pod.incarnation)
+    if info is not None and info.steps:
+        return ClientApi.STEPS
+    return ClientApi.RELEASED_HOST if is_host(context, pod) else ClientApi.RELEASED_CLIENT

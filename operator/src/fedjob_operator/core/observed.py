@@ -12,11 +12,13 @@ from typing import Final, Self
 
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.volumes import VolumeRecord
+from fedjob_protocol._step_api import ClientAnswer, StepTask
 from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, RoundView
-from fedjob_protocol.client_api import ClientInfo, EvaluationView, SurveyView
+from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView
 from fedjob_protocol.config import Termination
 from fedjob_protocol.host_api import BUSY_WITH, ClientCount
 from fedjob_protocol.privacy.party_api import PartyView
+from fedjob_protocol.privacy.secure_api import Purpose, digest_of
 from fedjob_protocol.reasons import REPORTED, Reason
 
 END_OF_TIME: Final = datetime.max.replace(tzinfo=UTC)
@@ -217,6 +219,38 @@ class CallFailure:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Exchange:
+    """One question to the clients."""
+
+    purpose: Purpose
+    round: int
+    question: str | None = None
+    """Digest of the question and its model; ``None`` for a secure sum, of which a purpose has one per round."""
+
+    @classmethod
+    def of(cls, task: StepTask) -> Self:
+        """Return the exchange that a request belongs to."""
+        question = None if task.masked_attempt else digest_of("question", task.base, task.question)
+        return cls(purpose=task.purpose, round=task.round, question=question)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reply:
+    """All that one client has answered in an exchange."""
+
+    task: StepTask | None = None
+    """The request; ``None`` in the secure sum of a round."""
+    incarnation: str
+    attempt: int | None = None
+    """Of a secure sum."""
+    answer: ClientAnswer | None = None
+    party: PartyView | None = None
+    """Of a secure sum, at the first client of each pod."""
+    roster_size: int = 0
+    """The number of parties in the roster that this party has masked for."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Direction:
     """Decisions of a program that directs a local job round by round, such as the server of a Flower app."""
 
@@ -256,18 +290,10 @@ class Observed:
     """Incarnations of clients that have told their device a second time."""
     accepted: Mapping[int, str] = field(default_factory=dict)
     """Key of the last accepted task by client index; after a restart of the operator, tasks are sent again."""
-    evaluation: EvaluationView | None = None
-    """Last answer of the evaluator."""
-    client_evaluations: Mapping[int, EvaluationView] = field(default_factory=dict)
-    """Last evaluation by client index."""
-    summaries: Mapping[str, SurveyView] = field(default_factory=dict)
-    """Last answer to the survey, by incarnation."""
+    replies: Mapping[Exchange, Mapping[tuple[PodRole, int], Reply]] = field(default_factory=dict)
+    """The exchanges of the newest round that has any, each by role and index of a client."""
     counts: Mapping[str, Mapping[int, ClientCount]] = field(default_factory=dict)
     """By incarnation of a host: its clients that were selected so far."""
-    host_summaries: Mapping[str, Mapping[int, SurveyView]] = field(default_factory=dict)
-    """By incarnation of a host: the last answers of its clients to the survey."""
-    parties: Mapping[str, PartyView] = field(default_factory=dict)
-    """By incarnation: all that a party has answered in its last attempt at a secure sum."""
     logs: Mapping[str, str] = field(default_factory=dict)
     """Last lines of lingering pods, by incarnation."""
     pod_check: PodCheck | None = None
@@ -285,3 +311,24 @@ class Observed:
     """Requested number of replacements by client index."""
     failures: Mapping[str, CallFailure] = field(default_factory=dict)
     """By `Action.key`: actions whose last attempt failed."""
+
+    def _evaluations(self, role: PodRole) -> dict[int, EvaluationView]:
+        """Return the newest evaluations without masks, by index."""
+        return {
+            index: reply.answer.value
+            or EvaluationView(base=reply.task.base, state=EvaluationState.FAILED, **dict(reply.answer))
+            for exchange, replies in self.replies.items()
+            if exchange.purpose is Purpose.EVALUATION and exchange.question is not None
+            for (own_role, index), reply in replies.items()
+            if own_role is role and reply.task and reply.answer
+        }
+
+    @property
+    def evaluation(self) -> EvaluationView | None:
+        """Last answer of the evaluator."""
+        return self._evaluations(PodRole.EVALUATOR).get(0)
+
+    @property
+    def client_evaluations(self) -> dict[int, EvaluationView]:
+        """Last evaluation by client index."""
+        return self._evaluations(PodRole.CLIENT)

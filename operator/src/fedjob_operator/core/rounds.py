@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Any, Final
 
 from fedjob_operator.api.resolve import (
     built_in_parameter,
@@ -49,7 +49,7 @@ from fedjob_operator.core.convergence import concluded
 from fedjob_operator.core.csv_columns import intended_columns, with_columns
 from fedjob_operator.core.divergence import describe_divergence, recovered
 from fedjob_operator.core.evaluation import evaluate
-from fedjob_operator.core.hosts import announced, by_pod, countings, countings_ahead, has_hosts, is_host
+from fedjob_operator.core.hosts import announced, api_of, by_pod, countings, countings_ahead, has_hosts
 from fedjob_operator.core.inventory import UNREACHABLE_AFTER, permanent_reason
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
@@ -59,6 +59,7 @@ from fedjob_operator.core.secure_totals import described
 from fedjob_operator.core.selection import draw, init_seed, training_seed
 from fedjob_operator.core.startup import await_model_url, initial_model, model_origin
 from fedjob_operator.core.survey import conduct, intended_survey, pooled
+from fedjob_protocol._step_api import EACH_CLIENT, StepTask
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     FailureReport,
@@ -71,14 +72,10 @@ from fedjob_protocol.aggregator_api import (
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.client_api import (
     Destination,
-    InitTask,
     ModelOrigin,
-    TrainTask,
 )
 from fedjob_protocol.credentials import range_name
 from fedjob_protocol.errors import ErrorCode, backoff_seconds, shortened
-from fedjob_protocol.host_api import HostTask
-from fedjob_protocol.privacy.party_api import SecureTrainTask
 from fedjob_protocol.privacy.secure_api import Purpose, Seeds, SumName
 from fedjob_protocol.reasons import NAMES_CAUSE, RAISED, Reason
 from fedjob_protocol.round import WITH_ROSTER, RoundState
@@ -456,9 +453,7 @@ def _assign(context: Context, step: Step, current: CurrentRound, clients: Sequen
         return step
     if current.number == 0 and (search := await_model_url(context, current.attempt, step)):
         return search
-    task = start_task(context, current, client=pod, view=view)
-    if isinstance(task.task, TrainTask) and (is_host(context, pod) or is_secure(context.spec)):
-        task = replace(task, task=_host_task(context, task, clients, view))
+    task = start_task(context, current, client=pod, view=view, participants=clients)
     failure = context.seen.failures.get(task.key)
     # A member may just have been restarted.
     if failure and failure.code in _FINAL_REFUSALS and pod.relay is None:
@@ -675,39 +670,64 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     )
 
 
-def start_task(context: Context, current: CurrentRound, *, client: PodView, view: RoundView) -> StartTask:
-    """Return the action that asks a client to train, or create the initial model in round 0.
+def start_task(
+    context: Context, current: CurrentRound, *, client: PodView, view: RoundView, participants: Sequence[int] = ()
+) -> StartTask:
+    """Return the action that asks a pod to train its participants, or to create the initial model in round 0.
 
     Send the aggregator's deadline, which closes the round. The deadline in the status is too early if the operator was
     away between intent and opening.
     """
-    job, index, number = context.job, client.index, current.number
-    root = context.leader.url or ""
-    destination = _destination(context, current, view, UPDATE_PATH, index, index)
-    base = base_of_round(job, number)
-    task: TrainTask | InitTask
-    if base is None:
-        origin = model_origin(context, current.attempt)
-        if client.relay is not None and context.spec.model.init_from is not None:  # it only reaches its aggregator
-            origin = ModelOrigin(model_url=root + model_path(INITIAL), max_model_bytes=job.spec.model.max_bytes)
-        seed = init_seed(seed=job.spec.seed)
-        task = InitTask(
-            job_uid=job.training_uid, seed=seed, destination=destination, origin=origin, preparation=pooled(context)[1]
+    base = base_of_round(context.job, current.number)
+    clients = tuple(participants) if base and participants else (client.index,)
+    sender = EACH_CLIENT if clients[1:] else clients[0]
+    work = (
+        _initial_work(context, current, client)
+        if base is None
+        else _training_work(context, current, client, clients, base)
+    )
+    task = StepTask(
+        job_uid=context.job.training_uid,
+        round=current.number if base else 0,
+        clients=clients,
+        destination=_destination(context, current, view, UPDATE_PATH, sender, sender),
+        sum_rule=view.sum_rule,
+        **work,
+    )
+    return StartTask(
+        pod=client, round=current.number, task=with_columns(context, client, task), api=api_of(context, client)
+    )
+
+
+def _initial_work(context: Context, current: CurrentRound, pod: PodView) -> dict[str, Any]:
+    spec, origin = context.spec, model_origin(context, current.attempt)
+    if pod.relay is not None and spec.model.init_from is not None:  # it only reaches its aggregator
+        origin = ModelOrigin(
+            model_url=(context.leader.url or "") + model_path(INITIAL), max_model_bytes=spec.model.max_bytes
         )
-    else:
-        task = TrainTask(
-            job_uid=job.training_uid,
-            base=base,
-            config=training_config(job, round_number=number, index=index),
-            model_url=root + model_path(base.round),
-            max_model_bytes=job.spec.model.max_bytes,
-            destination=destination,
-        )
-    return StartTask(pod=client, round=number, task=with_columns(context, client, task))
+    return {"origin": origin, "seed": init_seed(seed=spec.seed), "preparation": pooled(context)[1]}
+
+
+def _training_work(
+    context: Context, current: CurrentRound, pod: PodView, clients: Sequence[int], base: ModelReference
+) -> dict[str, Any]:
+    job, number, root = context.job, current.number, context.leader.url or ""
+    sum_path = SUM_PATH.format(round_number=number, clients=range_name(pod_clients(job, pod.index)))
+    if is_masked := is_secure(job.spec):
+        sum_path = PARTY_READY_PATH.format(round_number=number, client=pod.index)
+    return {
+        "origin": ModelOrigin(
+            **dict(base), model_url=root + model_path(base.round), max_model_bytes=job.spec.model.max_bytes
+        ),
+        "config": training_config(job, round_number=number, index=pod.index),
+        "seeds": {index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
+        "sum_url": root + sum_path,
+        "masked_attempt": current.attempt if is_masked else None,
+    }
 
 
 def _destination(
-    context: Context, current: CurrentRound, view: RoundView, path: str, sender: int, failing: int | str
+    context: Context, current: CurrentRound, view: RoundView, path: str, sender: int | str, failing: int | str
 ) -> Destination:
     """Return where a sender uploads and reports failures. With an empty ``failing``, it appends the client."""
     root, number = context.leader.url or "", current.number
@@ -719,24 +739,4 @@ def _destination(
         upload_url=root + path.format(round_number=number, client=sender),
         failure_url=root + FAILURE_PATH.format(round_number=number, client=failing),
         deadline_seconds=max(remaining, 1.0),
-    )
-
-
-def _host_task(context: Context, first: StartTask, clients: Sequence[int], view: RoundView) -> HostTask:
-    """Return the task of the participants of a host or a party, given the one that its first client would get."""
-    job, task, number, root = context.job, first.task, first.round, context.leader.url or ""
-    urls = {
-        "upload_url": root + UPDATE_PATH.format(round_number=number, client=""),
-        "failure_url": root + FAILURE_PATH.format(round_number=number, client=""),
-    }
-    own = HostTask(
-        **{**dict(task), "destination": task.destination.model_copy(update=urls)},
-        seeds={index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
-        sum_rule=view.sum_rule,
-        sum_url=root + SUM_PATH.format(round_number=number, clients=range_name(pod_clients(job, first.pod.index))),
-    )
-    if not is_secure(context.spec):
-        return own
-    return SecureTrainTask(
-        **dict(own), ready_url=root + PARTY_READY_PATH.format(round_number=number, client=first.pod.index)
     )

@@ -13,7 +13,8 @@ from fedjob_operator.api.status import FederatedJobStatus, SecureSum
 from fedjob_operator.core.actions import AskParty
 from fedjob_operator.core.conditions import is_suspended
 from fedjob_operator.core.context import Context, Step
-from fedjob_operator.core.observed import PodView, after
+from fedjob_operator.core.observed import Exchange, PodView, after
+from fedjob_protocol._step_api import ClientAnswer
 from fedjob_protocol.client_api import Destination
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask
@@ -82,11 +83,12 @@ def clients_of(roster: Iterable[Ready]) -> tuple[int, ...]:
 
 def view_of(context: Context, pod: PodView, name: SumName) -> PartyView:
     """Return all that a party has answered in an attempt."""
-    view = context.seen.parties.get(pod.incarnation)
+    reply = context.seen.replies.get(Exchange(purpose=name.purpose, round=name.round), {}).get((pod.role, pod.index))
+    view = reply.party if reply and reply.incarnation == pod.incarnation else None
     return view if view and view.sum == name else PartyView(sum=name)
 
 
-def refusal(view: PartyView, clients: Iterable[int]) -> Refused:
+def refusal(view: PartyView | ClientAnswer, clients: Iterable[int]) -> Refused:
     """Return a party's refusal, with a reason that it may give."""
     is_known = view.reason in {*PERMANENT, *RAISED, Reason.TRANSFER_FAILED}
     reason = Reason(view.reason or "") if is_known else Reason.PROTOCOL_MISMATCH

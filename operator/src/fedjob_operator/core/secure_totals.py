@@ -1,23 +1,21 @@
-"""Secure sums that the operator reads itself: the survey of tables, and evaluations by clients.
+"""Lead the secure sum of a statistic from the parties' statements to its total, which the operator reads itself.
 
 The parties' answers are in memory only. After a crash, a new attempt gives the same total under the same seal.
 """
 
 import base64
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, reduce
 
 from fedjob_operator.api.status import SecureSum
-from fedjob_operator.core.actions import AskParty
+from fedjob_operator.core.actions import AskClients
 from fedjob_operator.core.clients import client_title
 from fedjob_operator.core.context import Context, Step
-from fedjob_operator.core.hosts import by_pod
-from fedjob_operator.core.observed import PodView
-from fedjob_operator.core.secure_sums import Dropped, Refused, Revealed, clients_of, exchange, refusal, sum_of, view_of
+from fedjob_operator.core.secure_sums import Dropped, Refused, Revealed, clients_of, exchange
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.masks import WIDE_BYTES, MasksError, unmasked_wide, wide_sum
-from fedjob_protocol.privacy.party_api import PartyView, SecureEvaluateTask, SecureSurveyTask
+from fedjob_protocol.privacy.party_api import PartyView
 from fedjob_protocol.privacy.secure_api import Purpose, Roster, SumName, roster_digest
 from fedjob_protocol.privacy.settings import MAX_PARTIES, secure_aggregation
 from fedjob_protocol.reasons import Reason
@@ -33,7 +31,7 @@ class Inputs:
     refusals: Sequence[Refused]
     pending: Sequence[int]
     """Clients whose party has not answered; none once the roster is fixed."""
-    calls: tuple[AskParty, ...]
+    calls: tuple[AskClients, ...]
 
     @property
     def roster(self) -> Roster:
@@ -41,37 +39,15 @@ class Inputs:
         return tuple(view.ready for view in self.views if view.ready)
 
 
-def inputs(
-    context: Context,
-    purpose: Purpose,
-    number: int,
-    clients: Iterable[int],
-    task: Callable[[PodView, tuple[int, ...], int], SecureSurveyTask | SecureEvaluateTask],
-) -> Inputs | Step:
-    """Return what the parties of some clients have answered, or the step that begins the sum.
+def begin(context: Context, purpose: Purpose, number: int) -> Step:
+    """Return the step that writes the intent of a sum.
 
-    ``task`` takes a party's pod, its clients and the attempt.
+    The status holds one sum, so after a crash an earlier one of the same round begins again. Its attempt must be new:
+    some parties may still have their keys of the last one.
     """
-    intent = sum_of(context.status, purpose, number)
-    if intent is None:
-        return _with(context, SecureSum(purpose=purpose, round=number))
-    name = SumName(purpose=purpose, round=number, attempt=intent.attempt)
-    wanted = intent.clients if intent.seal or intent.roster else sorted(clients)
-    views, refusals, calls, answered = [], [], [], set[int]()
-    for pod, share in by_pod(context, wanted):
-        view = view_of(context, pod, name)
-        if view.ready is not None:
-            views.append(view)
-        elif view.reason is not None:
-            refusals.append(refusal(view, share))
-        else:
-            calls.append(AskParty(pod=pod, sum=name, task=task(pod, tuple(share), name.attempt)))
-            continue
-        answered.update(share)
-    pending = [] if intent.roster else [client for client in wanted if client not in answered]
-    return Inputs(
-        name=name, views=views, refusals=refusals, pending=pending, calls=() if intent.roster else tuple(calls)
-    )
+    last = context.status.secure_sum
+    attempt = last.attempt + 1 if last and last.round == number and last.purpose is not Purpose.UPDATE else 1
+    return _with(context, SecureSum(purpose=purpose, round=number, attempt=attempt))
 
 
 def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
@@ -85,12 +61,16 @@ def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refu
     outcome = exchange(context, found.name, roster) if digest == intent.roster else Dropped()
     if isinstance(outcome, Dropped):
         return _with(context, intent.model_copy(update={"attempt": intent.attempt + 1, "roster": None}))
-    if not isinstance(outcome, Revealed):
-        return outcome
-    masked = tuple(view.masked or "" for view in outcome.views.values())
-    values = _unmasked(masked, tuple(outcome.seeds.values()), len(layout))
+    return unmasked([*outcome.views.values()], layout) if isinstance(outcome, Revealed) else outcome
+
+
+def unmasked(views: Sequence[PartyView], layout: Sequence[str]) -> Refused | Mapping[str, int]:
+    """Return the totals by name, once all parties have revealed."""
+    values = _unmasked(
+        tuple(view.masked or "" for view in views), tuple(view.seed or "" for view in views), len(layout)
+    )
     if values is None:
-        return Refused(intent.clients, Reason.SEAL_BROKEN, str(MasksError()))
+        return Refused(clients_of(view.ready for view in views if view.ready), Reason.SEAL_BROKEN, str(MasksError()))
     return dict(zip(layout, values, strict=True))
 
 

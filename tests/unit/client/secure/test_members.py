@@ -18,6 +18,7 @@ from fedjob_protocol.fixed_point import SUM_LIMIT, fitting
 from fedjob_protocol.seeds import training_seed
 from fedjob_protocol.strategies.strategy import MeanStrategy
 from tests.support.parties import SECURE, SITES, examples_of, serving, update_of
+from tests.support.proxied_study import audit_lines
 from tests.unit.aggregator.harness import JOB, MODEL, running
 
 LARGE = {"bias": np.zeros(3), "weight": np.zeros((7, 20_001), np.float32)}
@@ -57,6 +58,22 @@ async def test_the_aggregator_refuses_robust_strategies_and_plain_updates(tmp_pa
         assert "privacy.secureAggregation hides" in answer["detail"]
         await api.open(1, privacy=SECURE)
         assert (await api.upload(1))[1]["code"] == "forbidden"
+
+
+async def test_the_reports_of_stored_inputs_reach_the_record_and_the_audit_log(tmp_path, monkeypatch):
+    report = TrainingReport(metrics={"loss": 0.25}, notices=("SecretNoise",))
+    monkeypatch.setattr("fedjob_client.tasks.training.train", lambda *_: encode_update(update_of("lake", 1), 9, report))
+    async with serving(tmp_path) as server:
+        await server.open()
+        await server.seeds((await server.train())["roster"])
+        monkeypatch.undo()
+        for member in server.members:
+            await member.restart()
+        await server.join()
+        record = await server.commit(1, attempt=2)
+    assert [("SecretNoise" in each["notices"], each["metrics"]) for each in record["contributors"]] == [(True, {})] * 3
+    told = audit_lines(tmp_path / "north")[0]["told"]["reports"]["0"]
+    assert (told["notices"], told["metrics"]) == (record["contributors"][0]["notices"], {})
 
 
 async def test_a_wrong_seed_commits_nothing(tmp_path):

@@ -86,14 +86,6 @@ NEWER = [a_target(attempt=2), a_target(term=2), a_target(boot="boot-2")]
 
 
 @pytest.mark.parametrize("target", NEWER)
-def test_a_new_destination_during_training_only_changes_the_destination(target):
-    run = Run()(a_post()).done()
-    assert run(a_post(target=target)).begun is None
-    assert run.trained().begun is TaskState.UPLOADING
-    assert run.task.posted.destination == target
-
-
-@pytest.mark.parametrize("target", NEWER)
 def test_a_new_destination_during_or_after_the_upload_uploads_again_without_training(target):
     for run in (reporting(), reporting().done()):
         assert run(a_post(target=target)).begun is TaskState.UPLOADING

@@ -138,11 +138,13 @@ class Steps:
         """Take the seeds from the job. With one of its choice, a server would learn the difference of two updates."""
         assert posted.config is not None
         job, number = self._party().job, posted.round
-        if any(
+        if posted.sum_rule is None or any(
             seed != training_seed(seed=job.config.seed, round_number=number, index=at)
             for at, seed in posted.seeds.items()
         ):
-            raise Refusal(ErrorCode.BAD_REQUEST, "a secure sum needs the seeds that follow from the job's")
+            raise Refusal(
+                ErrorCode.BAD_REQUEST, "a secure sum needs a sumRule, and the seeds that follow from the job's"
+            )
         seeds = {client: job.seed(number, client) for client in posted.clients}
         return posted.model_copy(update={"seeds": seeds, "config": posted.config.model_copy(update={"seed": 0})})
 

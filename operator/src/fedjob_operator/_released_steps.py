@@ -1,0 +1,87 @@
+"""Released names of the survey and the evaluation. Only `fedjob_protocol.old_names` imports this."""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from fedjob_operator.core._collector import Collector
+from fedjob_operator.core.actions import AskClients, AskParty
+from fedjob_operator.core.context import Context, Step
+from fedjob_operator.core.csv_columns import with_columns
+from fedjob_operator.core.evaluation import Result
+from fedjob_operator.core.hosts import MAX_ASKED, by_pod, is_host
+from fedjob_operator.core.observed import PodView
+from fedjob_operator.core.secure_totals import Inputs
+from fedjob_protocol.aggregator_api import ClientEvaluation, ModelReference
+from fedjob_protocol.algorithms import _evaluation
+from fedjob_protocol.algorithms._known_statistics import STATISTICS
+from fedjob_protocol.algorithms._statistic import Inquiry
+from fedjob_protocol.algorithms._survey import Survey
+from fedjob_protocol.client_api import EvaluateTask, SurveyTask
+from fedjob_protocol.host_api import HostEvaluateTask, HostSurveyTask
+from fedjob_protocol.privacy.secure_api import Purpose
+
+MAX_SURVEYED: Final = Survey.max_clients
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Evaluate(AskClients):
+    """Ask the evaluator or a client to evaluate a committed model, at the released route."""
+
+    KEY = "evaluate/{0.pod.incarnation}/{0.task.base.round}/{0.task.base.digest}/{0.task.model_url}"
+    key = property(KEY.format)
+    task: Any
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskSummary(AskClients):
+    """Ask a client for the summary of its table, at the released route."""
+
+    KEY = "survey/{0.pod.incarnation}"
+    key = property(KEY.format)
+    task: Any
+
+
+def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) -> tuple[Evaluate, ...]:
+    """Return the calls that ask the ready ones among some clients to evaluate a model."""
+    calls = []
+    for pod, share in by_pod(context, clients):
+        own = HostEvaluateTask(**dict(task), clients=tuple(share[:MAX_ASKED])) if is_host(context, pod) else task
+        calls.append(Evaluate(pod=pod, task=with_columns(context, pod, own)))
+    return tuple(calls)
+
+
+def surveys(context: Context, clients: Iterable[int], task: SurveyTask) -> tuple[AskSummary, ...]:
+    """Return the calls that ask the ready ones among some clients for the summaries of their tables."""
+    calls = []
+    for pod, share in by_pod(context, clients):
+        own = HostSurveyTask(**dict(task), clients=tuple(share[:MAX_SURVEYED])) if is_host(context, pod) else task
+        calls.append(AskSummary(pod=pod, task=own))
+    return tuple(calls)
+
+
+def combined(answers: Sequence[ClientEvaluation], pending: Sequence[int] = (), *, takes_mean: bool = True) -> Result:
+    """Combine the clients' evaluations."""
+    return Result(**vars(_evaluation.combined(answers, pending, takes_mean=takes_mean)))
+
+
+def inputs(
+    context: Context,
+    purpose: Purpose,
+    number: int,
+    clients: Iterable[int],
+    task: Callable[[PodView, tuple[int, ...], int], Any],
+) -> Inputs | Step:
+    """Return what the parties of some clients have answered, or the step that begins the sum."""
+    statistic = STATISTICS[purpose]
+    # Only its round matters: ``task`` makes the requests.
+    model = ModelReference(round=number, digest="sha256:" + "0" * 64) if statistic.measures_model else None
+    collector = Collector(context, statistic, Inquiry(question=statistic.question_type(), is_masked=True, model=model))
+    if step := collector.intend():
+        return step
+    progress = collector.inputs(collector.collect(list(clients)))
+    name = progress.name
+    calls: Any = tuple(
+        AskParty(pod=at.pod, sum=name, task=task(at.pod, at.task.clients, name.attempt)) for at in progress.calls
+    )
+    return replace(progress, calls=calls)

@@ -1,0 +1,146 @@
+"""The operator's decision surveys real clients in memory, at today's route and at the released ones."""
+
+import os
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+
+from fedjob_client.program._released_routes import round_step, statistic_step
+from fedjob_client.program.registration import call
+from fedjob_client.program.routes import job_router
+from fedjob_client.program.service import Service, load_job
+from fedjob_client.settings import Settings
+from fedjob_client.tasks.metrics import MetricsRecorder
+from fedjob_operator.adapters._released_clients import released_task
+from fedjob_operator.adapters.http import HttpPrograms
+from fedjob_operator.api.status import SurveyStatus
+from fedjob_operator.core.actions import AskClients, AskParty, FetchInfo, OpenRound, StartTask
+from fedjob_operator.core.observed import PodRole
+from fedjob_protocol.aggregator_api import SumRule
+from fedjob_protocol.algorithms import Each, Sum
+from fedjob_protocol.algorithms._known_statistics import STATISTICS
+from fedjob_protocol.algorithms._statistic import EXAMPLES, SurveyCheck
+from fedjob_protocol.http_application import Application
+from fedjob_protocol.privacy.secure_api import Purpose
+from fedjob_protocol.registration import MemberRequest
+from fedjob_protocol.round import RoundState
+from fedjob_protocol.tables.summary import Question
+from fedjob_protocol.wire import Message
+from tests.support.builders import UID, a_job, of_type, only, pod, record, seen, settled
+from tests.support.cohorts import COLUMNS, cohorts, write_table
+from tests.unit.client.builders import a_config
+
+MASKED = {"secureAggregation": {}, "columns": COLUMNS}
+DATA = {"name": "table", "parameters": {"label": "ill", "positive": [1], "heldOut": 0}}
+SITES = cohorts()
+SITES["north"]["ward"] = ["west", *["east", "main", "east"] * 33]  # a rare value, which takes a second question
+
+
+class Surveyed(HttpPrograms):
+    def __init__(self, clients, privacy):
+        job = a_job().having(model={"name": "logistic"}, data=DATA, privacy=privacy)
+        self.job = job.in_round(0, 0).with_status(survey=SurveyStatus(clients=(0, 1, 2)))
+        self.clients, self.what, self.paths = clients, seen().aggregator().ready(0, 1, 2), []
+
+    async def _send(self, action, request):
+        self.paths.append(request.path.partition("?")[0])
+        body = request.body.model_dump_json(by_alias=True) if request.body else ""
+        return *await call(
+            self.clients[action.pod.index], MemberRequest(id="1", method=request.method, path=request.path, body=body)
+        ), {}
+
+    async def survey(self, crash_at=None):
+        """Make one call per pass, until round 0 opens."""
+        for number in range(60):
+            self.what = self.what.with_observed(replies={}) if number == crash_at else self.what
+            self.job, step = settled(self.job, self.what)
+            if not (calls := of_type(step, AskClients | AskParty)):
+                break
+            self.what = self.what.answered(calls[0], await self.perform(calls[0]))
+        assert of_type(step, OpenRound), self.job.status.message
+        return only(step, OpenRound).spec.survey
+
+
+@asynccontextmanager
+async def surveyed(folder, privacy, older=()):
+    folder.mkdir(exist_ok=True)
+    async with AsyncExitStack() as stack:
+        stack.enter_context(mock.patch.dict(os.environ))
+        operator, infos, settings = Surveyed([], privacy), {}, Settings(state_dir=folder)
+        for index, (name, columns) in enumerate(SITES.items()):
+            data = DATA | {"path": str(write_table(folder / f"{name}.csv", columns))}
+            config = a_config(job_uid=UID, index=index, model={"name": "logistic"}, data=data, privacy=privacy)
+            app, own = (
+                Application("client", [job_router], lambda *_: None, is_documented=False),
+                pod(PodRole.CLIENT, index),
+            )
+            app.state.service = Service(settings, load_job(config, settings), None, MetricsRecorder())
+            stack.push_async_callback(app.state.service.close)
+            operator.clients.append(app)
+            info = await operator.perform(FetchInfo(pod=own))
+            infos[own.incarnation] = info.model_copy(update={"steps": None}) if index in older else info
+        operator.what = operator.what.with_observed(infos=infos)
+        yield operator
+
+
+@pytest.mark.parametrize(("privacy", "route", "questions"), [(None, "/v1/survey", 2), (MASKED, "/v1/secure/survey", 1)])
+async def test_a_client_without_steps_is_asked_at_its_route_for_the_same_survey(tmp_path, privacy, route, questions):
+    async with surveyed(tmp_path / "new", privacy) as new, surveyed(tmp_path / "mixed", privacy, [1]) as mixed:
+        assert await mixed.survey() == await new.survey()
+    assert (mixed.paths.count(route), mixed.paths.count("/v1/steps")) == (questions, 2 * questions)
+
+
+class PooledRows(Message):
+    rows: int
+
+
+class SmallSites(SurveyCheck):
+    """Each site compares its rows with those of all."""
+
+    purpose, title, question_type = Purpose.EVALUATION, "the count of small sites", PooledRows
+
+    def question_after(self, survey, preparation):
+        return PooledRows(rows=survey.sites[0].summary.rows)
+
+    def ask(self, state):
+        return {EXAMPLES: Each(), "small": Sum()}
+
+    def contribute(self, state, site):
+        rows = site.summary(Question()).rows
+        return {EXAMPLES: rows, "small": int(4 * rows < state.question.rows)}
+
+    def update(self, state, totals):
+        return replace(state, result=(f"small sites: {totals['small']}",))
+
+
+@pytest.mark.parametrize("crash_at", [None, 4, 10, 16], ids=["undisturbed", "masking", "between", "sealed"])
+async def test_a_registered_check_follows_the_masked_survey_also_after_a_crash(tmp_path, monkeypatch, crash_at):
+    monkeypatch.setitem(STATISTICS, SmallSites.purpose, SmallSites())
+    async with surveyed(tmp_path, MASKED) as operator:
+        assert (await operator.survey(crash_at)).warnings[-1] == "small sites: 1"
+
+
+async def test_a_check_that_a_client_does_not_know_is_left_out_with_a_warning(tmp_path, monkeypatch):
+    monkeypatch.setitem(STATISTICS, SmallSites.purpose, SmallSites())
+    async with surveyed(tmp_path, MASKED, [2]) as operator:
+        assert "clients-2: too old for the count of small sites" in (await operator.survey()).warnings[-1]
+
+
+@pytest.mark.parametrize("privacy", [None, {"secureAggregation": {}}], ids=["plain", "masked"])
+def test_the_released_requests_of_a_host_stand_for_the_same_steps(privacy):
+    job = (
+        a_job()
+        .clients(6, clientsPerPod=2)
+        .having(privacy=privacy, evaluation={"modes": ["Clients"]})
+        .in_round(1, *range(6))
+    )
+    what, host = seen().aggregator(committed=0, term=1).ready(0, 2, 4), SimpleNamespace(config=a_config())
+    rule = SumRule(scale_bits=30, weighting="Uniform", participants=6)
+    task = of_type(settled(job, what.round(1, sum_rule=rule))[1], StartTask)[1].task
+    assert round_step(host, 1, released_task(task, is_host=True)) == task
+    what = what.round(1, RoundState.COMMITTED, record=record(1, *range(6), expects_evaluation=True))
+    task = of_type(settled(job, what)[1], AskClients)[1].task
+    assert statistic_step(host, released_task(task, is_host=True)) == task
