@@ -109,10 +109,15 @@ MOVED: Final = {
     "fedjob_operator.adapters.kube.documents": ".adapters.kube.pod_view .adapters.kube.nesting .adapters.kube.errors",
     "fedjob_operator.adapters.kube.pods": ".adapters.kube.pod_cache .adapters.kube.hold_ups",
     "fedjob_operator.build.pods": ".build.merging .build.claims .build.services .build.queues",
+    "fedjob_operator.core.actions": "._released_steps",
     "fedjob_operator.core.context": ".core.inventory .core.clients",
     "fedjob_operator.core.decide": ".core.acceptance",
-    "fedjob_operator.core.evaluation": ".core.divergence .core.adoption .core.stopping",
+    "fedjob_operator.core.evaluation": (
+        ".core.divergence .core.adoption .core.stopping ._released_steps fedjob_protocol.algorithms._evaluation"
+    ),
+    "fedjob_operator.core.hosts": "._released_steps",
     "fedjob_operator.core.pods": ".core.gpus .core.replacements",
+    "fedjob_operator.core.secure_totals": "._released_steps",
     "fedjob_operator.reconcile": ".performer",
     "fedjob_protocol.tables.fit": "._models",
 }
