@@ -92,3 +92,12 @@ def test_a_server_runs_it_with_a_member_that_allows_it(tmp_path):
             server.terminate()
         assert f"--algorithm {NAME}" in server.communicate()[0]
     assert fedjob.open(session.path).model()["w"].max() == 12.5
+
+
+@pytest.mark.slow
+def test_a_trial_takes_a_whole_round(tmp_path):
+    job = fedjob.Job.from_yaml(an_algorithm_project(tmp_path))
+    assert job.try_client()["algorithm"] == {"name": NAME, "results": []}
+    with pytest.raises(fedjob.FedjobError) as caught:
+        job.replace("spec.strategy.parameters.failsIn=update").try_client()
+    assert FAILURE in str(caught.value)

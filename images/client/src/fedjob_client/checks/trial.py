@@ -153,6 +153,8 @@ def _call(
             print(f"note: {line}")
         if preparation is None:
             raise DataError(f"{survey.errors[0]} (`try` sees one client; `fedjob survey` sees all)")
+    if config.algorithm and not config.traits.trains:
+        return _try_algorithm(job, preparation, training), {}, preparation
     base = checked_params(trainer.init(config.seed))
     if job.model is not None and job.model.preparation is None:  # one table may have other inputs than all together
         base = fitted(trainer, job.model.params, base)
@@ -186,7 +188,18 @@ def _call(
             count = getattr(trainer, "num_test_examples", None)
             examples = "examples" if count is None else f"{count} held-out examples"
             print(f"evaluate, on this client's own {examples}: {metrics_text(found['evaluation'])}")
-    return found, base, preparation
+    return found | _try_algorithm(job, preparation, training), base, preparation
+
+
+def _try_algorithm(job: "Loaded", preparation: "Preparation | None", training: TrainingConfig) -> dict[str, Any]:
+    from fedjob_client.checks._first_round import first_round  # noqa: PLC0415 - imports NumPy
+
+    if job.config.algorithm is None:
+        return {}
+    outcome = first_round(job.config, job.trainer, preparation, training)
+    results = ", ".join(outcome["results"]) or "none"
+    print(f"algorithm: {outcome['name']} took round 1 with this client alone; results: {results}")
+    return {"algorithm": outcome}
 
 
 def _with_noise(job: "Loaded") -> Any:
