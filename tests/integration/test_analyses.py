@@ -14,8 +14,10 @@ from fedjob_client.testing import simulate
 from fedjob_protocol.strategies.scaffold import Scaffold
 from tests.support.analyses import MARKUP, Survival
 from tests.support.cohorts import COLUMNS, OUTCOMES, cohorts, study
+from tests.support.outside import hand_started
 from tests.support.repository import ROOT
-from tests.support.runs import fedjob, write_manifest
+from tests.support.runs import fedjob, live_run, manifest, write_manifest
+from tests.support.tcp_ports import free_port
 
 EXAMPLE = ROOT / "examples/13-own-analysis"
 
@@ -99,3 +101,33 @@ def test_the_package_with_an_analysis_is_installed_tested_and_run(tmp_path):
     assert api.open(tmp_path / "run").report().results[0].details.rows == tuple(
         (ward.lower(), len(stay), *np.quantile(stay, [0.25, 0.5, 0.75], method="inverted_cdf")) for ward, stay in pooled
     )
+
+
+@pytest.mark.slow
+def test_a_job_waits_for_a_member_whose_limits_the_analysis_would_break(tmp_path):
+    name, address = "own_analysis:Quantiles", f"127.0.0.1:{free_port()}"
+    settings = {"PYTHONPATH": str(EXAMPLE / "src"), "FEDJOB_REGISTRATION_TOKEN": "token-of-the-sites"}
+    job = manifest(
+        "study",
+        rounds=20,
+        model={"name": "none"},
+        strategy={"name": name, "parameters": {"column": "Stay", "low": 0, "high": 30}},
+        data={"name": "stays"},
+        clientGroups=[{"name": "hospitals", "external": {"minClients": 1}}],
+    )
+
+    def member(min_cell):
+        offer = f"data: {{stays: {{path: '{EXAMPLE / 'north.csv'}', ignore: [Age]}}}}\nalgorithms: ['{name}']\n"
+        (tmp_path / "site.yaml").write_text(f"{offer}statistics: {{minCell: {min_cell}}}", encoding="utf-8")
+        options = ("--site", str(tmp_path / "site.yaml"), "--state-dir", str(tmp_path / "state"))
+        return hand_started(tmp_path, f"http://{address}", 1, *options, **settings)
+
+    with live_run(write_manifest(tmp_path, job), tmp_path / "run", "--listen", address, settings=settings) as live:
+        with member(20):
+            live.wait_until(lambda: "these quantiles need 80 values of Stay" in live.output, "the refusal")
+        assert live.folder.committed() == -1
+        with member(5):
+            assert live.finish() == 0, live.output
+    report, stay = api.open(tmp_path / "run").report(), pd.read_csv(EXAMPLE / "north.csv").Stay.dropna()
+    assert (report.results[0][0]["n"], report.results[0][0]["50 %"]) == (len(stay), stay.median())
+    assert [column["name"] for column in report.to_dict()["table1"]] == ["Ward", "Stay"]

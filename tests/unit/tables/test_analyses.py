@@ -140,3 +140,15 @@ def test_a_site_with_limits_refuses_before_the_first_question():
         simulate(Shy(), [SITE], statistics={})
     with pytest.raises(DisclosureError, match=r"7 parameters are more than 0\.05 times this site's 80 rows"):
         simulate(Newton(), cohorts(), model="logistic", statistics={"maxParameterRatio": 0.05})
+
+
+def test_the_rule_on_small_groups_covers_the_label_of_an_analysis():
+    site = SITE | {"Arm": ["drug"] * 23 + ["diet"]}
+    with pytest.raises(DisclosureError, match="allowSmallGroups: fewer than 5 rows have some value of arm"):
+        simulate(Peek(), [site], parameters={"label": "Arm"}, statistics={})
+
+
+@pytest.mark.parametrize("names", [["Dose"], ["Arm"], ["Arm", "Cured"]])
+def test_a_table_needs_neither_two_columns_nor_numbers(names):
+    table, _ = peek({name: SITE[name] for name in names})
+    assert (len(table), table.columns) == (24, tuple(map(str.lower, names)))

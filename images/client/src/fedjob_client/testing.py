@@ -9,9 +9,11 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.data._offer import Offer, OfferedData
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
 from fedjob_client.local._simulation import Simulation, has_ended, run_rounds
+from fedjob_client.tables._rows import smallest_group
 from fedjob_client.tables.rehearsal import survey_here
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext
@@ -117,11 +119,25 @@ def _table_trainers(
     for index, (site, table) in enumerate(tables.items()):
         path = table if isinstance(table, str | os.PathLike) else _written(table, folder / f"site-{index}.csv")
         data = DataConfig(name=TABLE, path=os.fspath(path), parameters=dict(parameters))
+        if limits is not OWN_CLIENT:
+            data = OfferedData(**dict(data), offer=_offer(parameters, limits))
         shared: dict[str, Any] = {"index": index, "name": site, "group": site, "seed": 0, "model": model, "data": data}
         config = ClientConfig(job_uid="test", job_name="test", device=Device.CPU, **shared)
         context = ClientContext(device=Device.CPU, disclosure=limits, **shared)
         trainers[site] = TableTrainer(config, context, BuiltinTrainer.from_context, limits, algorithm)
     return trainers
+
+
+def _offer(parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
+    """Return the terms of a member whose policy leaves all parameters to the job."""
+    return Offer(
+        own=frozenset(),
+        chosen=frozenset(parameters),
+        columns=frozenset(),
+        label_place=None,
+        min_cell=smallest_group(limits),
+        has_custom_trainer=False,
+    )
 
 
 def _written(columns: Any, path: Path) -> Path:

@@ -33,9 +33,9 @@ def _results(report: Report) -> Iterator[Line]:
                     yield "results", result.title, str(number), "", column, "" if cell is None else cell
         elif isinstance(result, Curve):
             points = ((line, *point) for line, own in result.lines.items() for point in own)
-            for number, point in enumerate(points, 1):
-                for measure, value in zip(("line", "x", "y"), point, strict=True):
-                    yield "results", result.title, str(number), "", measure, value
+            for number, (line, x, y) in enumerate(points, 1):
+                figures: dict[str, str | float] = {"line": line, "x": x, "y": y}
+                yield from (("results", result.title, str(number), "", *figure) for figure in figures.items())
         else:
             yield "results", result.title, "", "", "text", result.text
 

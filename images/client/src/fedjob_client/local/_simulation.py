@@ -95,7 +95,7 @@ def _site(
     trainer: Trainer, base: LoadedModel, number: int, index: int, training: TrainingConfig, folder: Path
 ) -> ClientSite:
     config = training.model_copy(update={"seed": training_seed(seed=training.seed, round_number=number, index=index)})
-    task = TrainTask.model_construct(config=config)  # nothing is fetched or sent
+    task = TrainTask.model_construct(config=config)  # type: ignore[call-arg]  # nothing is fetched or sent
     train = partial(_train_once, trainer, base, number, task, TrainingProgress())
     return ClientSite(trainer, base, train, index=index, folder=folder / str(index))
 
