@@ -113,21 +113,24 @@ def test_a_job_waits_for_a_member_whose_limits_the_analysis_would_break(tmp_path
         model={"name": "none"},
         strategy={"name": name, "parameters": {"column": "Stay", "low": 0, "high": 30}},
         data={"name": "stays"},
-        clientGroups=[{"name": "hospitals", "external": {"minClients": 1}}],
+        clientGroups=[{"name": "hospitals", "external": {"minClients": 2}}],
     )
 
-    def member(min_cell):
-        offer = f"data: {{stays: {{path: '{EXAMPLE / 'north.csv'}', ignore: [Age]}}}}\nalgorithms: ['{name}']\n"
-        (tmp_path / "site.yaml").write_text(f"{offer}statistics: {{minCell: {min_cell}}}", encoding="utf-8")
-        options = ("--site", str(tmp_path / "site.yaml"), "--state-dir", str(tmp_path / "state"))
-        return hand_started(tmp_path, f"http://{address}", 1, *options, **settings)
+    def member(site, min_cell=5):
+        (folder := tmp_path / site).mkdir(exist_ok=True)
+        offer = f"data: {{stays: {{path: '{EXAMPLE / site}.csv', ignore: [Age]}}}}\nalgorithms: ['{name}']\n"
+        (folder / "site.yaml").write_text(f"{offer}statistics: {{minCell: {min_cell}}}", encoding="utf-8")
+        options = ("--site", str(folder / "site.yaml"), "--state-dir", str(folder))
+        return hand_started(folder, f"http://{address}", 1, *options, **settings)
 
-    with live_run(write_manifest(tmp_path, job), tmp_path / "run", "--listen", address, settings=settings) as live:
-        with member(20):
+    file = write_manifest(tmp_path, job)
+    with live_run(file, tmp_path / "run", "--listen", address, settings=settings) as live, member("south"):
+        with member("north", 20):
             live.wait_until(lambda: "these quantiles need 80 values of Stay" in live.output, "the refusal")
         assert live.folder.committed() == -1
-        with member(5):
+        with member("north"):
             assert live.finish() == 0, live.output
-    report, stay = api.open(tmp_path / "run").report(), pd.read_csv(EXAMPLE / "north.csv").Stay.dropna()
-    assert (report.results[0][0]["n"], report.results[0][0]["50 %"]) == (len(stay), stay.median())
+    stay = pd.concat(pd.read_csv(EXAMPLE / f"{site}.csv") for site in ("north", "south")).Stay.dropna()
+    report, median = api.open(tmp_path / "run").report(), np.quantile(stay, 0.5, method="inverted_cdf")
+    assert (report.results[0][0]["n"], report.results[0][0]["50 %"]) == (len(stay), median)
     assert [column["name"] for column in report.to_dict()["table1"]] == ["Ward", "Stay"]

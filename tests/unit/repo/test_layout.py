@@ -10,6 +10,9 @@ import pytest
 from tests.support.repository import DISTRIBUTIONS, ROOT, files
 
 PYTHON = [path for path in files() if path.suffix == ".py"]
+OWN_SUITE = Path("examples/13-own-analysis")
+"""A user's package with its test, which tests/integration/test_analyses.py runs in a pytest of its own."""
+TESTS = [path for path in PYTHON if path.name.startswith(("test_", "conftest")) and path.parent != OWN_SUITE]
 
 
 def test_operator_has_python_files_in_its_src_only():
@@ -24,14 +27,13 @@ def test_importing_operator_from_the_repository_root_gives_the_standard_library(
 
 
 def test_tests_are_in_one_place():
-    stray = [str(path) for path in PYTHON if path.name.startswith(("test_", "conftest")) and path.parts[0] != "tests"]
+    stray = [str(path) for path in TESTS if path.parts[0] != "tests"]
     assert stray == []
 
 
 def test_every_folder_with_tests_is_a_package():
     """Otherwise two test modules of the same name would be one."""
-    tests = [path for path in PYTHON if path.name.startswith(("test_", "conftest"))]
-    folders = {parent for path in tests for parent in path.parents if parent.parts}
+    folders = {parent for path in TESTS for parent in path.parents if parent.parts}
     missing = [str(folder) for folder in sorted(folders) if not (ROOT / folder / "__init__.py").is_file()]
     assert missing == []
 
