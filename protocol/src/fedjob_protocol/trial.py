@@ -21,4 +21,8 @@ class TrialOptions(Message):
 
     clients_evaluate: bool = False
     """Each client needs held-out examples."""
+    evaluates: bool = True
+    """The job calls ``evaluate`` at all."""
+    evaluator_has_data: bool = False
+    """The evaluator reads other data than the client."""
     leaks: LeakCheck | None = None

@@ -82,7 +82,12 @@ def trial_settings(
         raise UsageError(f"{option('--client')} {index}: the job has the clients 0 to {len(indices) - 1}")
     config = _config(job, index, import_path).model_dump_json(by_alias=True, exclude_none=True)
     by_clients = EvaluationMode.CLIENTS in evaluation_modes(job.spec)
-    options = TrialOptions(clients_evaluate=by_clients, leaks=_leak_check(job, index, import_path, hosting))
+    options = TrialOptions(
+        clients_evaluate=by_clients,
+        evaluates=bool(evaluation_modes(job.spec)),
+        evaluator_has_data=job.spec.evaluation.data is not None,
+        leaks=_leak_check(job, index, import_path, hosting),
+    )
     arguments = [_training(job, index).model_dump_json(by_alias=True), options.model_dump_json(by_alias=True)]
     return arguments, {**FIXED_HASH_SEED, **os.environ, CONFIG_VARIABLE: config}
 

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 import xxhash
 
@@ -20,9 +19,6 @@ from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.training import TrainingConfig
-
-SECRET: Final = bytes(32)
-"""The same in all processes, so that a trainer that draws from unseeded global generators can be compared too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,7 +41,7 @@ class Pair:
 
 def train_in_order(pair: Pair, clients: tuple[int, ...], *, watches: bool) -> Order:
     """Import the trainer and train some clients. ``watches`` also finds the globals that they change."""
-    host = HostedClients(pair.config, Settings(state_dir=Path(tempfile.mkdtemp(dir=pair.folder))), SECRET)
+    host = HostedClients(pair.config, Settings(state_dir=Path(tempfile.mkdtemp(dir=pair.folder))))
     modules = own_modules(pair.config) if watches else []
     before = digests_of(modules)
     outcomes = {}
@@ -63,7 +59,11 @@ def _digest(base: Params, training: TrainingConfig, job: Loaded) -> str:
     """Train, and return a digest of all that enters the model. Metrics are left out, since they may hold times."""
     params = {name: array.copy() for name, array in base.items()}
     update = trained(job.trainer, params, TrainConfig(**dict(training), round=1))
-    delta, digest = delta_of(update, base), xxhash.xxh3_128(str(update.num_examples).encode())
-    for name in base:
+    return _update_digest(delta_of(update, base), update.num_examples)
+
+
+def _update_digest(delta: Params, examples: int) -> str:
+    digest = xxhash.xxh3_128(str(examples).encode())
+    for name in sorted(delta):
         digest.update(delta[name].tobytes())
     return digest.hexdigest()

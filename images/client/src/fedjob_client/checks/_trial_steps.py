@@ -1,0 +1,211 @@
+"""The steps of ``fedjob try``: one client's initial model, training and evaluation, in the life cycle of a job."""
+
+import re
+import tempfile
+import textwrap
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+
+from fedjob_client._lifecycle.attributes import unwrapped
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.pickling import dumps, loads
+from fedjob_client.checks._first_round import first_round
+from fedjob_client.checks.pair import _update_digest
+from fedjob_client.data.partition import FewHeldOutError
+from fedjob_client.differential.records import NoisyTrainer
+from fedjob_client.differential.support import check_settings, loop_for
+from fedjob_client.errors import DataError, one_line
+from fedjob_client.local.training import (
+    checked_params,
+    delta_of,
+    evaluated,
+    finite_metrics,
+    fitted,
+    metrics_text,
+    trained,
+)
+from fedjob_client.program.loading import JobLoader
+from fedjob_client.settings import Settings
+from fedjob_client.tables.rehearsal import survey_here
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
+from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.training import TrainingConfig
+from fedjob_protocol.trial import TrialOptions
+
+FATES: Final = {
+    "shared": "in the job's model",
+    "local": "each client keeps its own",
+    "constant": "each client creates them",
+    "unread": "counters without effect",
+}
+MAX_LISTED: Final = 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Trial:
+    """The outcome of the steps."""
+
+    index: int
+    results: dict[str, Any]
+    """The figures that were printed."""
+    base: Params
+    preparation: Preparation | None
+    update_digest: str
+    hosting_problem: str | None
+
+
+def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> Trial:
+    """Call the trainer, and print the result of each step."""
+    if noise := config.privacy.differential if config.privacy else None:
+        check_settings(config, noise.unit)
+    config, index = config.model_copy(update={"newton": False}), config.index
+    results: dict[str, Any] = {}
+    with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
+        loader = JobLoader(config, Settings(state_dir=Path(folder)))
+        job = loader.load(config)
+        preparation = job.call(index, _survey)
+        base: Params = {}
+        digest = ""
+        if config.traits.trains or config.algorithm is None:
+            base, digest = _call_trainer(results, job, training, options)
+        if config.algorithm:  # it starts again from the initial model, so with the state before that
+            work = partial(_try_algorithm, preparation, training)
+            results["algorithm"] = job.call(index, work, step=(0, 0), preparation=preparation)
+    return Trial(
+        index=index,
+        results=results,
+        base=base,
+        preparation=preparation,
+        update_digest=digest,
+        hosting_problem=loader.hosting_problem,
+    )
+
+
+def _call_trainer(
+    results: dict[str, Any], job: Loaded, training: TrainingConfig, options: TrialOptions
+) -> tuple[Params, str]:
+    """Return the initial model, and the digest of an update."""
+    index = job.config.index
+    base = job.call(index, partial(_init, results), step=(0, 0))
+    delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
+    _check_state(results, job)
+    if callable(getattr(job.trainer, "evaluate", None)):
+        # The sum of arrays without dimensions is a number, which Flower refuses.
+        after = {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
+        job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1))
+    return base, _update_digest(delta, results["examples"])
+
+
+def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
+    outcome = first_round(job.config, job.trainer, preparation, training)
+    titles = ", ".join(outcome["results"]) or "none"
+    print(f"algorithm: {outcome['name']} took round 1 with this client alone; results: {titles}")
+    return outcome
+
+
+def _survey(job: Loaded) -> Preparation | None:
+    if not isinstance(job.trainer, TableTrainer):
+        return None
+    survey, preparation = survey_here({job.config.group: job.trainer})
+    for line in (*survey.notes, *survey.warnings):
+        print(f"note: {line}")
+    if preparation is None:
+        raise DataError(f"{survey.errors[0]} (`try` sees one client; `fedjob survey` sees all)")
+    return preparation
+
+
+def _init(results: dict[str, Any], job: Loaded) -> Params:
+    base = checked_params(job.trainer.init(job.config.seed))
+    if job.model is not None and job.model.preparation is None:  # one table may have other inputs than all together
+        base = fitted(job.trainer, job.model.params, base)
+    results |= {"arrays": len(base), "values": sum(array.size for array in base.values())}
+    print(f"init: {len(base)} arrays, {results['values']} values")
+    fates: dict[str, str] = getattr(job.trainer, "tensor_fates", dict)()
+    for line in _fate_lines(fates):
+        print(line)
+    results |= {"tensors": fates} if fates else {}
+    return {name: array.copy() for name, array in base.items()}  # the trainer may reuse its arrays
+
+
+def _train(results: dict[str, Any], base: Params, training: TrainingConfig, job: Loaded) -> Params:
+    trainer, began = _with_noise(job) or job.trainer, time.perf_counter()
+    params = {name: array.copy() for name, array in base.items()}
+    update = trained(trainer, params, TrainConfig(**dict(training), round=1))
+    seconds = time.perf_counter() - began
+    delta = delta_of(update, base)
+    metrics, _ = finite_metrics(update.metrics)
+    print(f"train: {update.num_examples} examples in {seconds:.2f} s {metrics_text(metrics)}")
+    results |= {"seconds": seconds, "examples": int(update.num_examples), "training": metrics}
+    return delta
+
+
+def _check_state(results: dict[str, Any], job: Loaded) -> None:
+    """Show what the client stores. A job might call ``load_state_dict`` only after a crash, so call it here."""
+    state, trainer = job.keeper.summary(), job.trainer
+    trainer = unwrapped(trainer.prepared if isinstance(trainer, TableTrainer) else trainer)
+    if state.problem:
+        print(f"state: cannot be stored: {state.problem}; inherit from Stateful to name what the trainer keeps")
+    elif state.names:
+        if isinstance(trainer, Stateful):
+            trainer.load_state_dict(loads(dumps(dict(trainer.state_dict()), None)))
+        results["state"] = [*state.names]
+        print(f"state: keeps {shortened(state.names, MAX_LISTED)}; on a cluster, spec.clientState stores it")
+
+
+def _evaluate(
+    results: dict[str, Any], params: Params, training: TrainingConfig, options: TrialOptions, job: Loaded
+) -> None:
+    config = EvalConfig(round=1, batch_size=training.batch_size, parameters=training.parameters)
+    try:
+        results["evaluation"], _ = evaluated(job.trainer, params, config)
+    except Exception as error:
+        if (excuse := _excuse(error, options)) is None:
+            raise
+        print(f"evaluate: skipped, since {excuse}")
+    else:
+        count = getattr(job.trainer, "num_test_examples", None)
+        examples = "examples" if count is None else f"{count} held-out examples"
+        print(f"evaluate, on this client's own {examples}: {metrics_text(results['evaluation'])}")
+
+
+def _excuse(error: Exception, options: TrialOptions) -> str | None:
+    """Return why the job would not meet an error of this client's evaluation."""
+    if options.clients_evaluate:
+        return None
+    if isinstance(error, FewHeldOutError):
+        return "there are fewer held-out examples than clients; the evaluator has them all"
+    if not options.evaluates:
+        return f"the job does not evaluate; it would fail here with {one_line(error)}"
+    if options.evaluator_has_data and isinstance(error, DataError | OSError):
+        return f"the evaluator has data of its own; this client's give {one_line(error)}"
+    return None
+
+
+def _with_noise(job: Loaded) -> Any:
+    """Return the stand-in that trains with differential privacy for records; ``None`` if the job has none."""
+    settings = differential(job.config.privacy, PrivacyUnit.RECORD)
+    if settings is None:
+        return None
+    loop = loop_for(job.config, job.context, job.trainer)
+    print("privacy: training with clipped gradients and noise; no ledger is charged, since nothing is sent")
+    return NoisyTrainer(loop, settings, charge=lambda _: None)
+
+
+def _fate_lines(fates: Mapping[str, str]) -> Iterator[str]:
+    """Yield the tensors by their fate. Of many, those that differ only in a number are shown as one."""
+    for fate, meaning in FATES.items():
+        names = [name for name, found in fates.items() if found == fate]
+        shown = names if len(names) <= MAX_LISTED else dict.fromkeys(re.sub(r"\d+", "*", name) for name in names)
+        if names:
+            line = f"  {len(names)} {fate} ({meaning}): {', '.join(shown)}"
+            yield textwrap.fill(line, 120, subsequent_indent="    ", break_long_words=False)
