@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from fedjob_operator.api.spec import ClientState
 from fedjob_operator.api.types import Document, WhenDeleted, as_object
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.merging import merged
@@ -10,6 +11,7 @@ from fedjob_operator.build.names import (
     client_claim_name,
     owned,
 )
+from fedjob_operator.core._client_state import wants_state_claims
 from fedjob_operator.core.clients import client_group
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 
@@ -18,7 +20,7 @@ STATE_CLAIM: Final[Document] = {
     "metadata": {"name": STATE_VOLUME},
     "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
 }
-"""The state folder of a client with differential privacy for records. Its ledger must outlive its pods."""
+"""The state folder of a client, which must outlive its pods."""
 
 
 def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = False) -> Document | None:
@@ -42,10 +44,12 @@ def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = Fa
 def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
     """Return the claims of a client, which are deleted with the job, by the name of the volume in pod templates.
 
-    They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for a ledger.
+    They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for the state folder. The
+    ledger of differential privacy for records always needs that one.
     """
-    claims, ledger = {}, [STATE_CLAIM] if differential(job.spec.privacy, PrivacyUnit.RECORD) else []
-    for position, template in enumerate([*ledger, *client_group(job, index).volume_claim_templates], -len(ledger)):
+    has_state = wants_state_claims(job.spec) or differential(job.spec.privacy, PrivacyUnit.RECORD)
+    claims, own = {}, [_state_template(job)] if has_state else []
+    for position, template in enumerate([*own, *client_group(job, index).volume_claim_templates], -len(own)):
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
         extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
@@ -53,3 +57,9 @@ def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
         claim = owned(job, "v1", "PersistentVolumeClaim", name, spec=dict(as_object(template.get("spec"))))
         claims[volume] = merged({"metadata": extra}, claim)
     return claims
+
+
+def _state_template(job: FederatedJob) -> Document:
+    state = job.spec.client_state or ClientState()
+    kind = state.storage_class_name or job.spec.aggregator.storage.storage_class_name
+    return merged(STATE_CLAIM, {"spec": {"resources": {"requests": {"storage": state.size}}, "storageClassName": kind}})

@@ -11,6 +11,7 @@ from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
+from fedjob_operator.build._state_volume import with_state_volume
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator.build.claims import STATE_VOLUME, client_claims
 from fedjob_operator.build.code import aggregator_code, algorithm_variables, code_of, code_volumes
@@ -61,8 +62,7 @@ MEMBERS_FOLDER: Final = "/members"
 DATA_FOLDER: Final = "/data"
 """Mount path of the aggregator's volume."""
 STATE_FOLDER: Final = "/home/fedjob/state"
-"""Layers that stay at a client, deleted with the pod. To keep them, set ``FEDJOB_STATE_DIR`` in a template to a folder
-on a volume of ``volumeClaimTemplates``."""
+"""The state of a client. It is deleted with the pod, unless a claim is mounted there."""
 TERMINATION_LOG: Final = "/dev/termination-log"
 SCRATCH_SIZE: Final = "1Gi"
 """Limit of each emptyDir: /tmp, HOME and /dev/shm."""
@@ -99,6 +99,9 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
     body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
     pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
+    if action.role is not PodRole.AGGREGATOR:
+        claim = client_claims(job, action.index).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
+        pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
     # Templates cannot change the identity and the owner of a pod.
     given, slot = as_object(pod.get("metadata")), (action.role, action.index, action.ordinal)
     pod = owned(job, "v1", "Pod", pod_name(job.metadata.name, *slot), spec=pod["spec"])
@@ -256,11 +259,15 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
         # Kueue only accepts replacements for failed pods, and a drained client would exit with 0.
         container["env"].append({"name": STOPPED_EXIT_CODE_VARIABLE, "value": str(128 + SIGTERM)})
     claims = client_claims(job, action.index) if action.role is PodRole.CLIENT else {}
+    has_ledger = differential(job.spec.privacy, PrivacyUnit.RECORD)
+    templates = client_group(job, action.index).volume_claim_templates
+    if not has_ledger and all(as_object(each.get("metadata")).get("name") != STATE_VOLUME for each in templates):
+        claims.pop(STATE_VOLUME, None)  # `with_state_volume` adds it, if the templates leave a need for it
     volumes = [
         {"name": volume, "persistentVolumeClaim": {"claimName": claim["metadata"]["name"]}}
         for volume, claim in claims.items()
     ]
-    if STATE_VOLUME in claims and differential(job.spec.privacy, PrivacyUnit.RECORD):
+    if STATE_VOLUME in claims and has_ledger:
         container["volumeMounts"].append({"name": STATE_VOLUME, "mountPath": STATE_FOLDER})
         variables = ledger_variables(job, is_first_pod=action.ordinal == 0 and job.status.volume is None)
         container["env"] += [{"name": name, "value": value} for name, value in variables.items()]

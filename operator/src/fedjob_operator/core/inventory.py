@@ -16,6 +16,7 @@ from typing import Final
 from fedjob_operator.api.resolve import has_on_demand_pods
 from fedjob_operator.api.spec import ClientGroup
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._client_state import wants_state_claims
 from fedjob_operator.core.actions import (
     Call,
     ConfigureClient,
@@ -210,11 +211,13 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     """Return the state of every slot that the spec declares."""
     firsts, pods = _first_ordinals(job, seen), _by_slot(seen.pods)
     members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
-    inventory = {}
+    inventory, has_claims = {}, wants_state_claims(job.spec)
     for slot, (group, clients) in _declared_slots(job).items():
         is_external = group is not None and group.external is not None
         first, existing = firsts.get(slot, 0), (members if is_external else pods).get(slot, [])
-        has_volume = bool(group.volume_claim_templates) if group else slot != EVALUATOR
+        has_volume = (
+            bool(group.volume_claim_templates or (has_claims and not is_external)) if group else slot != EVALUATOR
+        )
         counted = [pod for pod in existing if pod.ordinal >= first]
         running = [pod for pod in existing if pod.phase is not PodPhase.EXITED or pod.lingers]
         is_blocked = has_volume and not counted and len(running) > 0

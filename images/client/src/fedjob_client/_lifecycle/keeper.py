@@ -15,6 +15,7 @@ from fedjob_client._lifecycle.state_files import NOTHING, Kept, StateFiles, Stat
 from fedjob_client._lifecycle.states import ExplicitState, InferredState, TrainerState
 from fedjob_client.errors import DataError, one_line
 from fedjob_client.trainer import Stateful, Trainer
+from fedjob_protocol.errors import shortened
 
 MAX_BYTES_IN_MEMORY: Final = 64 << 20
 """Largest state of which a client without a folder keeps copies, to repeat a step."""
@@ -34,6 +35,8 @@ class StateSettings:
     """Each call has a new trainer, as on a host."""
     is_declared: bool = False
     """The job has personal layers, or an algorithm with memory. Both have files of their own."""
+    is_private: bool = False
+    """The job has differential privacy, so it must not learn whether the data have changed an attribute."""
     job_digest: str = ""
     """At a member: of the trainer, data and privacy. A state that was stored under others is not used."""
 
@@ -43,11 +46,9 @@ class StateSummary:
     """A client's state after a step."""
 
     since: int | None = None
-    """The round in which it began; ``None`` without state."""
+    """The round in which it began; ``None`` without state, or if the job must not learn of it."""
     names: tuple[str, ...] = ()
     """Attributes, or keys of the ``state_dict``."""
-    is_declared: bool = False
-    """Its existence follows from the manifest or the class, and so tells nothing about the data."""
     is_durable: bool = True
     problem: str | None = None
     """Why no folder would keep it."""
@@ -91,7 +92,7 @@ class StateKeeper:
     def is_disposable(self) -> bool:
         """True if nothing is lost with this object and its trainer."""
         if self._settings.folder is None:
-            return self._profile.keeps_nothing and self._current.since is None
+            return self._profile.keeps_nothing and not (self._settings.is_declared or stores_itself(self._trainer))
         return self.problem is None
 
     def create(self, make: Callable[[], Trainer]) -> Trainer:
@@ -161,7 +162,6 @@ class StateKeeper:
         return StateSummary(
             since=self._current.since,
             names=(*self._current.changed, *self._current.removed),
-            is_declared=self._settings.is_declared or isinstance(self._trainer, Stateful),
             is_durable=self._settings.is_durable,
             problem=None if problem is None else self._explained(problem),
         )
@@ -238,11 +238,15 @@ class StateKeeper:
         after = replace(kept or before, generators=generators, since=before.since)
         if after.since is None and self._carries_over(before, after):
             after = replace(after, since=sum(self.step))  # an evaluation leaves it to the next round
+        if after.has_values and not before.has_values and not self._settings.is_dropped:
+            _log.info("the trainer keeps %s", shortened([*after.changed, *after.removed], 10))
         self._unwritten = after if kept is not None and after != before else None
         self._current = replace(after, values=b"")
 
     def _carries_over(self, before: Kept, after: Kept) -> bool:
         """Return whether later steps may depend on this one. A generator that a training seeds does not count."""
+        if self._settings.is_private:
+            return is_training(self.step) and (self._settings.is_declared or isinstance(self._trainer, Stateful))
         if self.problem or after.has_values or stores_itself(self._trainer):
             return True
         drawn = {name for name, state in after.generators.items() if state != before.generators.get(name)}

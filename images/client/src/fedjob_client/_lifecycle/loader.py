@@ -67,7 +67,7 @@ class TrainerLoader:
     ) -> None:
         self._settings, self._shared_data = settings, shared_data
         self.profile = TrainerProfile(modules=partial(own_modules, config))
-        is_private = bool(config.privacy and config.privacy.differential)
+        self._is_private = is_private = bool(config.privacy and config.privacy.differential)
         self.profile.first_states = FirstStates(secret, seed=None if secret else config.seed, is_private=is_private)
         self.profile.keeps_nothing = config.trainer is None
         self.bases = BaseCache(self.profile)
@@ -150,6 +150,7 @@ class TrainerLoader:
             is_durable=is_durable,
             is_dropped=is_host and folder is not None,
             is_declared=self._declares_state,
+            is_private=self._is_private,
             job_digest=job and hashlib.sha256(job.encode()).hexdigest(),
         )
 

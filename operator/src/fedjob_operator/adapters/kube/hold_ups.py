@@ -27,6 +27,7 @@ from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator.adapters.kube.pod_cache import PodCache
 from fedjob_operator.adapters.kube.pod_view import EPOCH, HeldUp, one_line
 from fedjob_operator.api.types import Document, as_object
+from fedjob_operator.build.claims import STATE_VOLUME
 from fedjob_operator.core.observed import Cause
 from fedjob_protocol.reasons import Reason
 
@@ -49,6 +50,8 @@ _REASONS: Final = MappingProxyType(
     }
 )
 """Reasons of Events by kubelet and volume controller about a pod that cannot start."""
+_STATE_REMEDY: Final = "spec.clientState chooses its storageClassName, or does without it"
+"""The job may have got this claim without asking for it."""
 _SUMMARY: Final = "Unable to attach or mount volumes"
 """Start of Events that name the missing volumes but not the cause."""
 
@@ -57,7 +60,8 @@ def unprovisioned(claim: Document, events: Iterable[Document]) -> Cause:
     """Return why a claim has no volume, by the newest warning about it. Pure."""
     newest = max(events, key=_relevance, default={})
     why = text(newest.get("message")) or "it is being provisioned"
-    message = one_line(f"the volume claim {name_of(claim)} has no volume yet: {why}")
+    remedy = f" ({_STATE_REMEDY})" if name_of(claim).rpartition("-")[0].endswith(STATE_VOLUME) else ""
+    message = one_line(f"the volume claim {name_of(claim)} has no volume yet{remedy}: {why}")
     return Cause(reason=Reason.VOLUME_UNAVAILABLE, message=message)
 
 

@@ -31,7 +31,7 @@ from fedjob_operator.adapters.kube.pod_view import pod_uid
 from fedjob_operator.adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import FederatedJobStatus, KeptVolume, Serving
-from fedjob_operator.api.types import Document, as_object
+from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
 from fedjob_operator.build.access import (
     READER_SECRET,
@@ -101,18 +101,18 @@ class KubePods:
         except ValueError as error:
             raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
         try:
-            await self._create_needed(job, action)
+            await self._create_needed(job, action, pod)
             mark = self.cache.mark()
             self.cache.answered(await self._create(PODS, pod, job.status.volume), mark=mark)
         except ApiError as error:
             self.failed()
             raise _call_error(f"pod {name_of(pod)} cannot be created", error) from error
 
-    async def _create_needed(self, job: FederatedJob, action: CreatePod) -> None:
+    async def _create_needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> None:
         # With standbys, a volume may be deleted for good: the next pod starts with an empty one.
         is_replica = action.role is PodRole.AGGREGATOR and job.spec.aggregator.replicas > 1
         async with self._creating:
-            for kind, document in self._needed(job, action):
+            for kind, document in self._needed(job, action, pod):
                 if (kind, name_of(document)) not in self._created or (is_replica and kind is CLAIMS):
                     await self._create(kind, document, job.status.volume)
                     if is_replica and kind is CLAIMS:
@@ -196,7 +196,7 @@ class KubePods:
             raise CallError(f"{where} cannot be checked: {error}") from error
         return None
 
-    def _needed(self, job: FederatedJob, action: CreatePod) -> list[tuple[Kind, Document]]:
+    def _needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> list[tuple[Kind, Document]]:
         """Return the objects that a pod needs."""
         documents: list[tuple[Kind, Document]] = [(SERVICES, aggregator_service(job))]
         if (SECRETS, pod_secret_name(job, action.role, action.index)) not in self._created:  # it has thousands of keys
@@ -217,7 +217,8 @@ class KubePods:
         if claim is not None and not is_finished(job.status):  # a finished job needs the volume with the model
             documents.append((CLAIMS, claim))
         if action.role is PodRole.CLIENT:
-            documents += [(CLAIMS, claim) for claim in client_claims(job, action.index).values()]
+            used = [volume.get("name") for volume in entries(pod["spec"].get("volumes"))]
+            documents += [(CLAIMS, claim) for name, claim in client_claims(job, action.index).items() if name in used]
         return documents
 
     async def _create(self, kind: Kind, document: Document, kept: KeptVolume | None = None) -> Document:

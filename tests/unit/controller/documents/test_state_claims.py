@@ -1,0 +1,87 @@
+"""The claims for the state of clients."""
+
+import pytest
+
+from fedjob._cluster.code.state import declares_state
+from fedjob_operator.adapters.kube.hold_ups import unprovisioned
+from fedjob_operator.build.claims import STATE_VOLUME, client_claims
+from fedjob_operator.build.pods import build_pod
+from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
+from tests.unit.controller.documents.test_pods import ALL, CLIENT, SETTINGS, a_job, container_of, environment
+
+PERSONAL = {"model": {"name": "mlp", "exclude": ["w2"]}}
+
+
+def mounts(pod):
+    return {item["name"]: item["mountPath"] for item in container_of(pod)["volumeMounts"]}
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        PERSONAL,
+        PERSONAL | {"clientPods": "PerRound"},
+        {"strategy": {"name": "Scaffold"}},
+        {"clientState": {"persistent": True}},
+        {
+            "clientState": {"persistent": False},
+            "privacy": {"differential": {"unit": "Record", "noiseMultiplier": 1, "maxEpsilon": 4}},
+        },
+    ],
+)
+def test_a_job_with_state_has_its_state_folder_on_a_claim(spec):
+    job = a_job(**spec)
+    pod, name = build_pod(job, CLIENT, SETTINGS), client_claims(job, 1)[STATE_VOLUME]["metadata"]["name"]
+    assert pod["spec"]["volumes"].count({"name": STATE_VOLUME, "persistentVolumeClaim": {"claimName": name}}) == 1
+    assert mounts(pod)[STATE_VOLUME] == environment(pod)["FEDJOB_STATE_DIR"]
+    assert TEMPORARY_STATE_VARIABLE not in environment(pod)
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [{}, PERSONAL | {"clientState": {"persistent": False}}, PERSONAL | {"aggregator": {"storage": {"claimName": "a"}}}],
+)
+def test_a_client_without_a_claim_is_told_so(spec):
+    assert client_claims(a_job(**spec), 1) == {}
+    assert environment(build_pod(a_job(**spec), CLIENT, SETTINGS))[TEMPORARY_STATE_VARIABLE] == "1"
+
+
+@pytest.mark.parametrize(
+    ("path", "variables"),
+    [("/home/fedjob/state/", []), ("/home/fedjob", []), ("/own", [{"name": "FEDJOB_STATE_DIR", "value": "/own/a"}])],
+)
+def test_a_volume_of_the_template_keeps_the_state_that_it_has(path, variables):
+    container = {"name": "client", "env": variables, "volumeMounts": [{"name": "own", "mountPath": path}]}
+    group = {"volumeClaimTemplates": [{"metadata": {"name": "own"}}], "template": {"spec": {"containers": [container]}}}
+    pod = build_pod(a_job(group=group, **PERSONAL), CLIENT, SETTINGS)
+    assert STATE_VOLUME not in [*mounts(pod), *(volume["name"] for volume in pod["spec"]["volumes"])]
+    assert TEMPORARY_STATE_VARIABLE not in environment(pod)
+
+
+@pytest.mark.parametrize(("own", "kind"), [({}, "slow"), ({"storageClassName": "fast"}, "fast")])
+def test_the_claim_has_the_aggregators_class_by_default_and_names_its_setting_while_it_waits(own, kind):
+    job = a_job(clientState={"size": "5Gi", **own}, aggregator={"storage": {"storageClassName": "slow"}})
+    claim = client_claims(job, 1)[STATE_VOLUME]
+    assert (claim["spec"]["storageClassName"], claim["spec"]["resources"]["requests"]["storage"]) == (kind, "5Gi")
+    assert "spec.clientState" in unprovisioned(claim, []).message
+
+
+def test_all_pods_have_one_hash_seed():
+    assert {environment(build_pod(a_job(), action, SETTINGS))["PYTHONHASHSEED"] for action in ALL} == {"0"}
+
+
+@pytest.mark.parametrize(
+    ("bases", "result", "expected"),
+    [
+        ("trainer.Stateful", "{'a': 1}", True),
+        ("Keeps", "self.kept", True),
+        ("Keeps", "{}", False),
+        ("", "{'a': 1}", False),
+    ],
+)
+def test_submit_sees_a_stateful_trainer_in_its_source(bases, result, expected):
+    base = "from fedjob_client.trainer import Stateful as Keeps\n"
+    base += f"class Base({bases}):\n def state_dict(self): return {result}"
+    files = {"base.py": base.encode(), "net.py": b"class Net(base.Base): pass\nclass Other: pass", "bad.py": b"("}
+    assert declares_state(files, ["net:Net"]) is expected
+    assert not declares_state(files, ["net:Other"])
