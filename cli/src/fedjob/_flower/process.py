@@ -15,6 +15,7 @@ from typing import IO, Any, TypeAlias
 
 from fedjob._errors import ProgramError
 from fedjob._local.processes import STOP_SECONDS
+from fedjob_protocol._environment import FIXED_HASH_SEED
 
 Request: TypeAlias = dict[str, Any]
 
@@ -50,6 +51,7 @@ class ServerProcess:
                 stdout=output,
                 pass_fds=[theirs.fileno()],
                 cwd=folder,
+                env={**FIXED_HASH_SEED, **os.environ},
                 start_new_session=True,
             )
 

@@ -26,6 +26,7 @@ from fedjob_aggregator.aggregation.spooling import Spool
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round
 from fedjob_aggregator.rounds.machine import AddSum, Attempt, Fold, weight
 from fedjob_aggregator.rounds.views import make_record
+from fedjob_aggregator.storage._state_history import StateHistory
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError
@@ -67,6 +68,7 @@ class Writer:
         self._totals: AttemptTotals | None = None
         self._initial: VerifiedUpload | None = None
         self.own_class = own_class
+        self._states = StateHistory()
         self.budget = ClientBudget(store)
         self._num_waiting = 0
         """Steps that the thread has not finished."""
@@ -230,6 +232,7 @@ class Writer:
         return checkpoint, {
             "is_zero_total": is_only_masked and is_zero_total(totals),
             "negative_variances": negative or None,
+            "lost_state": self._states.lost(self._store.log, attempt.folded.values()) or None,
         }
 
     def _check_rows(self, rows: int) -> None:

@@ -18,6 +18,7 @@ from fedjob._cluster.code.images import (
 )
 from fedjob._cluster.code.imports import Need
 from fedjob._cluster.code.selection import Selection, module_paths
+from fedjob._cluster.code.state import declares_state
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._observer import inform, option, warn
@@ -88,7 +89,10 @@ def archive_for(
         inform(f"a trainer of that name in the chart's image would run instead; {option('--code', 'True')} prevents it")
     groups = list(dict.fromkeys(trainer.group for trainer in sent))
     fields = {"groups": groups, "torch": has_torch, "fallback": is_fallback}
-    return Archive(content, sorted(selection.files), fields)
+    names = [group.trainer or "" for group in job.spec.client_groups if group.name in groups and not group.external]
+    if has_state := job.spec.client_state is None and declares_state(selection.files, names):
+        inform("the trainer is Stateful, so each client gets a volume claim; spec.clientState changes that")
+    return Archive(content, sorted(selection.files), fields, has_state)
 
 
 def warn_unsent(error: FedjobError) -> None:

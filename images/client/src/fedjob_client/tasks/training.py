@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Final, cast
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.reports import with_state
 from fedjob_client._sgd import needs_sgd
 from fedjob_client._watched import unread_data
 from fedjob_client.differential.budget import Budget, Receipt
@@ -77,7 +78,7 @@ def train_for(
         update = _train_records(job, settings, trainer, base, round_number, task, progress)
     else:
         update = _train_bounded(settings, trainer, base, round_number, task, progress)
-    report = update.report
+    report = with_state(update.report, job.keeper.summary())
     if update.examples and (unread := unread_data(job.config.data, job.context.data)):
         report = report.model_copy(update={"unread": (*unread, *(report.unread or ()))})
     return replace(update, report=disclosed(report, job.config.privacy))
