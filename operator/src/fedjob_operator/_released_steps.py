@@ -10,14 +10,14 @@ from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.csv_columns import with_columns
 from fedjob_operator.core.evaluation import Result
 from fedjob_operator.core.hosts import MAX_ASKED, by_pod, is_host
-from fedjob_operator.core.observed import PodView
+from fedjob_operator.core.observed import Observed, PodView
 from fedjob_operator.core.secure_totals import Inputs
 from fedjob_protocol.aggregator_api import ClientEvaluation, ModelReference
 from fedjob_protocol.algorithms import _evaluation
 from fedjob_protocol.algorithms._known_statistics import STATISTICS
 from fedjob_protocol.algorithms._statistic import Inquiry
 from fedjob_protocol.algorithms._survey import Survey
-from fedjob_protocol.client_api import EvaluateTask, SurveyTask
+from fedjob_protocol.client_api import EvaluateTask, SurveyTask, SurveyView
 from fedjob_protocol.host_api import HostEvaluateTask, HostSurveyTask
 from fedjob_protocol.privacy.secure_api import Purpose
 
@@ -85,3 +85,16 @@ def inputs(
         AskParty(pod=at.pod, sum=name, task=task(at.pod, at.task.clients, name.attempt)) for at in progress.calls
     )
     return replace(progress, calls=calls)
+
+
+def observed_field(seen: Observed, name: str) -> dict[str, Any]:
+    """Return ``summaries``, ``host_summaries`` or ``parties``, by incarnation."""
+    values: dict[str, Any] = {}
+    for (_, index), reply in (item for replies in seen.replies.values() for item in replies.items()):
+        task, own, pod = reply.task, reply.answer, reply.incarnation
+        if name == "parties":
+            values |= {pod: reply.party} if reply.party else {}
+        elif task and own and task.purpose is Purpose.SURVEY:
+            view = SurveyView(question=task.question, summary=own.value, reason=own.reason, message=own.message)
+            values[pod] = view if name == "summaries" else {**values.get(pod, {}), index: view}
+    return values

@@ -74,4 +74,5 @@ def _client_answer(view: Message) -> ClientAnswer | None:
             return ClientAnswer(value=view.summary)
         case EvaluationView(state=EvaluationState.FAILED) | SurveyView() | PartyView(reason=str()):
             return ClientAnswer(reason=view.reason, message=view.message and view.message[:MAX_MESSAGE])
-    return None
+        case _:
+            return None

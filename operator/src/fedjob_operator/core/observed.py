@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from signal import Signals
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.volumes import VolumeRecord
@@ -17,6 +17,7 @@ from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, Ro
 from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView
 from fedjob_protocol.config import Termination
 from fedjob_protocol.host_api import BUSY_WITH, ClientCount
+from fedjob_protocol.old_names import moved
 from fedjob_protocol.privacy.party_api import PartyView
 from fedjob_protocol.privacy.secure_api import Purpose, digest_of
 from fedjob_protocol.reasons import REPORTED, Reason
@@ -311,6 +312,14 @@ class Observed:
     """Requested number of replacements by client index."""
     failures: Mapping[str, CallFailure] = field(default_factory=dict)
     """By `Action.key`: actions whose last attempt failed."""
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> object:
+            """Return a field that a release had."""
+            if name not in ("summaries", "host_summaries", "parties"):
+                raise AttributeError(f"'Observed' object has no attribute {name!r}")
+            return moved("fedjob_operator.core.actions", "observed_field")(self, name)
 
     def _evaluations(self, role: PodRole) -> dict[int, EvaluationView]:
         """Return the newest evaluations without masks, by index."""

@@ -5,6 +5,7 @@ import logging
 import math
 import secrets
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Self, TypeVar
 
@@ -29,6 +30,7 @@ from fedjob_client.site import Note, Site
 from fedjob_client.site._outgoing import training_in
 from fedjob_client.tasks import machine
 from fedjob_client.tasks._delivery.interface import now
+from fedjob_client.tasks._giving_up import ATTEMPT_IS_OVER, upload_failure
 from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks.machine import TrainerFailed, pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -168,6 +170,15 @@ class SecureTraining(_View):
         """Start a task, or accept a new destination for the current one."""
         return released.start_round(self._steps, number, posted)
 
+    async def give_up(self, clients: Iterable[int], error: Exception, target: Destination) -> None:
+        """Tell the aggregator why the input of some clients is not delivered, if it waits for them."""
+        reason, message = Reason.CRASHED, f"the client failed: {type(error).__name__}"
+        if isinstance(error, TransferError):
+            reason, message = upload_failure(error.code, error.message)
+        if getattr(error, "code", None) not in ATTEMPT_IS_OVER:
+            with suppress(TransferError):
+                await self.report(clients, TrainerFailed(reason=reason, message=message), target)
+
     async def report(self, clients: Iterable[int], failure: TrainerFailed, target: Destination) -> None:
         """Tell the aggregator that some clients are not in the sum."""
         deadline, send = now() + target.deadline_seconds, self._steps.transfer.report_failure
@@ -232,7 +243,8 @@ def service_attribute(service: Service, name: str) -> object:
             return service.handshake and SecureService.of(service.steps)
         case "survey":
             return lambda job, task: released.summary(service.steps, task)  # noqa: ARG005 - its own
-    raise AttributeError(f"'Service' object has no attribute {name!r}")
+        case _:
+            raise AttributeError(f"'Service' object has no attribute {name!r}")
 
 
 create_host_app = create_app

@@ -1,0 +1,40 @@
+"""The released runners and actions work on top of today's steps."""
+
+from importlib import import_module
+
+import numpy as np
+
+from fedjob_client.program.service import Service, load_job
+from fedjob_client.settings import Settings
+from fedjob_client.site import NO_SITE
+from fedjob_client.tasks.metrics import MetricsRecorder
+from fedjob_client.tasks.transfer import open_session
+from fedjob_operator.core.observed import Observed
+from fedjob_protocol.client_api import EvaluateTask, TrainTask
+from tests.integration.client_support import an_aggregator
+from tests.support.waiting import WAIT_SECONDS, async_wait_until
+from tests.unit.client.builders import a_config
+from tests.unit.controller.test_http_programs import EVALUATED, QUESTION, client, connected, document
+
+
+async def test_a_task_runner_uploads_and_a_service_evaluates():
+    job, notes = load_job(a_config(), Settings()), []
+    async with an_aggregator() as aggregator, open_session(None) as session:
+        aggregator.serve(w=np.zeros((64, 10), np.float32), b=np.zeros(10, np.float32))
+        service, task = Service(Settings(), job, session, MetricsRecorder()), TrainTask(**aggregator.task(1))
+        parts = job, service.worker, service.transfer, service.recorder, NO_SITE
+        runner = import_module("fedjob_client.task_runner").TaskRunner(*parts, lambda *line: notes.append(line[:2]))
+        runner.post(1, task)
+        await async_wait_until(lambda: runner.view(1).state == "Reported", "the upload")
+        question = EvaluateTask(job_uid=task.job_uid, base=task.base, model_url=task.model_url)
+        view = await service.evaluations.post(question, wait_seconds=WAIT_SECONDS)
+        await runner.close()
+        await service.close()
+    assert (len(aggregator.uploads), notes, view.state) == (1, [("train", 1)], "Done")
+
+
+async def test_the_action_evaluate_has_its_key_and_its_answer():
+    async with connected(document(EVALUATED)) as (peer, programs):
+        action = import_module("fedjob_operator.core.actions").Evaluate(pod=client(peer.url), task=QUESTION)
+        assert (action.key.partition("/")[0], await programs.perform(action)) == ("evaluate", EVALUATED)
+    assert Observed().parties == Observed().summaries == {}
