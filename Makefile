@@ -115,7 +115,7 @@ test-references: $(VENV)/.dev .cache/references/.installed ## Compare epsilons w
 	FEDJOB_TEST_REFERENCES=.cache/references $(BIN)/python -m pytest tests/references $(ARGS)
 
 test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or print why they are skipped
-	@if $(BIN)/python -m fedjob_client.cuda.driver; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
+	@if $(BIN)/python -m fedjob_client.gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
 	$(BIN)/python -m pytest tests/gpu $(ARGS)
 
 test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time

@@ -9,7 +9,7 @@ from rich.console import Console
 
 from fedjob._cli.commands.root import cli
 from fedjob_aggregator.command import main as aggregator
-from fedjob_client.program.command import main as client
+from fedjob_client.command import main as client
 from generator.markdown import fence, page
 
 WIDTH = 100

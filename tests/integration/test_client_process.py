@@ -16,8 +16,8 @@ import psutil
 import pytest
 from aiohttp import web
 
-from fedjob_client.cuda.driver import cuda_available
-from fedjob_client.program.command import main
+from fedjob_client.command import main
+from fedjob_client.gpu import cuda_available
 from fedjob_protocol.process import EXIT_FATAL, EXIT_USAGE
 from tests.integration.client_support import COMMAND, a_client, a_config, an_aggregator, an_api, environment
 from tests.integration.client_trainers import FOLDER

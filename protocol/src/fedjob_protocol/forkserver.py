@@ -39,7 +39,7 @@ PR_SET_PDEATHSIG: Final = 1
 PROGRAM_MODULES: Final = (
     "fedjob_aggregator.command",
     "fedjob_client.app",
-    "fedjob_client.program.command",
+    "fedjob_client.command",
     "uvicorn.lifespan.on",
     "uvloop",
 )

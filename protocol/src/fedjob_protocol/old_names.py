@@ -56,7 +56,7 @@ MOVED: Final = {
     "fedjob_aggregator.service": ".service.rounds",
     "fedjob_aggregator.storage.checkpoints": "fedjob_protocol.stored .storage.round_log .storage.failure_log",
     "fedjob_client.app": "._released.runners",
-    "fedjob_client.command": ".program.command",
+    "fedjob_client.cuda.driver": ".gpu",
     "fedjob_client.data.registry": ".checks.shares",
     "fedjob_client.data.table": ".data.csv_table .data.reading.limits",
     "fedjob_client.evaluations": ".tasks.evaluations ._released.runners .program._steps",
@@ -64,7 +64,6 @@ MOVED: Final = {
         ".flower.takeover .flower.strategies .flower.manifest .flower.settings .flower.replies .flower.client_app "
         ".flower.__main__"
     ),
-    "fedjob_client.gpu": ".cuda.driver",
     "fedjob_client.host.attributes": "._lifecycle.attributes",
     "fedjob_client.host.fingerprints": "._lifecycle.fingerprints",
     "fedjob_client.host.generators": "._lifecycle.generators",
@@ -83,6 +82,7 @@ MOVED: Final = {
     "fedjob_client.parameters": ".data.parameters",
     "fedjob_client.personal": ".local.personal",
     "fedjob_client.pictures": ".data.pictures",
+    "fedjob_client.program.command": ".command",
     "fedjob_client.program.routes": ".program._released_routes",
     "fedjob_client.program.service": "._released.runners",
     "fedjob_client.registration": ".program.registration",
@@ -94,6 +94,7 @@ MOVED: Final = {
     "fedjob_client.secure.training": "._released.runners",
     "fedjob_client.service": ".program.service",
     "fedjob_client.tables.derivatives": ".tables._released",
+    "fedjob_client.tables.rehearsal": ".checks._rehearsal",
     "fedjob_client.task_machine": ".tasks.machine",
     "fedjob_client.task_runner": "._released.runners",
     "fedjob_client.tasks.evaluations": "._released.runners .program._steps",

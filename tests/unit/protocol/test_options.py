@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_client.program import command
+from fedjob_client import command
 
 
 @pytest.fixture

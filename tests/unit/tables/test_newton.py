@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from sklearn.linear_model import LogisticRegression
 
-from fedjob_client.tables.rehearsal import fit_here, survey_here
+from fedjob_client.checks._rehearsal import fit_here, survey_here
 from fedjob_protocol.strategies.newton import Newton
 from tests.support.cohorts import OUTCOMES, cohorts, trainers
 from tests.support.pooled_fit import assert_equals_statsmodels

@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 from sklearn.metrics import r2_score, recall_score, roc_auc_score
 
+from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.models.cox import survival_labels
 from fedjob_client.models.logistic import LogisticRegression
 from fedjob_client.models.ranking import class_metrics, class_sums, concordance_sums
 from fedjob_client.models.weighted import weighted_gradient
-from fedjob_client.tables.rehearsal import survey_here
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol.scores import bins, pooled_metrics
 from fedjob_protocol.sums import added, to_fixed

@@ -5,8 +5,8 @@ import re
 import numpy as np
 import pytest
 
+from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.errors import ClientError
-from fedjob_client.tables.rehearsal import survey_here
 from fedjob_protocol.sums import centred, power_sums
 from fedjob_protocol.tables.preparation import OTHER
 from fedjob_protocol.tables.summary import Question, SiteSummary

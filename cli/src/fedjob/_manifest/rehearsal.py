@@ -48,7 +48,7 @@ def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path
         raise UsageError(f"{job.metadata.name}: {message}")
     clients = [config.model_dump(mode="json", by_alias=True, exclude_none=True) for config in configs]
     text = json.dumps({"clients": clients, "fits": fits})
-    done = run_module("fedjob_client.tables.rehearsal", folder=folder, task="reading the tables", text=text)
+    done = run_module("fedjob_client.checks._rehearsal", folder=folder, task="reading the tables", text=text)
     if done.returncode != 0:
         raise DataError(done.stderr)
     try:

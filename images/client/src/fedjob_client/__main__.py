@@ -11,7 +11,7 @@ def main() -> None:
     """Run the program. Watch the parent process first, since the imports take time."""
     _fix_hash_seed()
     hold_lifeline(os.environ)
-    from fedjob_client.program import command  # noqa: PLC0415
+    from fedjob_client import command  # noqa: PLC0415
 
     command.main()
 

@@ -9,12 +9,12 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.data._offer import Offer, OfferedData
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
 from fedjob_client.local._simulation import Simulation, has_ended, run_rounds
 from fedjob_client.tables._rows import smallest_group
-from fedjob_client.tables.rehearsal import survey_here
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol._models import model_traits

@@ -6,8 +6,8 @@ import pytest
 
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.cuda import choice
-from fedjob_client.cuda.driver import SIMULATOR_VARIABLE
 from fedjob_client.errors import GpuFailedError, GpuUnavailableError, SettingsError
+from fedjob_client.gpu import SIMULATOR_VARIABLE
 from fedjob_client.models.softmax import SoftmaxRegression
 from fedjob_client.settings import Settings
 from fedjob_client.tasks.trainer_thread import Worker

@@ -5,8 +5,8 @@ from urllib.error import HTTPError
 
 import pytest
 
-from fedjob_client.cuda.driver import LIBRARY, ask_driver, code_of, named
 from fedjob_client.errors import DataError, GpuFailedError, GpuOutOfMemoryError, GpuUnavailableError
+from fedjob_client.gpu import LIBRARY, ask_driver, code_of, named
 from fedjob_protocol.reasons import Reason
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_client.cuda import choice
-from fedjob_client.cuda.driver import SIMULATOR_VARIABLE
+from fedjob_client.gpu import SIMULATOR_VARIABLE
 from fedjob_client.program.backend import UNTOLD, job_placement
 from fedjob_client.program.lab import SimpleTrainRequest, train_simple
 from fedjob_client.program.service import load_job

@@ -6,11 +6,11 @@ import json
 import numpy as np
 import pytest
 
+from fedjob_client.checks._rehearsal import rehearse
 from fedjob_client.errors import ClientError, RefusedError, public_message
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site import permitted, read_site
-from fedjob_client.tables.rehearsal import rehearse
 from fedjob_protocol.tables.preparation import Feature, Preparation
 from tests.unit.client.site.test_site import wanted
 

@@ -6,8 +6,8 @@ from contextlib import suppress
 
 import pytest
 
+from fedjob_client.command import main
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
-from fedjob_client.program.command import main
 from fedjob_client.site import MAX_MADE_BYTES, NO_SITE, AuditLog, Entry, check_epochs, permitted, read_site
 from fedjob_protocol.config import ClientConfig
 from tests.support.builders import at

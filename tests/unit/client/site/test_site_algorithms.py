@@ -5,9 +5,9 @@ from contextlib import suppress
 
 import pytest
 
+from fedjob_client.command import SiteOptions, main
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.local._algorithm import import_algorithm
-from fedjob_client.program.command import SiteOptions, main
 from fedjob_client.site import Site, permitted
 from fedjob_client.site.policy import Required, SecureRule
 from fedjob_protocol.builtin import TRAITS

@@ -2,9 +2,9 @@
 
 import pytest
 
+from fedjob_client.command import main
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.errors import RefusedError, SettingsError
-from fedjob_client.program.command import main
 from fedjob_client.site import permitted, read_site
 from tests.unit.client.site.test_site import wanted
 

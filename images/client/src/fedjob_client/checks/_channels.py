@@ -3,9 +3,9 @@
 import math
 from collections.abc import Iterator
 
+from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.errors import SettingsError
 from fedjob_client.local.training import checked_params
-from fedjob_client.tables.rehearsal import survey_here
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
 from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, State

@@ -16,6 +16,7 @@ from fedjob_client._lifecycle.attributes import unwrapped
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client.checks._first_round import first_round
+from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.checks.pair import _update_digest
 from fedjob_client.data.partition import FewHeldOutError
 from fedjob_client.differential.records import NoisyTrainer
@@ -32,7 +33,6 @@ from fedjob_client.local.training import (
 )
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.settings import Settings
-from fedjob_client.tables.rehearsal import survey_here
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
 from fedjob_protocol.config import ClientConfig

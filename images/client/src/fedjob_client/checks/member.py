@@ -7,6 +7,7 @@ from typing import Final
 
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.checks._channels import channel_lines
+from fedjob_client.checks._rehearsal import rehearse
 from fedjob_client.checks.spending import read_plan, spending
 from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.errors import RefusedError
@@ -15,7 +16,6 @@ from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site import Site
 from fedjob_client.site.records import record_demand
-from fedjob_client.tables.rehearsal import rehearse
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.training import check_support
 from fedjob_client.trainer import EvalConfig, Trainer

@@ -11,9 +11,9 @@ from typing import Any, Final, Literal, TypeAlias
 
 import numpy as np
 
-from fedjob_client.cuda.driver import ask_driver, check_driver_for, cuda_available, is_simulated
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import GpuUnavailableError, SettingsError
+from fedjob_client.gpu import ask_driver, check_driver_for, cuda_available, is_simulated
 from fedjob_client.models.cnn import Cnn
 from fedjob_client.models.linear import LinearRegression
 from fedjob_client.models.logistic import LogisticRegression

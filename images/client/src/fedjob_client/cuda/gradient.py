@@ -19,7 +19,6 @@ from typing import Any, Final
 import numpy as np
 from numba import cuda
 
-from fedjob_client.cuda.driver import named
 from fedjob_client.cuda.kernels import (
     METRICS,
     Shape,
@@ -30,6 +29,7 @@ from fedjob_client.cuda.kernels import (
 )
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import DataError, GpuOutOfMemoryError, GpuUnavailableError
+from fedjob_client.gpu import named
 from fedjob_client.models.model import Model, Sums
 from fedjob_client.trainer import Array, Params
 

@@ -27,8 +27,8 @@ from typing import Any, Final
 import numpy as np
 from numba import cuda, float32, float64
 
-from fedjob_client.cuda.driver import is_simulated
 from fedjob_client.errors import SettingsError
+from fedjob_client.gpu import is_simulated
 
 NARROW_FEATURES: Final = 32
 """Maximum number of features with which the weights and sums of one output fit into a thread's registers."""

@@ -12,9 +12,9 @@ import numpy as np
 import torch
 from torch.nn import functional
 
-from fedjob_client.cuda.driver import named
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import GpuOutOfMemoryError, GpuUnavailableError
+from fedjob_client.gpu import named
 from fedjob_client.models.model import Model, Sums, Validate, descend, optimizer_settings
 from fedjob_client.torch import each_step, reproducible
 from fedjob_client.torch.device import without_tf32

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, TypeVar
 
-from fedjob_client.cuda.driver import code_of
 from fedjob_client.errors import Cancelled, StoreUnreachableError
+from fedjob_client.gpu import code_of
 
 Result = TypeVar("Result")
 

@@ -12,7 +12,6 @@ from typing import Any, Final
 import torch
 from torch.nn.modules.batchnorm import _BatchNorm
 
-from fedjob_client.cuda.driver import named
 from fedjob_client.data.dataset import seed_everything
 from fedjob_client.differential._comparison import Comparison, Method, MismatchError, relative_error
 from fedjob_client.differential._failures import attempt
@@ -21,6 +20,7 @@ from fedjob_client.differential._made_up import with_made_up_data
 from fedjob_client.differential.errors import UnsupportedError
 from fedjob_client.differential.pytorch import Examples, check_unchanged, fixed_tensors, refusal
 from fedjob_client.errors import ClientError, TrainerError, one_line
+from fedjob_client.gpu import named
 from fedjob_client.randomness import mark_private, seed_training
 from fedjob_client.torch._scratch import isolated
 from fedjob_client.torch.device import choose_device, without_tf32

@@ -18,7 +18,6 @@ from threadpoolctl import threadpool_info
 from fedjob_client._sgd import needs_sgd
 from fedjob_client._watched import WatchedConfig, unread_training
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.cuda.driver import named
 from fedjob_client.errors import (
     ArchitectureError,
     Cancelled,
@@ -28,6 +27,7 @@ from fedjob_client.errors import (
     TrainerError,
     one_line,
 )
+from fedjob_client.gpu import named
 from fedjob_client.local._description import described
 from fedjob_client.local._site import ClientSite
 from fedjob_client.local.encoding import EncodedUpdate, encode_update, evenly_spaced

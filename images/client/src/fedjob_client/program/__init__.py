@@ -1,1 +1,1 @@
-"""The process ``fedjob-client``: its command line, routes and running parts."""
+"""The process ``fedjob-client``: its routes and running parts."""

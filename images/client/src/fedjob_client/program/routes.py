@@ -14,10 +14,10 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client.cuda.driver import cuda_available
 from fedjob_client.data.parameters import first_error
 from fedjob_client.data.pictures import WRITING, parse_size, read_pictures, uploaded_files
 from fedjob_client.errors import ClientError, one_line
+from fedjob_client.gpu import cuda_available
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.program._data_info import data_info
 from fedjob_client.program._released_routes import released_router

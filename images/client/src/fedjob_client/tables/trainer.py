@@ -8,7 +8,6 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_client.cuda.driver import cuda_available
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
@@ -16,6 +15,7 @@ from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ArchitectureError, ColumnError, DataError, SettingsError
+from fedjob_client.gpu import cuda_available
 from fedjob_client.models._family import family_of
 from fedjob_client.tables._limits import check_limits, check_parameters, objections
 from fedjob_client.tables._rows import PreparedRows

@@ -18,8 +18,8 @@ from typing import Any, TypeVar
 import numpy as np
 import torch
 
-from fedjob_client.cuda.driver import code_of
 from fedjob_client.errors import Cancelled, GpuFailedError, one_line
+from fedjob_client.gpu import code_of
 from fedjob_client.torch._taint import InnerOperations, Taint
 from fedjob_client.torch.fates import lost_error
 from fedjob_client.trainer import ClientContext, EvalConfig, Params, TrainConfig, make_trainer

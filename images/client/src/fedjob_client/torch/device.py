@@ -8,8 +8,8 @@ from typing import Any
 import torch
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 
-from fedjob_client.cuda.driver import ask_driver, check_driver_for, cuda_available
 from fedjob_client.errors import GpuUnavailableError, one_line
+from fedjob_client.gpu import ask_driver, check_driver_for, cuda_available
 from fedjob_protocol.config import Device
 
 _log = logging.getLogger(__name__)

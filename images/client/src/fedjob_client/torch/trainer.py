@@ -12,9 +12,9 @@ from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 import torch
 
 from fedjob_client._watched import WatchedConfig, reads_of
-from fedjob_client.cuda.driver import named
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, SettingsError, TrainerError
+from fedjob_client.gpu import named
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import _single_rows, fates, state_dict
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
