@@ -7,6 +7,7 @@ from typing import ClassVar, Final
 
 from typing_extensions import override
 
+import fedjob_protocol
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.reasons import Reason
@@ -108,9 +109,10 @@ class Cancelled(FedJobError):  # noqa: N818 - not an error: trainers let it pass
 
 MESSAGE_END: Final = 450
 """Characters that are kept at both ends of a long message."""
+_OURS: Final = (str(Path(__file__).parent), *fedjob_protocol.__path__)
 _LIBRARIES: Final = (
     *(sysconfig.get_paths()[name] for name in ("stdlib", "purelib", "platlib")),
-    str(Path(__file__).parent),
+    *_OURS,
     "<",
 )
 """Prefixes of file names that are not user code."""
@@ -145,8 +147,14 @@ def explained(error: BaseException) -> str:
     text = str(error) if isinstance(error, ClientError) else one_line(error)
     raised = raised_by_user(error)
     frames = traceback.extract_tb(raised.__traceback__) if raised else []
-    own = [frame for frame in frames if not frame.filename.startswith(_LIBRARIES)]
+    own = [frame for frame in frames if _is_users(frame)]
     return f"{text} ({Path(own[-1].filename).name}, line {own[-1].lineno})" if own else text
+
+
+def _is_users(frame: traceback.FrameSummary) -> bool:
+    """Also count the methods of an algorithm that is installed as a package."""
+    is_algorithm = frame.name in {"check_disclosure", "contribute"}
+    return not frame.filename.startswith(_OURS if is_algorithm else _LIBRARIES)
 
 
 def end_of_traceback(error: BaseException) -> str:

@@ -1,12 +1,13 @@
 """The algorithms that a site allows, and what `fedjob-client check` says about them."""
 
 import sys
+import sysconfig
 from contextlib import suppress
 
 import pytest
 
 from fedjob_client.command import SiteOptions, main
-from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.errors import RefusedError, SettingsError, explained
 from fedjob_client.local._algorithm import import_algorithm
 from fedjob_client.site import Site, permitted
 from fedjob_client.site.policy import Required, SecureRule
@@ -80,3 +81,15 @@ def test_check_imports_only_an_allowed_algorithm_and_shows_its_channels(tmp_path
     del sys.modules["tally"], sys.modules["tally_units"]
     assert "tally:Tally's values" in output
     assert "seen: the examples that it trained on (1 number)" in output
+
+
+def test_an_exception_of_an_installed_algorithm_has_its_line():
+    def contribute():
+        raise KeyError("dose")
+
+    contribute.__code__ = contribute.__code__.replace(
+        co_filename=f"{sysconfig.get_path('purelib')}/doses.py", co_firstlineno=1
+    )
+    with pytest.raises(KeyError) as caught:
+        contribute()
+    assert explained(caught.value) == "KeyError: 'dose' (doses.py, line 2)"
