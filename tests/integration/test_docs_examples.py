@@ -45,6 +45,7 @@ needs_mnist = pytest.mark.skipif(not MNIST.is_dir(), reason="no MNIST files: nam
     [
         ("02-kubernetes.yaml", [], 0.5),
         pytest.param("04-mnist.yaml", [f"spec.data.path={MNIST}"], 0.7, marks=needs_mnist),
+        pytest.param("14-scaffold.yaml", ["spec.roundPolicy.clientsPerRound=2"], 0.7, marks=pytest.mark.slow),
         ("51-scikit-learn/job.yaml", [], 0.7),
     ],
 )

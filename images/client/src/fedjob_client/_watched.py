@@ -1,6 +1,6 @@
 """Settings that note which of them a trainer reads. One that it never reads cannot have had its effect."""
 
-from typing import Any, Final, Self
+from typing import Any, Final, Self, cast
 
 from pydantic import BaseModel, PrivateAttr
 from typing_extensions import override
@@ -24,7 +24,7 @@ class _Watched(Message):
         """Return a copy that adds the name of each attribute to ``reads`` when it is read."""
         watched = cls.model_construct(settings.model_fields_set, **vars(settings) | changes)
         object.__setattr__(watched, "__pydantic_private__", {"_reads": reads})
-        return watched
+        return cast("Self", watched)
 
     @override
     def __getattribute__(self, name: str) -> Any:
@@ -73,7 +73,7 @@ def watched_data(data: DataConfig, reads: set[str]) -> DataConfig:
 def unread_data(given: DataConfig, watched: DataConfig) -> list[str]:
     """Return the fields that are set in ``given``, and were not read from the result of `watched_data`."""
     reads = reads_of(watched)
-    if not isinstance(watched, _Watched) or ALL_FIELDS in reads:
+    if not isinstance(watched, _WatchedData) or ALL_FIELDS in reads:
         return []
     unread = []
     if given.partition and given.partition.count > 1:

@@ -7,9 +7,8 @@ from fedjob_operator.api.resolve import evaluation_modes, learning_rate, num_cli
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import client_title, groups_of, needs_evaluator
-from fedjob_protocol.aggregator_api import MAX_CLIENT_EVALUATIONS, ClientEvaluation, Notice, RoundRecord
+from fedjob_protocol.aggregator_api import Notice, RoundRecord
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.privacy.secure_api import Ready
 
 MAX_NAMED: Final = 3
 SETTINGS: Final[Mapping[str, tuple[str, str]]] = {
@@ -37,12 +36,6 @@ def doubts(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
     for reason, check in checks.items():
         if record.round and (message := check(job, record)):
             yield reason, message
-
-
-def uncounted_clients(job: FederatedJob, roster: Iterable[Ready]) -> tuple[ClientEvaluation, ...]:
-    """Return empty answers for the clients of a masked evaluation that have no count, and so announce 1 example."""
-    ones = sorted(client for ready in roster for client, count in ready.examples.items() if count == 1)
-    return tuple(ClientEvaluation(client=at) for at in ones[:MAX_CLIENT_EVALUATIONS] if _has_own_trainer(job, at))
 
 
 def _has_own_trainer(job: FederatedJob, client: int) -> bool:
@@ -91,7 +84,7 @@ def _ignored_settings(job: FederatedJob, record: RoundRecord) -> str | None:
 
 def _unweighted_evaluation(job: FederatedJob, record: RoundRecord) -> str | None:
     answers = (item for item in record.client_evaluations if item.metrics or (record.metrics and not item.problem))
-    clients = [item.client for item in answers if item.examples is None]
+    clients = [item.client for item in answers if item.examples is None and _has_own_trainer(job, item.client)]
     if not clients or num_clients(job.spec) == 1 or not takes_mean(job.spec.strategy) or _is_directed(job):
         return None
     return (
