@@ -33,6 +33,18 @@ class Steps:
 class Described(Steps):
     def describe_tensors(self):
         return ModelDescription(statistics=("spread",))
+
+class Declared(Steps):
+    statistic_tensors = ["spr*"]
+
+class Careless(Steps):
+    def evaluate(self, params, config):
+        self.num_test_examples = None
+        return {"loss": 1}
+
+    def train(self, params, config):
+        self.step *= config.round == 1
+        return super().train(params, config)
 """
 
 
@@ -64,14 +76,34 @@ def test_momentum_does_not_move_statistics(run, trainer, statistic):
     assert list(model.values()) == pytest.approx([0.25 - 0.9 * 0.375] * 2)
 
 
+@pytest.mark.parametrize("privacy", [{}, {"privacy": {"secureAggregation": {}}}], ids=["plain", "masked"])
+def test_doubts_reach_the_status_with_and_without_masks(run, tmp_path, privacy):
+    spec = {"data": {"name": "own", "partition": {"scheme": "IID"}}, "training": {"epochs": 2}, **privacy}
+    run({"step": [-0.75] * 3}, trainer="Careless", modes=["Clients"], strategy={"name": "FedAvgM"}, **spec)
+    folder = Folder(tmp_path / "run")
+    warnings = {item.reason: item for item in folder.status().warnings}
+    rounds = {reason: item.round for reason, item in warnings.items()}
+    assert rounds == {"SettingIgnored": 1, "UnweightedEvaluation": 1, "ZeroUpdate": 2, "NegativeVariance": 2}
+    assert "data.partition, training.epochs" in warnings["SettingIgnored"].message
+    assert "'spread'" in warnings["NegativeVariance"].message
+    assert ["ZeroUpdate" in (item.notices or ()) for item in folder.rounds()[2].contributors] == [not privacy] * 3
+
+
+@pytest.mark.slow
+def test_declared_statistics_get_the_plain_mean(run):
+    done, model = run({"step": [-0.375]}, trainer="Declared", strategy={"name": "FedAvgM"})
+    assert model["w"] < 0 < model["spread"] == model["norm.running_var"] == 0.25
+    assert "warning" not in done.stdout
+
+
 def test_rounding_does_not_make_a_variance_negative(run):
     _, model = run({"step": [-1.000001]}, rounds=1)
     assert model["w"] < model["norm.running_var"] == 0
 
 
 def test_a_limited_weight_is_told_once_with_its_setting(run, tmp_path):
-    done, model = run({"step": [0, 1], "examples": [10, 990]})
-    assert model["w"] == pytest.approx(1 + 2 * 100 / 110)
+    done, model = run({"step": [-1, 1], "examples": [10, 990]})
+    assert model["w"] == pytest.approx(1 + 2 * (100 - 10) / 110)
     (warning,) = json.loads(fedjob("describe", "run", "-o", "json", cwd=tmp_path).stdout)["warnings"]
     assert "90.9% instead of 99.0%" in warning
     assert "maxWeightRatio" in warning

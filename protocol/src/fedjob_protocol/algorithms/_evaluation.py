@@ -105,7 +105,11 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
             metrics, sums, lost = metric_totals(totals.values)
             problem = NON_FINITE_METRICS + ", ".join(lost) if lost else _answers_problem(failed, state.absent, ())
             examples = sum(totals.weights.values())
-            return replace(state, result=PooledMetrics(metrics=metrics, examples=examples, problem=problem, sums=sums))
+            # A client without a count announces 1. Its empty answer makes the job warn of an unweighted mean.
+            uncounted = sorted(client for client, count in totals.weights.items() if count == 1)
+            clients = tuple(ClientEvaluation(client=client) for client in uncounted[:MAX_CLIENT_EVALUATIONS])
+            result = PooledMetrics(metrics=metrics, examples=examples, problem=problem, clients=clients, sums=sums)
+            return replace(state, result=result)
         views: Mapping[int, EvaluationView] = totals[self.answer_channel]
         answers = self._limited([self._recorded(index, view) for index, view in views.items()])
         result = combined([*answers, *failed], state.absent, takes_mean=self.takes_mean)
