@@ -1174,6 +1174,29 @@ spec:
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - name
+              clientState:
+                description: 'Volumes for the state of clients, such as an optimizer. May be changed; pods and claims that
+                  exist stay as they are. Default: only with `model.exclude`, or a strategy with memory such as Scaffold.'
+                type: object
+                properties:
+                  persistent:
+                    description: Give each client, or each host, a PersistentVolumeClaim, which is deleted with the job. With
+                      false, state is lost with its pod. Default true.
+                    type: boolean
+                    default: true
+                  size:
+                    description: Size of each volume; three times the state of its clients. Default 1Gi.
+                    type: string
+                    pattern: ^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                    minLength: 1
+                    maxLength: 32
+                    default: 1Gi
+                  storageClassName:
+                    description: 'StorageClass of the volumes. Default: that of `spec.aggregator.storage`.'
+                    type: string
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    minLength: 1
+                    maxLength: 253
               code:
                 description: 'Files of your trainer; set by `fedjob submit`. Immutable. Default: trainers are in the images.'
                 type: object
@@ -2516,8 +2539,8 @@ spec:
                   properties:
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-                        ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered
-                        or EvaluationNotDelivered.
+                        StateNotKept, StateNotStorable, StateLost, ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
+                        NegativeVariance, UpdateNotDelivered or EvaluationNotDelivered.
                       type: string
                       maxLength: 1024
                     round:

@@ -677,6 +677,32 @@ spec:
                 - PerJob
                 - PerRound
                 type: string
+              clientState:
+                description: 'Volumes for the state of clients, such as an optimizer.
+                  May be changed; pods and claims that exist stay as they are. Default:
+                  only with `model.exclude`, or a strategy with memory such as Scaffold.'
+                properties:
+                  persistent:
+                    default: true
+                    description: Give each client, or each host, a PersistentVolumeClaim,
+                      which is deleted with the job. With false, state is lost with
+                      its pod. Default true.
+                    type: boolean
+                  size:
+                    default: 1Gi
+                    description: Size of each volume; three times the state of its
+                      clients. Default 1Gi.
+                    maxLength: 32
+                    minLength: 1
+                    pattern: ^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                    type: string
+                  storageClassName:
+                    description: 'StorageClass of the volumes. Default: that of `spec.aggregator.storage`.'
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                type: object
               code:
                 description: 'Files of your trainer; set by `fedjob submit`. Immutable.
                   Default: trainers are in the images.'
@@ -3467,9 +3493,10 @@ spec:
                       type: string
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples,
-                        Rounded, SecretNoise, TensorsMissing, BudgetRestarted, ZeroUpdate,
-                        SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
-                        NegativeVariance, UpdateNotDelivered or EvaluationNotDelivered.
+                        Rounded, SecretNoise, TensorsMissing, BudgetRestarted, StateNotKept,
+                        StateNotStorable, StateLost, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
+                        UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered
+                        or EvaluationNotDelivered.
                       maxLength: 1024
                       type: string
                     round:
