@@ -108,7 +108,7 @@ def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig 
     for pattern, routed in _PATTERNS.items():
         if matched := pattern.match(path):
             is_step = path.startswith(routes.STEP_PATH)
-            named = view.get("sum") or view.get("base") or (_fields(request.body) if is_step else view)
+            named = _fields(request.body) if is_step else view.get("sum") or view.get("base") or view
             text = str(named.get("round", matched.groupdict().get("round_number", "")))
             number, task = int(text) if text.isdecimal() else None, routed
             if routed == "train" and (statistic := STATISTICS.get(str(named.get("purpose")))):

@@ -1,0 +1,42 @@
+"""The audit log names a step by its purpose, and a round by the traits of the job's algorithm."""
+
+import json
+
+import pytest
+
+from fedjob_client.program._answers import described, undelivered
+from fedjob_client.site._outgoing import round_task
+from fedjob_protocol._step_api import StepView
+from fedjob_protocol.registration import MemberAnswer, MemberRequest
+from tests.unit.client.builders import a_config
+
+BASE = {"round": 3, "digest": "sha256:" + "0" * 64}
+
+
+@pytest.mark.parametrize(
+    ("purpose", "value", "task", "told"),
+    [
+        ("Evaluation", {"base": BASE, "sums": {"rows": "9p0"}}, "evaluate", {"base": BASE, "sums": "..."}),
+        ("Survey", {"rows": 9}, "survey", {"summary": "..."}),
+    ],
+)
+def test_an_answer_and_its_substitute_have_the_task_of_their_statistic(purpose, value, task, told):
+    step = {"purpose": purpose, "round": 3}
+    request = MemberRequest(id="1", method="POST", path="/v1/steps?wait=25", body=json.dumps(step))
+    answer = MemberAnswer(boot_id="b", status=200, body=json.dumps(step | {"answers": {4: {"value": value}}}))
+    line = described(request, answer, a_config(), {})
+    assert (line.task, line.round, line.sent_bytes, line.told) == (task, 3, len(answer.body), told)
+    short = undelivered(answer, "too large")
+    line = described(request, short, a_config(), {})
+    assert (line.task, line.error) == (task, "TransferFailed: too large")
+    assert StepView.model_validate_json(short.body).answers[4].reason == "TransferFailed"
+
+
+def test_rounds_are_named_by_what_they_compute():
+    jobs = [
+        {},
+        {"algorithm": {"name": "Scaffold"}},
+        {"newton": True},
+        {"algorithm": {"name": "Own", "traits": {"trains": False}}},
+    ]
+    assert [round_task(a_config(**job)) for job in jobs] == ["train", "train", "newton", "analyse"]
