@@ -1,5 +1,6 @@
 """Whole jobs whose clients keep state, and their trials."""
 
+import signal
 import subprocess
 import sys
 
@@ -8,11 +9,11 @@ import pytest
 from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol.config import CONFIG_VARIABLE
 from tests.support.packings import completed, packed_job
-from tests.support.runs import RUN_SECONDS, Folder, environment, fedjob
+from tests.support.runs import RUN_SECONDS, Folder, LiveRun, environment, fedjob
 from tests.unit.client.builders import a_config
 
 TRAINERS = """
-import os, pathlib
+import os, time
 import numpy as np
 from fedjob_client.trainer import Update
 
@@ -32,6 +33,9 @@ class Counting:
         if (config.round, self.index) == (3, 1) and os.path.exists("crash"):
             os.remove("crash")
             os._exit(137)
+        if (config.round, self.index) == (3, 1) and os.path.exists("hang"):
+            os.remove("hang")
+            time.sleep(600)
         return Update(delta={"w": np.full(1, self.step())}, num_examples=5)
 
     def evaluate(self, params, config):
@@ -115,3 +119,24 @@ def test_a_client_that_a_person_starts_fixes_its_hash_seed(tmp_path):
     variables = environment(**{CONFIG_VARIABLE: config, "PYTHONHASHSEED": ""})
     command = [sys.executable, "-P", "-m", "fedjob_client", "--port", "0"]
     assert subprocess.run(command, env=variables, timeout=RUN_SECONDS, check=False).returncode == 40
+
+
+@pytest.mark.slow
+def test_an_interrupted_run_resumes_with_its_state_unless_that_is_damaged(tmp_path):
+    file = packed_job(tmp_path, 2, 1, "counting:Counting")
+    calm = completed(file, "calm")
+    (tmp_path / "hang").touch()
+    live = LiveRun(file, tmp_path / "run")
+    try:
+        live.wait_until(lambda: not (tmp_path / "hang").exists(), "round 3")
+    finally:
+        live.process.send_signal(signal.SIGINT)
+        live.finish()
+    (state,) = tmp_path.glob("run/clients/*/client-1/trainer-2-0.state")
+    whole = state.read_bytes()
+    state.write_bytes(whole[:-1])
+    assert (
+        "cannot be resumed, and was not changed" in fedjob("run", file, "--dir", "run", "--resume", cwd=tmp_path).stderr
+    )
+    state.write_bytes(whole)
+    assert completed(file, "run", "--resume").digests() == calm.digests()

@@ -7,6 +7,7 @@ import pytest
 from fedjob import FedjobWarning, Job, ProgramError
 from fedjob._engine import hosting
 from fedjob._local.machine import Machine
+from fedjob_client.checks.trial import SET_ORDER
 from tests.support.runs import fedjob, manifest, write_manifest
 
 pytestmark = pytest.mark.slow
@@ -145,7 +146,8 @@ def test_a_leak_is_an_error_if_a_run_would_pack_the_clients(tmp_path, monkeypatc
 )
 def test_other_trainers_are_not_accused(tmp_path, trainer, line):
     done = fedjob("try", write_job(tmp_path, trainer, clientsPerPod=2), cwd=tmp_path)
-    assert (done.returncode, done.stderr) == (0, "")
+    uses_hash = trainer == "Fine"
+    assert (done.returncode, done.stderr) == (0, f"warning: {SET_ORDER}\n" if uses_hash else "")
     assert done.stdout.splitlines()[-1].startswith(line)
 
 

@@ -12,14 +12,14 @@ from fedjob_protocol.aggregator_api import CheckpointInfo
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.stored import LOCK_FILE, LOCK_SECONDS, FolderError, inspect_folder
-from fedjob_protocol.tensors import read_header
+from fedjob_protocol.tensors import read_header, xxh3_of
 
 
 def check_resumable(path: Path, job: FederatedJob) -> None:
     """Refuse a folder on which the job would fail: a failed run stays failed, even after its files are restored.
 
     Raises:
-        FedjobError: If no aggregator has the job's last round intact, or the layers of a client cannot be read.
+        FedjobError: If no aggregator has the job's last round intact, or a client's layers or state are damaged.
     """
     folders = [path / name for name in aggregator_folders(job)]
     with file_errors(path):
@@ -32,8 +32,17 @@ def check_resumable(path: Path, job: FederatedJob) -> None:
                 read_header(file.read_bytes())
             except Refusal as refusal:
                 problems.append(f"{file} is damaged: {refusal}; restore it, or delete it to reset these layers")
+        damaged = filter(_is_damaged, sorted(path.glob("clients/*/*/trainer-*.state")))
+        problems += [f"{file} is damaged; restore it, or delete all trainer-*.state there" for file in damaged]
     if problems:
         raise ResultError(f"{path} cannot be resumed, and was not changed: {'; '.join(problems)}")
+
+
+def _is_damaged(state: Path) -> bool:
+    """Compare the state of a trainer with the checksum at its start."""
+    with state.open("rb") as stream:
+        expected = f"xxh3-128:{stream.read(16).hex()}"
+        return xxh3_of(iter(lambda: stream.read(1 << 20), b"")) != expected
 
 
 def _error(folder: Path, job: FederatedJob) -> FolderError | None:

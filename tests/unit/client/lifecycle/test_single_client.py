@@ -19,7 +19,7 @@ from fedjob_client.settings import Settings
 from fedjob_client.trainer import Stateful, TrainConfig, Update
 from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol.config import Role
-from tests.support.hosted import a_host_config, assert_same_on_hosts, state_files
+from tests.support.hosted import a_host_config, assert_same_on_hosts, initial_model, state_files, trained
 
 MEMBER = {"server_urls": ("http://127.0.0.1:1",)}
 
@@ -262,3 +262,32 @@ def test_a_module_that_reads_its_identity_on_import_serves_one_client(a_module):
 def test_a_host_takes_a_module_that_copies_the_environment_or_reads_its_group(a_module):
     trainer = a_module("os.environ.copy(), [*os.environ.items()], os.environ['FEDJOB_CLIENT_GROUP']")
     assert value(HostedClients(a_host_config(trainer), Settings()), 1) == 1
+
+
+def test_a_training_whose_update_is_refused_leaves_no_personal_layers(tmp_path):
+    def refused(job):
+        trained(base, 1, job)
+        raise TrainerError("not finite")
+
+    config = a_host_config(model={"name": "mlp", "exclude": ["w2"]})
+    base = initial_model(config)
+    failed, calm = (load_job(config.of_client(1), Settings(state_dir=tmp_path / name)) for name in "ab")
+    with pytest.raises(TrainerError):
+        failed.call(1, refused, step=(1, 0))
+    second = partial(trained, base, 2)
+    assert failed.call(1, second, step=(2, 0)) == calm.call(1, second, step=(2, 0))
+    assert failed.keeper.summary().since == 2
+
+
+def test_a_member_hears_once_that_the_server_can_predict_its_random_numbers(tmp_path, caplog):
+    client = a_client(Drawing, tmp_path, MEMBER)
+    value(client, 1), value(client, 2)
+    assert caplog.text.count("mark_private") == 1
+
+
+@pytest.mark.parametrize(("trainer", "since"), [(Inferred, None), (Explicit, 1)])
+def test_a_job_with_differential_privacy_learns_only_of_a_declared_state(tmp_path, trainer, since):
+    privacy = a_host_config(privacy={"differential": {"unit": "Client", "noiseMultiplier": 1, "maxEpsilon": 9}}).privacy
+    value(a_client(trainer, tmp_path, privacy=privacy), 1)
+    client = a_client(trainer, tmp_path, privacy=privacy)
+    assert (value(client, 2), client.keeper.summary().since) == (2, since)

@@ -14,11 +14,16 @@ from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import NOTHING, Kept, StateFiles, StatesInMemory, Step, is_training
 from fedjob_client._lifecycle.states import ExplicitState, InferredState, TrainerState
 from fedjob_client.errors import DataError, one_line
+from fedjob_client.local.personal import Store
 from fedjob_client.trainer import Stateful, Trainer
 from fedjob_protocol.errors import shortened
 
 MAX_BYTES_IN_MEMORY: Final = 64 << 20
 """Largest state of which a client without a folder keeps copies, to repeat a step."""
+PUBLIC_NUMBERS: Final = (
+    "the trainer draws from global random generators, which the server can predict from the job's seed; if that is "
+    "noise for privacy, call fedjob_client.randomness.mark_private in its constructor"
+)
 
 _log = logging.getLogger(__name__)
 
@@ -35,6 +40,8 @@ class StateSettings:
     """Each call has a new trainer, as on a host."""
     is_declared: bool = False
     """The job has personal layers, or an algorithm with memory. Both have files of their own."""
+    layers: Store | None = None
+    """The personal layers, which a training stores before its update is checked."""
     is_private: bool = False
     """The job has differential privacy, so it must not learn whether the data have changed an attribute."""
     job_digest: str = ""
@@ -144,12 +151,25 @@ class StateKeeper:
     @contextmanager
     def running(self) -> Iterator[None]:
         """Run the trainer's code, and store the state unless that raises."""
-        if self.step is None or self._profile.keeps_nothing:
-            yield
-        else:
-            with self._profile.first_states.watching(self._index) as self._seeded:
+        with self._undoing_layers():
+            if self.step is None or self._profile.keeps_nothing:
                 yield
-        self.store()
+            else:
+                with self._profile.first_states.watching(self._index) as self._seeded:
+                    yield
+            self.store()
+
+    @contextmanager
+    def _undoing_layers(self) -> Iterator[None]:
+        """Remove the personal layers that a failing block adds. Those of an earlier attempt may have counted."""
+        layers = {} if self._settings.layers is None else self._settings.layers
+        before = set(iter(layers))
+        try:
+            yield
+        except BaseException:
+            for number in set(layers) - before:
+                del layers[number]
+            raise
 
     def end(self) -> None:
         """End a call, however it went."""
@@ -240,6 +260,9 @@ class StateKeeper:
             after = replace(after, since=sum(self.step))  # an evaluation leaves it to the next round
         if after.has_values and not before.has_values and not self._settings.is_dropped:
             _log.info("the trainer keeps %s", shortened([*after.changed, *after.removed], 10))
+        is_member_training = self._settings.job_digest and is_training(self.step)
+        if is_member_training and self._has_drawn(before, after) and self._profile.is_first_warning(PUBLIC_NUMBERS):
+            _log.warning(PUBLIC_NUMBERS)
         self._unwritten = after if kept is not None and after != before else None
         self._current = replace(after, values=b"")
 
@@ -249,14 +272,18 @@ class StateKeeper:
             return is_training(self.step) and (self._settings.is_declared or isinstance(self._trainer, Stateful))
         if self.problem or after.has_values or stores_itself(self._trainer):
             return True
-        drawn = {name for name, state in after.generators.items() if state != before.generators.get(name)}
-        return is_training(self.step) and (self._settings.is_declared or bool(drawn - self._seeded()))
+        return is_training(self.step) and (self._settings.is_declared or self._has_drawn(before, after))
+
+    def _has_drawn(self, before: Kept, after: Kept) -> bool:
+        """Return whether the step has continued a global generator, instead of seeding it."""
+        changed = {name for name, state in after.generators.items() if state != before.generators.get(name)}
+        return bool(changed - self._seeded())
 
     def _give_up(self, files: StateFiles, problem: Exception) -> None:
         self.problem = type(problem)(str(problem))  # without the frames, which hold the state
         with suppress(DataError):
             files.clear()  # a new process would take an outdated state for the current one
-        if self._profile.is_first_warning():
+        if self._profile.is_first_warning("storage"):
             text = "the trainer's state stays in memory, where a restart loses it: %s (client %d)"
             _log.warning(text, self._explained(problem), self._index)
 

@@ -107,7 +107,7 @@ class TrainerLoader:
         store: Store = {}
         if context.state_folder is not None and config.role is Role.TRAINER:
             store = Folder(context.state_folder)
-        keeper = StateKeeper(config.index, self.profile, self._state_settings(config, context))
+        keeper = StateKeeper(config.index, self.profile, self._state_settings(config, context, store))
         keeper.begin(step)
 
         def make_for(context: ClientContext) -> Trainer:
@@ -132,7 +132,7 @@ class TrainerLoader:
                 )
         return factory
 
-    def _state_settings(self, config: ClientConfig, context: ClientContext) -> StateSettings:
+    def _state_settings(self, config: ClientConfig, context: ClientContext, layers: Store) -> StateSettings:
         folder, is_host = context.state_folder, self._shared_data is not None
         is_durable = folder is not None and os.environ.get(TEMPORARY_STATE_VARIABLE) != "1"
         if not (is_durable or is_host):  # no other process would read the files, and they could fill the pod's space
@@ -150,6 +150,7 @@ class TrainerLoader:
             is_durable=is_durable,
             is_dropped=is_host and folder is not None,
             is_declared=self._declares_state,
+            layers=layers if config.model.exclude else None,
             is_private=self._is_private,
             job_digest=job and hashlib.sha256(job.encode()).hexdigest(),
         )

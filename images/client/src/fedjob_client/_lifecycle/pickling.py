@@ -1,5 +1,6 @@
 """Pickle changed attributes, with references to the objects that a new trainer has again."""
 
+import importlib
 import io
 import pickle
 import random
@@ -136,12 +137,24 @@ def _set_gradient(parameter: Any, gradient: Any) -> None:
     parameter.grad = gradient
 
 
+def _is_plain(tensor: Any) -> bool:
+    """Return whether a tensor is no more than an array. PyTorch's own pickling calls ``torch.save`` for each one."""
+    is_bare = not (tensor.requires_grad or tensor.is_neg() or vars(tensor))
+    return bool(is_bare and tensor.is_cpu and tensor.is_contiguous() and tensor.dtype is sys.modules["torch"].float32)
+
+
+def _tensor(content: Any, strides: tuple[int, ...]) -> Any:
+    torch = importlib.import_module("torch")
+    tensor = torch.empty_strided(content.shape, strides, dtype=torch.float32, device="cpu")
+    return tensor.copy_(torch.from_numpy(content))
+
+
 def _secret_config(values: dict[str, Any]) -> TrainConfig:
     return _config(values | {"seed": secrets.randbits(63)})
 
 
 def _secret_generator(device: Any) -> Any:
-    return _scrambled(sys.modules["torch"].Generator(device))
+    return _scrambled(importlib.import_module("torch").Generator(device))
 
 
 def _without_secret(item: Any) -> Any:
@@ -198,6 +211,10 @@ class _Pickler(pickle.Pickler):
                 rebuild, arguments = obj.__reduce_ex__(pickle.HIGHEST_PROTOCOL)
                 self._contents[id(arguments[0])] = arguments[0]
                 return rebuild, arguments, obj.grad, None, None, _set_gradient  # PyTorch would drop the gradient
+            if _is_plain(obj):
+                content = obj.numpy()
+                self._contents[id(content)] = content
+                return _tensor, (content, obj.stride())
             is_slice = obj.untyped_storage().nbytes() > obj.nbytes
             if is_slice and not obj.requires_grad:  # PyTorch would store all that it is a slice of
                 return obj.clone().__reduce_ex__(pickle.HIGHEST_PROTOCOL)

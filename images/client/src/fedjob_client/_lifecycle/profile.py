@@ -40,7 +40,7 @@ class TrainerProfile:
         self._globals: dict[int, Any] = {}
         self._earlier: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
         self._dropped: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
-        self._has_warned = False
+        self._warned: set[str] = set()
 
     def is_shared(self, item: Any) -> bool:
         """Return whether an object belongs to the process: it is a global, or has outlived another trainer."""
@@ -90,9 +90,10 @@ class TrainerProfile:
             gc.collect()
             self._dropped.clear()
 
-    def is_first_warning(self) -> bool:
-        """Return true once. The clients of a host would all log the same."""
-        is_first, self._has_warned = not self._has_warned, True
+    def is_first_warning(self, topic: str) -> bool:
+        """Return true once for a topic. The clients of a host would all log the same."""
+        is_first = topic not in self._warned
+        self._warned.add(topic)
         return is_first
 
 
