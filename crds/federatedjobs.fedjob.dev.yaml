@@ -470,7 +470,7 @@ spec:
                   maxWeightRatio:
                     description: 'With weighting by examples: maximum weight of an update, as a multiple of the median number
                       of examples that the participants announced. Has no effect on training with `clientPods: PerRound`,
-                      since the numbers are not known when a round opens. Default 10.'
+                      since the numbers are not known when a round opens; the job warns if a client exceeds it. Default 10.'
                     type: number
                     minimum: 1
                     maximum: 1000000
@@ -837,8 +837,8 @@ spec:
                 maximum: 31536000
                 default: 900
               clientPods:
-                description: 'Lifetime of client pods: PerJob, or PerRound, from the selection of a client until its update
-                  is verified, so that other clients can use its GPUs. Immutable. Default PerJob.'
+                description: 'Lifetime of client pods: PerJob, or PerRound, only while a client trains, evaluates or answers
+                  the survey, so that other clients can use its GPUs. Immutable. Default PerJob.'
                 type: string
                 enum:
                 - PerJob
@@ -1618,7 +1618,7 @@ spec:
                     - Evaluator
                   deadlineSeconds:
                     description: Time limit of an evaluation in seconds. After that, training continues unless `stop` needs
-                      the result. May be changed. Default 600.
+                      the result. With clientPods PerRound, it starts again with each turn. May be changed. Default 600.
                     type: integer
                     minimum: 1
                     maximum: 31536000
@@ -2150,6 +2150,31 @@ spec:
                     type: integer
                     minimum: 0
                     maximum: 10000
+                  turns:
+                    description: 'With clientPods PerRound: the progress of the survey, or of the evaluation by clients.'
+                    type: object
+                    properties:
+                      pending:
+                        description: Number of clients that have their turn, or wait for it.
+                        type: integer
+                        minimum: 0
+                        maximum: 10000
+                      since:
+                        description: Time at which that number changed last. Time limits count from here at the earliest.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      skipped:
+                        description: Indices of the clients that did not start or answer in time, ascending.
+                        type: array
+                        maxItems: 10000
+                        items:
+                          type: integer
+                          minimum: 0
+                          maximum: 9999
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - since
                 required:
                 - number
               failedAttempts:
@@ -2539,8 +2564,8 @@ spec:
                   properties:
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-                        StateNotKept, StateNotStorable, StateLost, ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
-                        NegativeVariance, UpdateNotDelivered or EvaluationNotDelivered.
+                        StateNotKept, StateNotStorable, StateLost, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored,
+                        UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered or EvaluationNotDelivered.
                       type: string
                       maxLength: 1024
                     round:

@@ -670,8 +670,8 @@ spec:
                 x-kubernetes-list-type: map
               clientPods:
                 default: PerJob
-                description: 'Lifetime of client pods: PerJob, or PerRound, from the
-                  selection of a client until its update is verified, so that other
+                description: 'Lifetime of client pods: PerJob, or PerRound, only while
+                  a client trains, evaluates or answers the survey, so that other
                   clients can use its GPUs. Immutable. Default PerJob.'
                 enum:
                 - PerJob
@@ -1036,8 +1036,9 @@ spec:
                   deadlineSeconds:
                     default: 600
                     description: Time limit of an evaluation in seconds. After that,
-                      training continues unless `stop` needs the result. May be changed.
-                      Default 600.
+                      training continues unless `stop` needs the result. With clientPods
+                      PerRound, it starts again with each turn. May be changed. Default
+                      600.
                     maximum: 31536000
                     minimum: 1
                     type: integer
@@ -1692,8 +1693,8 @@ spec:
                     description: 'With weighting by examples: maximum weight of an
                       update, as a multiple of the median number of examples that
                       the participants announced. Has no effect on training with `clientPods:
-                      PerRound`, since the numbers are not known when a round opens.
-                      Default 10.'
+                      PerRound`, since the numbers are not known when a round opens;
+                      the job warns if a client exceeds it. Default 10.'
                     maximum: 1000000
                     minimum: 1
                     type: number
@@ -2688,6 +2689,35 @@ spec:
                     - Open
                     - Evaluating
                     type: string
+                  turns:
+                    description: 'With clientPods PerRound: the progress of the survey,
+                      or of the evaluation by clients.'
+                    properties:
+                      pending:
+                        description: Number of clients that have their turn, or wait
+                          for it.
+                        maximum: 10000
+                        minimum: 0
+                        type: integer
+                      since:
+                        description: Time at which that number changed last. Time
+                          limits count from here at the earliest.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                      skipped:
+                        description: Indices of the clients that did not start or
+                          answer in time, ascending.
+                        items:
+                          maximum: 9999
+                          minimum: 0
+                          type: integer
+                        maxItems: 10000
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - since
+                    type: object
                 required:
                 - number
                 type: object
@@ -3494,9 +3524,9 @@ spec:
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples,
                         Rounded, SecretNoise, TensorsMissing, BudgetRestarted, StateNotKept,
-                        StateNotStorable, StateLost, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
-                        UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered
-                        or EvaluationNotDelivered.
+                        StateNotStorable, StateLost, WeightNotLimited, ColumnsNotMatched,
+                        ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
+                        NegativeVariance, UpdateNotDelivered or EvaluationNotDelivered.
                       maxLength: 1024
                       type: string
                     round:

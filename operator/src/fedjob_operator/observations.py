@@ -15,6 +15,7 @@ from fedjob_operator.core.observed import (
     OriginSeen,
     PodCheck,
     PodLog,
+    PodPhase,
     PodView,
     ReplicaSeen,
     Reply,
@@ -63,6 +64,7 @@ class Observations:
     def __init__(self, began_at: datetime | None = None, *, has_rival: bool = False) -> None:
         self._seen = Observed(began_at=began_at, has_rival=has_rival)
         self._members: frozenset[str] = frozenset()
+        self._had_programs = False
 
     def look(self, pods: tuple[PodView, ...], *, others_lack_room: bool = False) -> Observed:
         """Return all observations together with the current pods; drop those of programs that are gone."""
@@ -75,6 +77,11 @@ class Observations:
         if not running.issuperset(self._seen.logs):
             self.update(logs={key: log for key, log in self._seen.logs.items() if key in running})
         self._keep_failures(lambda _, failure: failure.incarnation is None or failure.incarnation in running)
+        has_programs = bool(self._members) or any(pod.phase is not PodPhase.EXITED for pod in pods)
+        if self._had_programs and not has_programs:
+            # Answers outlive on-demand pods, but not a suspension, in which files and images may be corrected.
+            self.update(replies={key: each for key, each in self._seen.replies.items() if key.question is None})
+        self._had_programs = has_programs
         return replace(self._seen, pods=pods, others_lack_room=others_lack_room)
 
     def update(self, **fields: Any) -> None:

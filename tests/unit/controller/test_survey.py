@@ -91,7 +91,6 @@ def test_only_a_fit_that_has_converged_is_complete(state, rounds, phase, reason)
         (NEWTON.policy(minReports=2), "spec.roundPolicy.minReports"),
         (NEWTON.having(model={"name": "mlp"}), "spec.model.name"),
         (NEWTON.having(data={"name": "digits"}), "spec.clientGroups[0].data"),
-        (JOB.having(clientPods="PerRound"), "spec.clientPods"),
     ],
 )
 def test_settings_that_cannot_be_honoured_are_refused(job, path):

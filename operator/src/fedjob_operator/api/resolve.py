@@ -21,7 +21,7 @@ from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec, LearningRate
 from fedjob_operator.api.status import LayoutEntry
 from fedjob_operator.api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_protocol._models import model_traits
-from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings
+from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings, Weighting
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.algorithms._declared import traits_of
 from fedjob_protocol.algorithms._references import module_of
@@ -152,6 +152,17 @@ def takes_mean(strategy: Strategy) -> bool:
     """Return whether a strategy computes a mean of the updates, as custom ones do, and so trusts its clients."""
     declared = traits_of(strategy.name, strategy.traits)
     return declared.has_site_code or not declared.reads_each_site
+
+
+def update_weighting(spec: FederatedJobSpec) -> Weighting:
+    """Return how the aggregator weights the updates of a round."""
+    if (
+        built_in_parameter(spec.strategy, "flowerArithmetic")
+        and built_in_parameter(spec.strategy, "byzantine") is not None
+    ):
+        return spec.strategy.weighting  # of the updates that it selects
+    reads_weights = takes_mean(spec.strategy) or spec.strategy.name not in STRATEGIES
+    return spec.strategy.weighting if reads_weights and traits(spec).trains else Weighting.UNIFORM
 
 
 def weight_limit(strategy: Strategy, announced: Iterable[int | None]) -> int | None:

@@ -410,8 +410,6 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
         return
     if spec.late_joiners is LateJoiners.REFUSE:
         yield Problem("spec.lateJoiners", "Refuse, but with clientPods PerRound clients only start when selected")
-    if EvaluationMode.CLIENTS in spec.evaluation.modes:
-        yield Problem("spec.evaluation.modes", "Clients, but with clientPods PerRound they have no pods between rounds")
     for index in external:
         yield Problem(f"spec.clientGroups[{index}].external", "is not possible with clientPods PerRound")
 

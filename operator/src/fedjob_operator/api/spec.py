@@ -127,7 +127,7 @@ class Strategy(Message):
     max_weight_ratio: Number = Field(default=10.0, ge=1, le=1_000_000)
     """With weighting by examples: maximum weight of an update, as a multiple of the median number of examples that the
     participants announced. Has no effect on training with `clientPods: PerRound`, since the numbers are not known when
-    a round opens. Default 10."""
+    a round opens; the job warns if a client exceeds it. Default 10."""
     max_examples: Amount | None = None
     """With weighting by examples: maximum weight of an update. Default: no further limit."""
     parameters: StrategyParameters = Field(default={})
@@ -285,8 +285,8 @@ class Evaluation(Message):
     result is the mean weighted by examples), or both: then the clients' metrics have names like `clients/accuracy`. An
     empty list disables evaluation. Default Evaluator; the clients take its place if only they have tables."""
     deadline_seconds: Seconds = 600
-    """Time limit of an evaluation in seconds. After that, training continues unless `stop` needs the result. May be
-    changed. Default 600."""
+    """Time limit of an evaluation in seconds. After that, training continues unless `stop` needs the result. With
+    clientPods PerRound, it starts again with each turn. May be changed. Default 600."""
     data: DataOverride | None = None
     """Data of the evaluator. Default: the held-out part of `spec.data`."""
     gpus: Annotated[int, Whole(0, 64)] = 0
@@ -369,7 +369,7 @@ class FederatedJobSpec(Message):
     at most 30 minutes. A running job that waits for clients deletes the pods of the others after this time, and creates
     them again after the same time. May be changed. Default 900."""
     client_pods: ClientPods = ClientPods.PER_JOB
-    """Lifetime of client pods: PerJob, or PerRound, from the selection of a client until its update is verified, so
+    """Lifetime of client pods: PerJob, or PerRound, only while a client trains, evaluates or answers the survey, so
     that other clients can use its GPUs. Immutable. Default PerJob."""
     client_groups: tuple[ClientGroup, ...] = Field(min_length=1, max_length=MAX_GROUPS)
     """Groups of similar clients. Groups and their order are immutable."""

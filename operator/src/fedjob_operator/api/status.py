@@ -59,6 +59,17 @@ class Rounds(Answer):
     """Number of rounds in the spec."""
 
 
+class Turns(Answer):
+    """The progress of clients that take turns at the survey or at an evaluation."""
+
+    pending: NumClients = 0
+    """Number of clients that have their turn, or wait for it."""
+    since: Time
+    """Time at which that number changed last. Time limits count from here at the earliest."""
+    skipped: tuple[Index, ...] = Field(default=(), max_length=MAX_CLIENTS)
+    """Indices of the clients that did not start or answer in time, ascending."""
+
+
 class CurrentRound(Answer):
     """The current round: the intent, written before any call that follows from it."""
 
@@ -84,6 +95,8 @@ class CurrentRound(Answer):
     """Maximum weight of an update in examples; unset if there is no limit."""
     reported: NumClients = 0
     """Number of verified reports."""
+    turns: Turns | None = None
+    """With clientPods PerRound: the progress of the survey, or of the evaluation by clients."""
 
 
 class JudgedClient(Answer):
@@ -140,7 +153,7 @@ class JobWarning(Answer):
 
     reason: Text
     """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-    StateNotKept, StateNotStorable, StateLost,
+    StateNotKept, StateNotStorable, StateLost, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     UpdateNotDelivered or EvaluationNotDelivered."""
     round: RoundNumber

@@ -6,7 +6,6 @@ from fedjob_operator.api._trait_rules import TRAINING_RULES, broken_rules, decla
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import (
     built_in_model,
-    has_on_demand_pods,
     reads_table,
     traits,
 )
@@ -16,8 +15,6 @@ from fedjob_protocol.tables.summary import Outcome
 
 def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the problems of a spec without `spec_problems`. A member's policy says whether its data are a table."""
-    if has_on_demand_pods(spec) and any(reads_table(spec, group) for group in spec.client_groups):
-        yield Problem("spec.clientPods", "PerRound, but the survey of tables needs all clients at once; use PerJob")
     needs_table = built_in_model(spec).needs_table and traits(spec).trains  # the other algorithms have their own rule
     for index, group in enumerate(spec.client_groups):
         if needs_table and group.trainer is None and group.external is None and not reads_table(spec, group):

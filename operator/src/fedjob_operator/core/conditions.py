@@ -48,7 +48,8 @@ def _without_details(status: FederatedJobStatus) -> FederatedJobStatus:
     leader, current = status.aggregator, status.current_round
     if current is not None:
         state = IntentState.OPEN if current.state is IntentState.EVALUATING else current.state
-        current = current.model_copy(update={"reported": 0, "state": state})
+        turns = current.turns if current.turns and current.turns.skipped else None
+        current = current.model_copy(update={"reported": 0, "state": state, "turns": turns})
     update = {
         "reason": None,
         "message": None,

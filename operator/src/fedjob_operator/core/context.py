@@ -41,7 +41,7 @@ class PodPlan:
     lost: frozenset[int] = frozenset()
     """Clients whose pods ended more often than ``backoffLimit`` allows."""
     needed: frozenset[int] = frozenset()
-    """Clients that the job waits for; with on-demand pods, only those of the round."""
+    """Clients that the job waits for; with on-demand pods, only those whose turn it is."""
     queued: frozenset[int] = frozenset()
     """With on-demand pods: needed clients whose pods wait for resources that others hold."""
     released_until: datetime | None = None
@@ -180,6 +180,8 @@ class Step:
     """Idempotent actions to perform."""
     wake_at: datetime | None = None
     """Time to decide again if nothing happens."""
+    unanswered: frozenset[int] = frozenset()
+    """Of a step of the survey: the clients that it waits for."""
 
     def acting(self, *actions: Action) -> Self:
         """Return the step with further actions."""

@@ -12,6 +12,7 @@ from fedjob_operator.api.resolve import has_on_demand_pods, min_clients, traits
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._turns import take_turns
 from fedjob_operator.core.acceptance import (
     accept,
     accepted,
@@ -150,6 +151,10 @@ def _train(context: Context) -> Step:
     context = replace(context, pods=plan_pods(context))
     if until := _takeover_until(context):
         return listening(context, Step(status=status, actions=context.pods.actions, wake_at=until))
+    planned = take_turns(context)
+    if isinstance(planned, Step):
+        return planned
+    context = planned
     step = compare_columns(context) or _advance(context)
     if step.status.start_time is None and not is_finished(step.status):
         step = watch_startup(context, step)

@@ -6,18 +6,26 @@ from datetime import datetime
 from functools import partial
 from typing import Final
 
-from fedjob_operator.api.resolve import evaluation_modes, is_secure, min_reports, takes_mean, weight_limit
+from fedjob_operator.api.resolve import (
+    evaluation_modes,
+    has_on_demand_pods,
+    is_secure,
+    min_reports,
+    takes_mean,
+    weight_limit,
+)
 from fedjob_operator.api.status import (
     FederatedJobStatus,
 )
 from fedjob_operator.api.types import EvaluationMode, IntentState
-from fedjob_operator.core._collector import Collector
+from fedjob_operator.core._collector import Collected, Collector
 from fedjob_operator.core.actions import Action, RecordEvaluation
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_operator.core.conditions import departed_members, missing_clients, progressing, quorum_remedy
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.inventory import EVALUATOR
 from fedjob_operator.core.observed import MAX_MESSAGE, Direction, PodRole, after
+from fedjob_operator.core.on_demand_pods import last_progress, skipped_clients
 from fedjob_operator.core.secure_sums import FINISH_SECONDS, Refused
 from fedjob_operator.core.secure_totals import described
 from fedjob_operator.core.stopping import improves, usable_metrics
@@ -55,10 +63,7 @@ class Result(PooledMetrics):
 
 def evaluate(context: Context, record: RoundRecord) -> Step:
     """Collect the metrics of a round and record them; after the time limit without them, unless ``stop`` needs them."""
-    state: EvaluationInquiry = Inquiry(
-        question=EvaluationSettings(batch_size=context.spec.training.batch_size),
-        model=ModelReference(round=record.round, digest=record.digest),
-    )
+    state = _inquiry(context, record)
     if direction := context.seen.direction:
         return _directed(context, direction, record, state)
     limit = _time_limit(context, record)
@@ -83,10 +88,35 @@ def evaluate(context: Context, record: RoundRecord) -> Step:
     return Step(status=status, actions=actions, wake_at=next((at for at in moments if context.now < at), None))
 
 
+def client_answers(context: Context, record: RoundRecord) -> Collected:
+    """Return the progress of the clients in an evaluation without masks."""
+    return Collector(context, Evaluation(), _inquiry(context, record)).collect(_expected(context, record))
+
+
+def _inquiry(context: Context, record: RoundRecord) -> EvaluationInquiry:
+    return Inquiry(
+        question=EvaluationSettings(batch_size=context.spec.training.batch_size),
+        model=ModelReference(round=record.round, digest=record.digest),
+    )
+
+
+def _expected(context: Context, record: RoundRecord) -> frozenset[int]:
+    """Return the clients that are to evaluate a round, also lost ones."""
+    pods = context.pods
+    if direction := context.seen.direction:
+        return frozenset(direction.evaluators if direction.round == record.round else ())
+    if EvaluationMode.CLIENTS not in evaluation_modes(context.spec):
+        return frozenset()
+    if has_on_demand_pods(context.spec):
+        return frozenset(pods.wanted)
+    # Clients without a pod are awaited only if their update is in the model: one may never start.
+    return (pods.ready | {item.client for item in record.contributors}).intersection(pods.wanted)
+
+
 def _directed(context: Context, direction: Direction, record: RoundRecord, state: EvaluationInquiry) -> Step:
     """Ask the clients that the direction names, and record the metrics that it makes of their answers."""
     collector = Collector(context, Evaluation(recordable=partial(usable_metrics, context.spec)), state)
-    collected = collector.collect(direction.evaluators if direction.round == record.round else ())
+    collected = collector.collect(_expected(context, record))
     if direction.reported != record.round:
         return Step(status=_evaluating(context, record.round, []), actions=collected.calls)
     outcome = collector.update(collected)
@@ -106,6 +136,7 @@ def _time_limit(context: Context, record: RoundRecord) -> datetime:
     else:
         ready = [pods.clients[index].since for index in pods.ready]
     began = max(record.committed_at, min(ready, default=record.committed_at))
+    began = last_progress(context, began) if has_on_demand_pods(context.spec) else began
     return after(began, context.spec.evaluation.deadline_seconds)
 
 
@@ -139,14 +170,14 @@ def _by_clients(context: Context, record: RoundRecord, state: EvaluationInquiry,
     collector = Collector(context, algorithm, state)
     if step := collector.intend():
         return step
-    # Clients without a pod are awaited only if their update is in the model: one may never start.
-    expected = (pods.ready | {item.client for item in record.contributors}).intersection(pods.wanted)
+    expected = _expected(context, record)
     collected = collector.collect(expected - pods.lost)
     answered = collected.answered
     departed = (expected & departed_members(context)) - answered
     remaining = len((expected - pods.lost - departed) | answered)
     skipped = departed if remaining >= min_reports(spec) and not collected.is_sealed else frozenset()
-    if (pending := set(collected.pending) - skipped) and context.now < limit:
+    has_time = has_on_demand_pods(spec) or context.now < limit  # each turn has a limit of its own
+    if (pending := set(collected.pending) - skipped - skipped_clients(context)) and has_time:
         progress = f"{len(answered)} of {len(answered) + len(pending)} clients have evaluated it"
         if departed - skipped:
             parts = [progress, missing_clients(context), quorum_remedy(context.job, remaining)]

@@ -66,11 +66,12 @@ def replacement_delay(ordinal: int) -> timedelta:
     return timedelta(seconds=backoff_seconds(ordinal, 1.0, MAX_BACKOFF_SECONDS) if ordinal else 0.0)
 
 
-def plan_pods(context: Context) -> PodPlan:
-    """Plan the pods of a job that is not finished."""
+def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
+    """Plan the pods of a job that is not finished; ``asked`` is as for `plan_on_demand`."""
     job, seen, now = context.job, context.seen, context.now
     inventory = take_inventory(job, seen)
-    plan = (plan_on_demand if has_on_demand_pods(job.spec) else _plan_permanent)(context, inventory)
+    is_on_demand = has_on_demand_pods(job.spec)
+    plan = plan_on_demand(context, inventory, asked) if is_on_demand else _plan_permanent(context, inventory)
     if job.status.volume and job.status.volume.round is None:  # its rounds may be complete
         plan = PodPlan(slots=frozenset(slot for slot in inventory if slot[0] is PodRole.AGGREGATOR))
     lost = frozenset(slot for slot, state in inventory.items() if state.is_lost)

@@ -21,11 +21,10 @@ from fedjob_operator.api.resolve import (
     min_reports,
     num_clients,
     strategy_settings,
-    takes_mean,
     traits,
+    update_weighting,
     weight_limit,
 )
-from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -53,6 +52,7 @@ from fedjob_operator.core.hosts import announced, api_of, by_pod, countings, cou
 from fedjob_operator.core.inventory import UNREACHABLE_AFTER, permanent_reason
 from fedjob_operator.core.leadership import await_standbys
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole, PodView, after
+from fedjob_operator.core.on_demand_pods import last_progress
 from fedjob_operator.core.replacements import with_overdue
 from fedjob_operator.core.secure_sums import Dropped, Refused, Revealed, exchange, sealed_clients
 from fedjob_operator.core.secure_totals import described
@@ -69,7 +69,6 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     Weighting,
 )
-from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.client_api import (
     Destination,
     ModelOrigin,
@@ -340,6 +339,8 @@ def _latest_opening(context: Context, current: CurrentRound) -> datetime:
     """
     seconds = context.spec.startup_deadline_seconds
     needed = max(_needed_clients(context, current.number), _needed_reports(context, current.number))
+    if current.turns is not None:  # the survey has used the time, and may have left the pods of others
+        return after(last_progress(context, current.started_at), seconds)
     if len(context.pods.ready) >= needed:
         seconds = min(seconds, context.spec.join_wait_seconds)
     return after(current.started_at or context.now, seconds)
@@ -604,7 +605,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         clients_per_round=wanted,
         min_reports=min(_needed_reports(context, current.number), wanted),
         deadline_seconds=spec.round_policy.deadline_seconds,
-        weighting=_weighting(spec),
+        weighting=update_weighting(spec),
         max_weight=current.max_weight,
         strategy=strategy_settings(spec),
         num_clients=num_clients(spec) if traits(spec).has_site_code and not traits(spec).needs_all_sites else None,
@@ -617,19 +618,9 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
     return OpenRound(pod=context.leader, round=current.number, spec=body)
 
 
-def _weighting(spec: FederatedJobSpec) -> Weighting:
-    if (
-        built_in_parameter(spec.strategy, "flowerArithmetic")
-        and built_in_parameter(spec.strategy, "byzantine") is not None
-    ):
-        return spec.strategy.weighting  # of the updates that it selects
-    reads_weights = takes_mean(spec.strategy) or spec.strategy.name not in STRATEGIES
-    return spec.strategy.weighting if reads_weights and traits(spec).trains else Weighting.UNIFORM
-
-
 def max_weight(context: Context, current: CurrentRound) -> int | None:
     """Return the largest number of examples that an update of the round counts with; ``None`` if there is no limit."""
-    if current.number == 0 or _weighting(context.spec) is Weighting.UNIFORM:
+    if current.number == 0 or update_weighting(context.spec) is Weighting.UNIFORM:
         return None
     if traits(context.spec).keeps_memory:  # a limit that follows the participants would change a client's weight
         return context.spec.strategy.max_examples

@@ -120,7 +120,7 @@ def suspend(context: Context) -> Step:
     current = status.current_round
     if current is not None:
         # Whatever aggregator comes next gets a new attempt.
-        update = {"state": IntentState.PROVISIONING, "boot_id": None, "deadline": None, "reported": 0}
+        update = {"state": IntentState.PROVISIONING, "boot_id": None, "deadline": None, "reported": 0, "turns": None}
         current = current.model_copy(update=update)
     status = status.model_copy(update={"current_round": current, "startup": None})
     if status.start_time is not None:
