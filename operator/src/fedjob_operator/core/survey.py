@@ -5,10 +5,11 @@ The pooled result becomes durable with round 0, and the status has its digest be
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
-from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, min_clients, traits
+from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, min_clients, reads_table, traits
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
 from fedjob_operator.core._collector import Collected, Collector
@@ -18,6 +19,7 @@ from fedjob_operator.core.conditions import departed_members, failed, missing_cl
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.hosts import by_pod
 from fedjob_operator.core.observed import after
+from fedjob_operator.core.on_demand_pods import skipped_clients
 from fedjob_operator.core.secure_sums import Refused
 from fedjob_operator.core.secure_totals import described
 from fedjob_protocol.algorithms import AlgorithmError
@@ -44,8 +46,12 @@ _OWN_REASONS: Final = PERMANENT | {Reason.TRANSFER_FAILED}
 
 def intended_survey(context: Context) -> SurveyStatus | None:
     """Return the survey of a job that starts now; ``None`` if its clients have no tables."""
-    ready = tuple(sorted(context.pods.ready))
-    return SurveyStatus(clients=ready) if any(_has_table(context, index) for index in ready) else None
+    spec, pods = context.spec, context.pods
+    clients, has_tables = pods.ready, any(_has_table(context, index) for index in pods.ready)
+    if has_on_demand_pods(spec):  # only one has a pod yet
+        clients = frozenset(pods.wanted) - pods.lost
+        has_tables |= any(reads_table(spec, group) for group in spec.client_groups if group.replicas)
+    return SurveyStatus(clients=tuple(sorted(clients))) if has_tables else None
 
 
 def conduct(context: Context, current: CurrentRound) -> Step | None:
@@ -53,8 +59,6 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
     status, intent = context.status, context.status.survey
     if intent is None:
         return None
-    if has_on_demand_pods(context.spec):
-        return failed(context, status, Reason.INVALID_SPEC, "a survey of tables needs spec.clientPods: PerJob")
     if failure := _failure(context, intent):
         return failed(context, status, *failure)
     outcome = _checked_survey(context, current, intent)
@@ -132,7 +136,8 @@ def _inquire(
             reason = Reason(failure.reason) if failure.reason in _OWN_REASONS else Reason.DATA_ERROR
             return _failed_at_site(context, reason, f"{site_name(context.job, index)}: {failure.message}")
         if collected.pending:
-            return _too_large(context, state.question) or _ask(context, current, intent, collected)
+            step = _too_large(context, state.question) or _ask(context, current, intent, collected)
+            return replace(step, unanswered=frozenset(collected.pending))
         try:
             outcome = collector.update(collected)
         except AlgorithmError as error:
@@ -204,9 +209,13 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collecte
     # After a pause of the operator the deadline may have passed, so a ready client is late only once a call has failed.
     answering = {action.pod.index for action in actions if action.key not in context.seen.failures}
     asked = {index for index in pending if index in pods.ready and pods.clients[index].index in answering}
-    gone = [index for index in pending if index not in present or (is_late and index not in asked)]
+    late, message = frozenset(pending if is_late else ()) - asked, "surveying the tables"
+    if has_on_demand_pods(context.spec):  # each turn has a limit of its own
+        late, is_late = skipped_clients(context), True
+        message += f"; {len(intent.clients) - len(pending)} of {len(intent.clients)} clients have answered"
+    gone = [index for index in pending if index not in present or index in late]
     if not gone:
-        status = progressing(context, status, Reason.ROUND_IN_PROGRESS, "surveying the tables")
+        status = progressing(context, status, Reason.ROUND_IN_PROGRESS, message)
         return Step(status=status, actions=actions, wake_at=None if is_late else deadline)
     left = tuple(sorted({*intent.clients, *(() if is_late else pods.ready)} - set(gone)))
     is_sealed = collected.is_sealed or (status.secure_sum and status.secure_sum.purpose is not Survey.purpose)
