@@ -2954,6 +2954,7 @@ spec:
                     - Survey
                     - Update
                     - Evaluation
+                    - Comparison
                   round:
                     description: Number of its round.
                     type: integer

@@ -3274,6 +3274,7 @@ spec:
                     - Survey
                     - Update
                     - Evaluation
+                    - Comparison
                     type: string
                   roster:
                     description: 'Of a survey or an evaluation: digest of this attempt''s

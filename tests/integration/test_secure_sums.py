@@ -188,6 +188,6 @@ def test_members_that_demand_secure_sums_refuse_a_plain_job_and_log_their_proof(
         audit = [json.loads(line) for line in (tmp_path / name / "audit.jsonl").read_text().splitlines()]
         sent = [line for line in audit if line["sent_bytes"] and line["task"] != "init"]
         assert {line["job"] for line in sent} == {"secure"}
-        assert {line["privacy"]["masked"] for line in sent} == {"Survey", "Update", "Evaluation"}
+        assert {line["privacy"]["masked"] for line in sent} == {"Survey", "Comparison", "Update", "Evaluation"}
         assert {tuple(line["privacy"]["listed"]) for line in sent} == {tuple(sorted(sites))}
         assert {line["round"]: line["privacy"]["seal"] for line in sent if line["task"] == "newton"} == seals

@@ -2,7 +2,6 @@
 
 import os
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import replace
 from types import SimpleNamespace
 from unittest import mock
 
@@ -20,15 +19,9 @@ from fedjob_operator.api.status import SurveyStatus
 from fedjob_operator.core.actions import AskClients, AskParty, FetchInfo, OpenRound, StartTask
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.aggregator_api import SumRule
-from fedjob_protocol.algorithms import Each, Sum
-from fedjob_protocol.algorithms._known_statistics import STATISTICS
-from fedjob_protocol.algorithms._statistic import EXAMPLES, SurveyCheck
 from fedjob_protocol.http_application import Application
-from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.registration import MemberRequest
 from fedjob_protocol.round import RoundState
-from fedjob_protocol.tables.summary import Question
-from fedjob_protocol.wire import Message
 from tests.support.builders import UID, a_job, of_type, only, pod, record, seen, settled
 from tests.support.cohorts import COLUMNS, cohorts, write_table
 from tests.unit.client.builders import a_config
@@ -89,44 +82,38 @@ async def surveyed(folder, privacy, older=()):
 @pytest.mark.parametrize(("privacy", "route", "questions"), [(None, "/v1/survey", 2), (MASKED, "/v1/secure/survey", 1)])
 async def test_a_client_without_steps_is_asked_at_its_route_for_the_same_survey(tmp_path, privacy, route, questions):
     async with surveyed(tmp_path / "new", privacy) as new, surveyed(tmp_path / "mixed", privacy, [1]) as mixed:
-        assert await mixed.survey() == await new.survey()
+        assert (await mixed.survey()).sites == (await new.survey()).sites
     assert (mixed.paths.count(route), mixed.paths.count("/v1/steps")) == (questions, 2 * questions)
 
 
-class PooledRows(Message):
-    rows: int
-
-
-class SmallSites(SurveyCheck):
-    """Each site compares its rows with those of all."""
-
-    purpose, title, question_type = Purpose.EVALUATION, "the count of small sites", PooledRows
-
-    def question_after(self, survey, preparation):
-        return PooledRows(rows=survey.sites[0].summary.rows)
-
-    def ask(self, state):
-        return {EXAMPLES: Each(), "small": Sum()}
-
-    def contribute(self, state, site):
-        rows = site.summary(Question()).rows
-        return {EXAMPLES: rows, "small": int(4 * rows < state.question.rows)}
-
-    def update(self, state, totals):
-        return replace(state, result=(f"small sites: {totals['small']}",))
-
-
-@pytest.mark.parametrize("crash_at", [None, 4, 10, 16], ids=["undisturbed", "masking", "between", "sealed"])
-async def test_a_registered_check_follows_the_masked_survey_also_after_a_crash(tmp_path, monkeypatch, crash_at):
-    monkeypatch.setitem(STATISTICS, SmallSites.purpose, SmallSites())
+@pytest.mark.parametrize("crash_at", [None, 4, 9, 10, 16], ids=["undisturbed", "masking", "between", "asked", "sealed"])
+async def test_the_comparison_follows_the_masked_survey_also_after_a_crash(tmp_path, monkeypatch, crash_at):
+    monkeypatch.setitem(SITES["north"], "age", [12 * years for years in SITES["north"]["age"]])
     async with surveyed(tmp_path, MASKED) as operator:
-        assert (await operator.survey(crash_at)).warnings[-1] == "small sites: 1"
+        (warning,) = (await operator.survey(crash_at)).warnings
+    assert warning.startswith("at least one site: column 'age' has a mean")
+    assert operator.job.status.survey.warnings == (warning,)
 
 
-async def test_a_check_that_a_client_does_not_know_is_left_out_with_a_warning(tmp_path, monkeypatch):
-    monkeypatch.setitem(STATISTICS, SmallSites.purpose, SmallSites())
+async def test_a_check_that_a_client_does_not_know_is_left_out_with_a_warning(tmp_path):
     async with surveyed(tmp_path, MASKED, [2]) as operator:
-        assert "clients-2: too old for the count of small sites" in (await operator.survey()).warnings[-1]
+        (warning,) = (await operator.survey()).warnings
+    assert "clients-2: too old for the comparison of the sites, so the sites were not compared" in warning
+
+
+async def test_an_error_of_the_comparison_fails_the_job(tmp_path, monkeypatch):
+    monkeypatch.setitem(SITES["north"], "ill", [2 - ill for ill in SITES["north"]["ill"]])
+    async with surveyed(tmp_path, MASKED) as operator:
+        with pytest.raises(AssertionError, match="no label in common that counts as no"):
+            await operator.survey()
+
+
+async def test_sites_answer_one_set_of_pooled_figures_in_a_job(tmp_path, monkeypatch):
+    async with surveyed(tmp_path, MASKED) as operator:
+        await operator.survey()
+        monkeypatch.setattr("fedjob_protocol.tables._flags.level_rows", lambda _: {"east": 7})
+        with pytest.raises(AssertionError, match=r"has revealed for round 0 \(Comparison\)"):
+            await operator.survey(crash_at=0)
 
 
 @pytest.mark.parametrize("privacy", [None, {"secureAggregation": {}}], ids=["plain", "masked"])

@@ -31,9 +31,10 @@ from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.reasons import PERMANENT, Reason
 from fedjob_protocol.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol.routes import MAX_JSON_BODY_BYTES
+from fedjob_protocol.tables.mismatches import Findings
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import Question, TableSurvey
-from fedjob_protocol.wire import Message
+from fedjob_protocol.tables.summary import MAX_NOTES, Question, TableSurvey
+from fedjob_protocol.wire import MAX_MESSAGE, Message
 
 MAX_SURVEY_BYTES: Final = MAX_JSON_BODY_BYTES // 2
 MAX_MEMBER_BYTES: Final = MAX_REQUEST_CHARACTERS - 4096
@@ -99,21 +100,51 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
     if isinstance(outcome, Step):
         return outcome
     survey, preparation = outcome
-    warnings = survey.warnings
     for check in STATISTICS.values():
         if isinstance(check, SurveyCheck) and preparation and (question := check.question_after(survey, preparation)):
-            if older := _without_step(context, intent.clients, check.purpose):
-                warnings += (f"{_named(context, older)}: too old for {check.title}, which is left out; upgrade them",)
-            elif isinstance(added := _inquire(context, current, intent, check, question), Step):
-                return added
-            else:
-                warnings += added
+            findings = _omitted(context, intent, check, question) or _inquire(context, current, intent, check, question)
+            if isinstance(findings, Step):
+                return findings
+            survey = _with_findings(survey, check.purpose, findings)
     if absent := sorted(set(context.pods.wanted) - set(intent.clients)):
-        warnings = (
-            f"{_named(context, absent)}: absent during the survey, so in no pooled figure and not compared",
-            *warnings,
-        )
-    return survey.model_copy(update={"warnings": warnings}), preparation
+        warning = f"{_named(context, absent)}: absent during the survey, so in no pooled figure and not compared"
+        survey = survey.model_copy(update={"warnings": (warning, *survey.warnings)})
+    return survey, None if survey.errors else preparation
+
+
+def _omitted(
+    context: Context, intent: SurveyStatus, check: SurveyCheck[QuestionT], question: QuestionT
+) -> Findings | None:
+    """Return the warning about a check that the job has to go on without."""
+    is_masked = check.is_masked(client_privacy(context.spec))
+    collector = Collector(context, check, Inquiry(question=question, is_masked=is_masked))
+    if not collector.intend() and collector.collect(intent.clients).is_revealed:
+        return None
+    gone = sorted(set(intent.clients) - _present(context))
+    if older := _without_step(context, intent.clients, check.purpose):
+        warning = f"{_named(context, older)}: too old for {check.title}, so {check.omission}; upgrade them"
+    elif gone and len(intent.clients) - len(gone) >= min_clients(context.spec):
+        warning = f"{_named(context, gone)}: left before {check.title}, so {check.omission}"
+    elif _too_large(context, question):
+        warning = f"the columns have too many values for {check.title}, so {check.omission}"
+    else:
+        return None
+    return Findings(warnings=[warning])
+
+
+def _with_findings(survey: TableSurvey, purpose: Purpose, findings: Findings) -> TableSurvey:
+    def joined(*lines: str) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(line[:MAX_MESSAGE] for line in lines))
+
+    warnings, errors = joined(*survey.warnings, *findings.warnings), joined(*survey.errors, *findings.errors)
+    if len(warnings) > MAX_NOTES:
+        warnings = (*warnings[: MAX_NOTES - 1], f"and {len(warnings) - MAX_NOTES + 1} more")
+    checks = (*(survey.checks or ()), purpose.value)
+    return survey.model_copy(update={"warnings": warnings, "errors": errors, "checks": checks})
+
+
+def _present(context: Context) -> set[int]:
+    return set(context.pods.wanted) - context.pods.lost - departed_members(context)
 
 
 def _inquire(
@@ -205,7 +236,7 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collecte
     pods, policy, status = context.pods, context.spec.round_policy, context.status
     pending, actions = collected.pending, collected.calls
     deadline = after(current.started_at or context.now, policy.deadline_seconds)
-    is_late, present = context.now >= deadline, set(pods.wanted) - pods.lost - departed_members(context)
+    is_late, present = context.now >= deadline, _present(context)
     # After a pause of the operator the deadline may have passed, so a ready client is late only once a call has failed.
     answering = {action.pod.index for action in actions if action.key not in context.seen.failures}
     asked = {index for index in pending if index in pods.ready and pods.clients[index].index in answering}

@@ -10,6 +10,7 @@ from fedjob_protocol.algorithms import Algorithm, Sum
 from fedjob_protocol.client_api import EvaluationView
 from fedjob_protocol.privacy.secure_api import Purpose, Ready
 from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
+from fedjob_protocol.tables.mismatches import Findings
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Question, SiteSummary, TableSurvey
 from fedjob_protocol.wire import Answer, Message
@@ -54,6 +55,9 @@ class StatisticSite(Protocol):
 
     def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
         """Return the declared columns of its table, and its summary as integers by name."""
+
+    def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
+        """Write the result of a check to the client's own log."""
 
     def check_metrics(self) -> None:
         """Raise an exception if its privacy budget does not allow exact metrics."""
@@ -100,8 +104,11 @@ class Statistic(Algorithm[Inquiry[QuestionT, ResultT], StatisticSite]):
         return [name for name, channel in self.ask(state).items() if isinstance(channel, Sum)]
 
 
-class SurveyCheck(Statistic[QuestionT, tuple[str, ...]]):
-    """A further exchange after the survey, whose result is added to the survey's warnings."""
+class SurveyCheck(Statistic[QuestionT, Findings]):
+    """A further exchange after the survey, whose warnings and errors are added to the survey's."""
+
+    omission: ClassVar[str] = "it is left out"
+    """What it means for the job if some site cannot take part."""
 
     @abstractmethod
     def question_after(self, survey: TableSurvey, preparation: Preparation) -> QuestionT | None:

@@ -36,6 +36,8 @@ class Purpose(StrEnum):
     UPDATE = "Update"
     """Updates of a model, or the sums of Newton's step."""
     EVALUATION = "Evaluation"
+    COMPARISON = "Comparison"
+    """Flags of the sites whose tables differ from the totals of the survey."""
 
 
 class Ready(Message):

@@ -12,6 +12,7 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables import _rules
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol.tables.summary import (
     MIN_CELL,
@@ -26,12 +27,10 @@ from fedjob_protocol.tables.summary import (
     SurveyedSite,
 )
 
-FAR_MEAN: Final = 2.0
-"""Distance of a site's mean from the others', in the smaller of the two standard deviations."""
-FAR_SPREAD: Final = 3.0
-OTHER_UNIT: Final = 1.8
-"""If mean and spread both differ by this factor, the unit may differ: a kilogram has 2.2 pounds."""
-_IGNORE: Final = "list it in data.parameters.ignore"
+FAR_MEAN: Final = _rules.FAR_MEAN
+FAR_SPREAD: Final = _rules.FAR_SPREAD
+OTHER_UNIT: Final = _rules.OTHER_UNIT
+_IGNORE: Final = _rules.IGNORE
 _WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text", Kind.EMPTY: "no values"}
 _SETTINGS: Final = {
     "drops_missing": "missing",
@@ -133,14 +132,14 @@ def other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
 
 def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | None, *, are_apart: bool) -> str | None:
     design, told = sites[0].summary.design, set(level_rows(labels.values()))
-    name_them = "correct the files, or list all labels in data.parameters.classes"
+    name_them = _rules.NAME_LABELS
     if design.positive is not None:
         outcomes = [site.summary.outcome for site in sites]
         if len(level_rows(outcomes)) < 2 and not any(part.has_rare for part in outcomes):
             return f"all rows count as the same class with positive {list(design.positive)}; correct that list"
-        others = [{level.key for level in part.levels} - {*design.positive} for part in labels.values()]
-        if are_apart and design.classes is None and any(others) and not set.intersection(*filter(None, others)):
-            return f"the sites have no label in common that counts as no; {name_them}"
+        others = [_rules.negative_labels(part, design) for part in labels.values()]
+        if are_apart and any(others) and not set.intersection(*filter(None, others)):
+            return _rules.NO_COMMON_NEGATIVE
         return _weight_problem(design, {NO, YES})
     if design.outcome is Outcome.SURVIVAL:
         return None if told <= {NO, YES} else "list the values that mean an event in data.parameters.positive"
@@ -175,7 +174,7 @@ def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     names = {level.key: level.name for part in outcomes.values() for level in part.levels}
     for site, part in outcomes.items():
         if absent := [names[key] for key in in_order(names.keys() - {level.key for level in part.levels})]:
-            yield f"{site}: few or no rows have the class {shortened(absent, 5)} of the label {_name(outcomes)}"
+            yield _rules.absent_warning(site, _name(outcomes), absent)
 
 
 # The other columns
@@ -211,11 +210,8 @@ def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[
     name, fills = _name(column), sites[0].summary.design.outcome is not Outcome.NONE
     if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
         yield f"{telling}: column {name} gives the label away; if it is not known before the outcome, {_IGNORE}"
-    if sparse := [site.name for site in sites if 2 * column[site.name].missing > site.summary.rows]:
-        yield (
-            f"{shortened(sparse, 5)}: column {name} is missing in most rows"
-            + f", which are filled; or {_IGNORE}" * fills
-        )
+    if sparse := [site.name for site in sites if _rules.is_sparse(column[site.name], site.summary.rows)]:
+        yield _rules.sparse_warning(shortened(sparse, 5), name, sites[0].summary.design)
     if (
         fills
         and any(part.missing for part in column.values())
@@ -230,16 +226,16 @@ def _differences(column: BySite) -> Iterator[str]:
     parts, name = list(column.values()), _name(column)
     if any(part.kind is Kind.CATEGORY for part in parts):
         counts = level_rows(parts)
-        flat = len(counts) > 1 and _sites(column, lambda part: len(part.levels) == 1 and not part.has_rare)
+        flat = len(counts) > 1 and _sites(column, _rules.has_one_level)
         told = {site: part for site, part in column.items() if part.levels}
-        if len(told) > 1 and _sites(told, lambda part: all(counts[at.key] == at.rows for at in part.levels)):
-            yield f"column {name} has {_values(told)}; if these mean the same, spell them alike"
+        if any(_rules.shares_no_level(part, counts) for part in parts):
+            yield f"column {name} has {_values(told)}; {_rules.SPELL_ALIKE}"
     else:
         varies = spread(parts)[1] > 0
-        flat = varies and _sites(column, lambda part: part.counted and not part.is_masked and not spread([part])[1])
+        flat = varies and _sites(column, _rules.has_one_number)
         yield from _far_numbers(column)
     if flat:
-        yield f"{flat}: column {name} is constant there; if its value stands for a gap, empty it"
+        yield _rules.constant_warning(flat, name)
 
 
 def _far_numbers(column: BySite) -> Iterator[str]:
@@ -252,10 +248,8 @@ def _far_numbers(column: BySite) -> Iterator[str]:
     usual, width = figures[first] if are_two else map(median, zip(*figures.values(), strict=True))
     for site in later if are_two else figures:
         mean, deviation = figures[site]
-        wider, larger = deviation / width, mean / usual if abs(usual) > width else 1.0
-        is_scaled = min(wider, larger) > OTHER_UNIT or 0 < max(wider, larger) < 1 / OTHER_UNIT
-        if is_scaled or abs(mean - usual) > FAR_MEAN * min(deviation, width) or max(wider, 1 / wider) > FAR_SPREAD:
+        if _rules.is_far((mean, deviation), (usual, width)):
             yield (
                 f"{site}: column {_name(column)} has mean {mean:.4g} and standard deviation {deviation:.3g}, "
-                f"{first if are_two else 'the median site'} {usual:.4g} and {width:.3g}; check its unit and its codes"
+                f"{first if are_two else 'the median site'} {usual:.4g} and {width:.3g}; {_rules.CHECK_UNIT}"
             )

@@ -170,3 +170,5 @@ class TableSurvey(Answer):
     errors: tuple[ShortText, ...] = ()
     """Mismatches with which the model would be wrong; a job fails with them."""
     basis: Basis | None = Field(default=None, exclude_if=is_absent)
+    checks: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
+    """The further exchanges whose findings, or whose omission, the warnings include; such as ``Comparison``."""

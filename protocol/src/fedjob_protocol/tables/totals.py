@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables._rules import SOME_SITE
 from fedjob_protocol.tables.pooling import pool
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import (
@@ -19,6 +20,7 @@ from fedjob_protocol.tables.summary import (
     SurveyedSite,
     TableSurvey,
 )
+from fedjob_protocol.wire import MAX_MESSAGE
 
 ALL_SITES: Final = "all sites"
 COUNTS: Final = ("rows", "held_out", "without_label", "incomplete")
@@ -69,7 +71,9 @@ def pool_totals(
         for place, column in places(blank)
         if column in blank.columns and totals[f"{place}unlisted"]
     )
-    survey = survey.model_copy(update={"basis": Basis.TOTALS, "errors": (*unlisted, *survey.errors)[:MAX_NOTES]})
+    warnings = tuple(line.replace(ALL_SITES, SOME_SITE, 1)[:MAX_MESSAGE] for line in survey.warnings)
+    errors = (*unlisted, *survey.errors)[:MAX_NOTES]
+    survey = survey.model_copy(update={"basis": Basis.TOTALS, "warnings": warnings, "errors": errors})
     return survey, None if unlisted else preparation
 
 

@@ -16,6 +16,7 @@ from fedjob._results.source import Source
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.clients import client_name
 from fedjob_operator.core.conditions import TERMINAL
+from fedjob_protocol.algorithms._comparison import Comparison
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.preparation import preparation_of
@@ -125,3 +126,5 @@ def _private_warnings(study: Study) -> Iterator[str]:
     total, used = sum(site.summary.rows for site in study.survey.sites), sum(trained.values())
     if study.survey.basis is Basis.TOTALS and total != used:
         yield f"Table 1 describes {total} rows, but the sites that trained have {used}"
+    if study.survey.basis is Basis.TOTALS and Comparison.purpose not in (study.survey.checks or ()):
+        yield f"an older version of fedjob has surveyed the tables, so {Comparison.omission}"

@@ -16,6 +16,7 @@ from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site import Site
 from fedjob_client.site.records import record_demand
+from fedjob_client.tables.statistics import summarise
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.training import check_support
 from fedjob_client.trainer import EvalConfig, Trainer
@@ -23,7 +24,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol.routes import SERVER_URL
 from fedjob_protocol.sums import centred
-from fedjob_protocol.tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, SiteSummary
+from fedjob_protocol.tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, Question, SiteSummary
 
 CSV_COLUMNS: Final = "sent before round 1: the numbers of columns and classes, and the columns' names or their hashes"
 
@@ -62,6 +63,10 @@ def _private(site: Site, config: ClientConfig, privacy: Privacy, trainer: Traine
     if isinstance(trainer, TableTrainer):
         sums = "; masked counts and sums of the columns in privacy.columns" if noise is None else ""
         yield f"sent before round 1: the number of rows{sums}"
+        if noise is None:
+            yield "  then masked flags: in which columns this site differs from the totals, and its labels for no"
+        yield "this site's own figures, which are " + ("sent only as parts of sums:" if noise is None else "not sent:")
+        yield from _figures(summarise(trainer.site, Question(), trainer.limits))
     elif config.data.name == "csv":
         yield CSV_COLUMNS
     yield "sent in each round:"
@@ -87,6 +92,10 @@ def _private(site: Site, config: ClientConfig, privacy: Privacy, trainer: Traine
 
 def _survey(summary: SiteSummary) -> Iterator[str]:
     yield "sent before round 1:"
+    yield from _figures(summary)
+
+
+def _figures(summary: SiteSummary) -> Iterator[str]:
     left_out = f"{summary.without_label} without a label, {summary.incomplete} dropped for gaps"
     yield f"  rows: {summary.rows} to train on, {summary.held_out} held out, {left_out}"
     has_label = summary.design.outcome is not Outcome.NONE
@@ -112,7 +121,7 @@ def _column(column: ColumnSummary, cell: int) -> str:
         parts.append(f"that some values are withheld (fewer than {cell} rows)")
     if column.leak in (Leak.REPEATS, Leak.SEPARATES):
         parts.append("that it gives the label away")
-    return ", ".join([*parts, f"{column.missing} missing"])
+    return ", ".join([*parts, f"{column.missing} missing"]) + f" ({column.kind.lower()})"
 
 
 def _rounds(site: Site, config: ClientConfig, trainer: Trainer) -> Iterator[str]:

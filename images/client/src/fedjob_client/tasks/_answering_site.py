@@ -1,6 +1,7 @@
 """A client as a statistic sees it."""
 
-from collections.abc import Mapping
+import logging
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -17,6 +18,8 @@ from fedjob_protocol.client_api import EvaluateTask, EvaluationView
 from fedjob_protocol.tables.summary import Question, SiteSummary
 
 NO_TABLE: Final = "its data set is not table, unlike that of the others; a member names it in its policy"
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +45,13 @@ class AnsweringSite:
     def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
         """Return the declared columns, and the summary as integers by name."""
         return self._table().figures()
+
+    def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
+        """Log the result of a check."""
+        # `fedjob run` repeats the warnings of the clients that it starts, which would name the site.
+        level = logging.WARNING if warnings and self.job.context.is_member else logging.INFO
+        for line in warnings or ["nothing stands out here"]:
+            _log.log(level, "%s, at %s: %s", title, self.job.config.name, line)
 
     def check_metrics(self) -> None:
         """Raise `RefusedError` if metrics would reveal what the job's noise hides."""
