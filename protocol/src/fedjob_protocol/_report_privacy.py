@@ -10,6 +10,8 @@ from fedjob_protocol.privacy.settings import Privacy
 
 ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
     {
+        "algorithm_fingerprint",
+        "trainer_fingerprint",
         "machine",
         "spending",
         "state_since",  # with noise, only of a state that the manifest or the class declares
@@ -20,7 +22,9 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
 """Facts about the process and its setup, which differential privacy does not hide."""
 TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
     {
+        "data_fingerprint",
         "unread",
+        Notice.DATA_CHANGED,
         Notice.SECRET_NOISE,
         Notice.STATE_NOT_STORABLE,
     }

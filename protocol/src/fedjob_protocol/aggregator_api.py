@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field, model_validator
 
+from fedjob_protocol._provenance import Provenance, SurveyedProvenance
 from fedjob_protocol.algorithms import Result, Traits
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.privacy.secure_api import Roster
@@ -290,13 +291,15 @@ class Notice(StrEnum):
     ZERO_UPDATE = "ZeroUpdate"
     """It has examples, but did not change the model."""
     NON_FINITE_LOSS = "NonFiniteLoss"
+    DATA_CHANGED = "DataChanged"
+    """Its files are no longer those that its process began with."""
     STATE_NOT_KEPT = "StateNotKept"
     """It has state, and no folder that outlasts its pod or process."""
     STATE_NOT_STORABLE = "StateNotStorable"
     """It has state that cannot be written to its folder."""
 
 
-class TrainingReport(Answer):
+class TrainingReport(Provenance):
     """Details of the training behind an update, for the round log: the header ``Fedjob-Training``."""
 
     train_seconds: float | None = Field(default=None, ge=0, le=1e9)
@@ -511,6 +514,10 @@ class RoundRecord(Answer):
     """The first of the description's possible variances that the strategy has taken below zero."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     """With differential privacy: the most that any client has spent in this job, up to this round."""
+    provenance: tuple[SurveyedProvenance, ...] | None = Field(default=None, exclude_if=is_absent)
+    """In round 0: the data and code with which the sites have answered the survey."""
+    discrepancies: dict[Line, tuple[int, ...]] | None = Field(default=None, exclude_if=is_absent)
+    """For ``DataChanged``, ``CodeChanged`` and ``CodeDiffers``: the first 11 such clients, up to this round."""
     lost_state: tuple[int, ...] | None = Field(default=None, exclude_if=is_absent)
     """Contributors that have trained without the state of their last contribution."""
     seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)

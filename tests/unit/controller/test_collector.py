@@ -101,6 +101,14 @@ async def test_a_check_that_a_client_does_not_know_is_left_out_with_a_warning(tm
     assert "clients-2: too old for the comparison of the sites, so the sites were not compared" in warning
 
 
+async def test_after_a_crash_the_survey_waits_for_a_site_that_was_in_its_sum(tmp_path):
+    async with surveyed(tmp_path, MASKED) as operator:
+        first = await operator.survey()
+        job, step = settled(operator.job, seen().aggregator().ready(0, 1))
+        assert (job.status.secure_sum.purpose, len(of_type(step, AskClients))) == ("Comparison", 0)
+        assert await operator.survey(crash_at=0) == first
+
+
 async def test_an_error_of_the_comparison_fails_the_job(tmp_path, monkeypatch):
     monkeypatch.setitem(SITES["north"], "ill", [2 - ill for ill in SITES["north"]["ill"]])
     async with surveyed(tmp_path, MASKED) as operator:

@@ -6,7 +6,8 @@ from typing import Final
 from fedjob_operator.api.resolve import evaluation_modes, learning_rate, num_clients, takes_mean
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.clients import client_title, groups_of, needs_evaluator
+from fedjob_operator.core.clients import client_title, groups_of, needs_evaluator, site_name
+from fedjob_protocol._provenance import MAX_LISTED, Discrepancy
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
 from fedjob_protocol.errors import shortened
 
@@ -22,6 +23,15 @@ SETTINGS: Final[Mapping[str, tuple[str, str]]] = {
 }
 """For each name in `TrainingReport.unread`: the setting in a manifest, and how a trainer gets it."""
 SCHEDULE: Final = {"learning_rate": ("training.learningRateSchedule", "config.learning_rate in every round")}
+DISCREPANCIES: Final[Mapping[str, str]] = {
+    Discrepancy.DATA_CHANGED: "the data of {} changed during the job, so its results may mix two versions of a file; "
+    "for the results of one version, start a new job",
+    Discrepancy.CODE_CHANGED: "the code of the trainer or algorithm at {} changed during the job, so its rounds ran "
+    "different versions; for the results of one version, start a new job",
+    Discrepancy.CODE_DIFFERS: "the code of the trainer or algorithm at {} differs from that of other clients with the "
+    "same class; their logs list its modules: install one version everywhere, and restart the clients",
+}
+"""Each record lists the clients of the earlier ones too."""
 
 
 def doubts(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
@@ -36,6 +46,10 @@ def doubts(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
     for reason, check in checks.items():
         if record.round and (message := check(job, record)):
             yield reason, message
+    for reason, message in DISCREPANCIES.items():
+        if clients := (record.discrepancies or {}).get(reason):
+            names = ", ".join(site_name(job, client) for client in clients[: MAX_LISTED - 1])
+            yield str(reason), message.format(names + " and others" * (len(clients) >= MAX_LISTED))
 
 
 def _has_own_trainer(job: FederatedJob, client: int) -> bool:

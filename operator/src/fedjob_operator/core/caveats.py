@@ -9,7 +9,7 @@ from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator.api.types import ObjectiveMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._client_state import state_warnings
-from fedjob_operator.core._doubts import doubts
+from fedjob_operator.core._doubts import DISCREPANCIES, doubts
 from fedjob_operator.core._on_demand_warnings import on_demand_warnings
 from fedjob_operator.core._transfers import given_up, with_remedy
 from fedjob_operator.core.clients import client_title
@@ -32,14 +32,14 @@ MESSAGES: Final[Mapping[Notice, str]] = {
 
 
 def with_warnings(job: FederatedJob, known: Sequence[JobWarning], record: RoundRecord) -> tuple[JobWarning, ...]:
-    """Add the warnings about a round, unless an earlier round had the same kind."""
-    reasons = {warning.reason for warning in known}
-    new = [
-        JobWarning(reason=reason, round=record.round, message=message[:MAX_MESSAGE])
-        for reason, message in _warnings(job, record)
-        if reason not in reasons
-    ]
-    return (*known, *new)[:MAX_WARNINGS]
+    """Add the warnings about a round. Each kind is listed once, and the status has room for all kinds."""
+    warnings = {warning.reason: warning for warning in known}
+    for reason, message in _warnings(job, record):
+        first = warnings.get(reason)
+        if first is None or reason in DISCREPANCIES:
+            number = first.round if first else record.round
+            warnings[reason] = JobWarning(reason=reason, round=number, message=message[:MAX_MESSAGE])
+    return tuple(warnings.values())[:MAX_WARNINGS]
 
 
 def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:

@@ -66,7 +66,7 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
     if isinstance(outcome, Step):
         return outcome
     survey, preparation = outcome
-    text = survey.model_dump_json(by_alias=True).encode()
+    text = survey.model_dump_json(by_alias=True, exclude={"provenance"}).encode()
     shown = {"notes": _first(survey.notes), "warnings": _first(survey.warnings)}
     result = intent.model_copy(update={"digest": f"sha256:{sha256(text).hexdigest()}", **shown})
     status = status.model_copy(update={"survey": result})
@@ -161,6 +161,9 @@ def _inquire(
     for _ in range(MAX_EXCHANGES):
         collector = Collector(context, statistic, state)
         if step := collector.intend():
+            # After a crash, the survey's seal is only at the parties, which would refuse a sum without one of them.
+            if context.status.secure_sum and (away := sorted(set(intent.clients) - context.pods.ready)):
+                return _ask(context, current, intent, Collected(pending=away, is_sealed=True))
             return step
         collected = collector.collect(intent.clients)
         for index, failure in collected.failures.items():

@@ -10,6 +10,7 @@ from typing_extensions import override
 
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
 from fedjob_protocol.algorithms._statistic import EXAMPLES, SCHEMA, Inquiry, StatisticSite, SurveyCheck
+from fedjob_protocol.algorithms._survey import shared_schema
 from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.tables._flags import PooledColumn, flag_layout, flagged, pooled_columns, site_flags
 from fedjob_protocol.tables.mismatches import Findings
@@ -75,8 +76,7 @@ class Comparison(SurveyCheck[PooledFigures]):
 
 
 def _schema(state: ComparisonState) -> SiteSummary:
-    first = next(iter(state.schemas.values()), None)
-    is_shared = all(other == first for other in state.schemas.values())
-    if first is None or not is_shared or len(first.columns) + 1 != len(state.question.columns):
+    first = shared_schema(state.schemas)
+    if first is None or len(first.columns) + 1 != len(state.question.columns):
         raise AlgorithmError("a site reads privacy.columns differently than in the survey; start the job again")
     return first

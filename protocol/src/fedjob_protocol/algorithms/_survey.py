@@ -6,6 +6,7 @@ from typing import Any, TypeAlias
 
 from typing_extensions import override
 
+from fedjob_protocol._provenance import Provenance, SurveyedProvenance
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
 from fedjob_protocol.algorithms._statistic import EXAMPLES, SCHEMA, Inquiry, Statistic, StatisticSite
 from fedjob_protocol.privacy.secure_api import Purpose
@@ -67,16 +68,18 @@ class Survey(Statistic[Question, PooledSurvey]):
     @override
     def update(self, state: SurveyState, totals: Totals) -> SurveyState:
         if state.is_masked:
-            return replace(state, result=pool_totals(self._schema(state), totals.values, self.model))
-        sites = self._sites(totals[self.answer_channel])
-        if (question := next_question(sites)) != state.question:
-            return replace(state, question=question)
-        survey, preparation = pool(sites, self.model)
-        return replace(state, result=(without_figures(survey) if self.has_noise else survey, preparation))
+            survey, preparation = pool_totals(self._schema(state), totals.values, self.model)
+            answers = {client: state.schemas[ready.party] for ready in state.roster for client in ready.examples}
+        else:
+            sites = self._sites(answers := totals[self.answer_channel])
+            if (question := next_question(sites)) != state.question:
+                return replace(state, question=question)
+            survey, preparation = pool(sites, self.model)
+            survey = without_figures(survey) if self.has_noise else survey
+        return replace(state, result=(survey.model_copy(update={"provenance": _provenance(answers)}), preparation))
 
     def _schema(self, state: SurveyState) -> SiteSummary:
-        first = next(iter(state.schemas.values()), None)
-        if first is None or any(other != first for other in state.schemas.values()):
+        if (first := shared_schema(state.schemas)) is None:
             differences = other_designs(self._sites(state.schemas))
             raise AlgorithmError(next(differences, "the sites read the columns of privacy.columns differently"))
         return first
@@ -86,7 +89,25 @@ class Survey(Statistic[Question, PooledSurvey]):
         if len(set(names.values())) < len(names):
             names = {index: f"{name} ({index})" for index, name in names.items()}
         return [
-            SurveyedSite(client=index, name=name, summary=summary)
+            SurveyedSite(client=index, name=name, summary=_comparable(summary))
             for index, name in names.items()
             if (summary := summaries[index])
         ]
+
+
+def shared_schema(schemas: Mapping[int, SiteSummary | None]) -> SiteSummary | None:
+    """Return the declared columns, if all parties have the same."""
+    blanks = [schema and _comparable(schema) for schema in schemas.values()]
+    return blanks[0] if blanks and all(other == blanks[0] for other in blanks) else None
+
+
+def _comparable(summary: SiteSummary) -> SiteSummary:
+    return summary.model_copy(update={"provenance": None})
+
+
+def _provenance(answers: Mapping[int, SiteSummary | None]) -> tuple[SurveyedProvenance, ...] | None:
+    having: dict[Provenance, list[int]] = {}  # the clients of a host share theirs
+    for client in sorted(answers):
+        if (summary := answers[client]) and summary.provenance:
+            having.setdefault(summary.provenance, []).append(client)
+    return tuple(SurveyedProvenance(**dict(own), clients=tuple(clients)) for own, clients in having.items()) or None

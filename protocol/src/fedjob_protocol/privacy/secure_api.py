@@ -53,7 +53,7 @@ class Ready(Message):
     examples: dict[ClientIndex, Examples] = Field(min_length=1, max_length=10_000)
     """By client whose data are in the input."""
     names: tuple[Annotated[Line, Field(max_length=MAX_METRIC_NAME)], ...] = Field(default=(), max_length=MAX_METRICS)
-    """Of an evaluation: the names of its metrics besides the usual ones."""
+    """Of an evaluation: the names of its metrics besides the usual ones. Of an update: its code's fingerprints."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     identity: Identity
     key: Bytes32

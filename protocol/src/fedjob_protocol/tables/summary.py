@@ -8,6 +8,7 @@ from typing import Annotated, Final, Literal, TypeAlias
 
 from pydantic import Field
 
+from fedjob_protocol._provenance import Provenance, SurveyedProvenance
 from fedjob_protocol.sums import Fixed
 from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, ShortText, is_absent
 
@@ -132,6 +133,8 @@ class SiteSummary(Answer):
     columns: Annotated[tuple[ColumnSummary, ...], Field(max_length=MAX_COLUMNS)]
     notes: Annotated[tuple[ShortText, ...], Field(max_length=MAX_NOTES)] = ()
     """The reader's guesses about the file. They quote no cell."""
+    provenance: Provenance | None = Field(default=None, exclude_if=is_absent)
+    """In a site's answer. The pooled survey has it apart from the figures."""
 
 
 class Question(Message):
@@ -172,3 +175,5 @@ class TableSurvey(Answer):
     basis: Basis | None = Field(default=None, exclude_if=is_absent)
     checks: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
     """The further exchanges whose findings, or whose omission, the warnings include; such as ``Comparison``."""
+    provenance: tuple[SurveyedProvenance, ...] | None = Field(default=None, exclude_if=is_absent)
+    """On its way to the record of round 0. It differs in every job, so the survey's digest leaves it out."""

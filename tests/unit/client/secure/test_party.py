@@ -10,7 +10,7 @@ from fedjob_client.secure.folder import KEY_FILE, PartyFolder, SealError, kept_s
 from fedjob_client.secure.inputs import Input
 from fedjob_client.secure.party import Party
 from fedjob_client.site.policy import SecureRule
-from fedjob_protocol.aggregator_api import SumRule
+from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.privacy.identities import IdentityKey
 from fedjob_protocol.privacy.masks import (
@@ -216,3 +216,14 @@ def test_forked_processes_have_fresh_keys_and_seeds(tmp_path):
     with os.fdopen(reading, "rb") as pipe:
         data = b"".join([*found, pipe.read(), secrets()])
     assert len({data[at : at + 32] for at in range(0, len(data), 32)}) == 8
+
+
+def test_sites_compare_signed_code_and_still_share_a_sum_with_one_that_signs_none(tmp_path):
+    parties = started(tmp_path, 4, a_rule(4))
+    reports = {at: TrainingReport(trainer_fingerprint=f"{0:08}:{code:032}") for at, code in {0: 1, 1: 1, 3: 2}.items()}
+    roster = roster_of(parties, inputs={at: an_input(at, reports={at: report}) for at, report in reports.items()})
+    with pytest.raises(RefusedError, match="signature of party 3"):
+        parties[0].accept(FIRST, changed(roster, names=roster[0].names))
+    assert total_of(parties, roster) == [1111, -4]
+    expected = {"same": ["site-0", "site-1"], "unknown": ["site-2"], "other": ["site-3"]}
+    assert parties[0].accept(FIRST, roster).code == expected

@@ -16,6 +16,7 @@ from fedjob._results.source import Source
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.clients import client_name
 from fedjob_operator.core.conditions import TERMINAL
+from fedjob_protocol._provenance import Discrepancy
 from fedjob_protocol.algorithms._comparison import Comparison
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.fit import FitState
@@ -105,6 +106,7 @@ def _warnings(study: Study) -> Iterator[str]:
         yield f"this report describes the model of round {final.round}; the objective was best in round {best.round}"
     if final.evaluation_problem:
         yield f"the evaluation is incomplete: {final.evaluation_problem}"
+    yield from (each.message for each in study.job.status.warnings or () if each.reason in set(Discrepancy))
     if study.survey.basis is not None:
         yield from _private_warnings(study)
         return

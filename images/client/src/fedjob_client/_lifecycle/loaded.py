@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.differential.tables import check_preparation
@@ -32,6 +33,7 @@ class Loaded:
         make: Callable[[], Trainer],
         model: LoadedModel | None,
         keeper: StateKeeper | None = None,
+        provenance: ProvenanceTracker | None = None,
     ) -> None:
         self.config = config
         self.context = context
@@ -39,6 +41,7 @@ class Loaded:
         """The job's model file, if it has one."""
         self.keeper = keeper or StateKeeper(config.index, TrainerProfile(), StateSettings())
         """Has the state of the trainers that were created through it."""
+        self.provenance = provenance
         self._make = make
         self._is_stale = False
         self.current_trainer: Trainer | None = make()

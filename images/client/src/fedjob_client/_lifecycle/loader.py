@@ -17,6 +17,7 @@ from fedjob_client._lifecycle.identity import hosting_problem, identity_reads
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step
 from fedjob_client._watched import watched_data
 from fedjob_client.builtin import BuiltinTrainer
@@ -75,6 +76,7 @@ class TrainerLoader:
         """Why several clients cannot share this import."""
         set_identity(os.environ, config)
         self._data = _data_of(config, is_member=bool(settings.server_urls))
+        self._provenance = ProvenanceTracker(config, self._data, settings)
         self._data_reads: set[str] = set()
         self._factory = self._import(config.trainer, config) if config.trainer else BuiltinTrainer.from_context
         if shared_data is not None:
@@ -113,7 +115,10 @@ class TrainerLoader:
         def make_for(context: ClientContext) -> Trainer:
             return keeper.create(partial(create, partial(self._make_for, config, store, context), context))
 
-        return Loaded(config, context, partial(self._make, config, context, make_for), self._model, keeper)
+        make = partial(self._make, config, context, make_for)
+        loaded = Loaded(config, context, make, self._model, keeper, self._provenance)
+        self._provenance.settle()
+        return loaded
 
     def _import(self, reference: str, config: ClientConfig) -> TrainerFactory:
         first = self.profile.first_states

@@ -41,20 +41,22 @@ def disclosures(
     """
     as_member = Settings(site=site, server_urls=(SERVER_URL,))  # no connection is opened
     job = load_job(config, as_member)
-    trainer = job.trainer
+    trainer, fingerprints = job.trainer, job.provenance.told.code if job.provenance else {}
+    code = [f"sent as the fingerprint of the {part}'s code: {value}" for part, value in fingerprints.items()]
     if config.privacy is not None:
         noise = check_support(job)
         lines = list(_private(site, config, config.privacy, trainer))
         if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
             demand, examples = record_demand(config), announced_examples(trainer) or 0
             lines += spending(read_plan(manifest), noise, examples, (demand, state()) if demand else None)
-        return lines
+        return [*lines, *code]
     if isinstance(trainer, BuiltinTrainer) and len(trainer.dataset.test):
         trainer.evaluate(trainer.init(config.seed), EvalConfig(round=0))
     summary = rehearse(trainer)
     return [
         *(_survey(summary) if summary else [CSV_COLUMNS] if config.data.name == "csv" else ()),
         *_rounds(site, config, trainer),
+        *code,
     ]
 
 

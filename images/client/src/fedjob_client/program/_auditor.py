@@ -48,6 +48,8 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
     subject, trainer, data = asked_subject(asked), loaded.trainer, loaded.config.data
     if data.path is not None:
         subject["analysis"]["file"] = data.path
+    if loaded.provenance and (code := loaded.provenance.told.code):
+        subject["analysis"]["code"] = code
     if (label := data.parameters.get("label")) is not None:
         subject["outcome"] = str(label)
     if isinstance(trainer, TableTrainer):

@@ -30,6 +30,7 @@ class Handshake:
         """For the audit log: the protection of the last masked answer or seed, by the public key of its attempt."""
         self.old_aggregator: str | None = None
         """Boot id of an aggregator that has refused the reports of trainings."""
+        self._compared_code: dict[str, list[str]] = {}
         self._worker = Worker()  # unlike a lock, it stays in order when a caller is cancelled
 
     async def ready(self, name: SumName, given: Input) -> Ready:
@@ -41,6 +42,7 @@ class Handshake:
         session = await self._step(task.sum, partial(self.job.party.accept, task.sum, task.roster))
         if isinstance(session, PartyView):
             return session
+        self._warn_of_code(session.code)
         view = PartyView(sum=task.sum, ready=session.ready, blank=session.input.blank, is_masked=True)
         if task.destination is not None:
             upload(session, task.destination)
@@ -56,6 +58,15 @@ class Handshake:
             return session
         self.proofs = {session.ready.key: proof_of_sum(session)}
         return PartyView(sum=task.sum, ready=session.ready, is_masked=True, seed=session.seed.hex())
+
+    def _warn_of_code(self, sites: dict[str, list[str]]) -> None:
+        if not sites or sites == self._compared_code:
+            return
+        self._compared_code = sites
+        if others := ", ".join(sites.get("other", ())):
+            _log.warning("the trainer's or algorithm's code at %s differs from this site's; agree on one", others)
+        if unknown := ", ".join(sites.get("unknown", ())):
+            _log.warning("the code at %s is not signed, so it is not compared; ask them to upgrade", unknown)
 
     async def _step(self, name: SumName, step: Callable[[], Session]) -> Session | PartyView:
         """Return the session after a step of the party, or the view with its refusal."""
@@ -74,5 +85,6 @@ def proof_of_sum(session: Session) -> Proof:
     """Return the protection of an input, for the audit log."""
     proof: Proof = {"masked": session.name.purpose.value, "parties": len(session.roster)}
     proof |= {"listed": [*session.peers]} if session.peers else {}
+    proof |= {"code": {verdict: [*names] for verdict, names in session.code.items()}} if session.code else {}
     proof |= {"epsilon": session.input.spending.epsilon} if session.input.spending else {}
     return proof | {"seal": seal_of(session.roster)}

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from fedjob_client.errors import RefusedError
 from fedjob_client.secure.folder import PartyFolder, SealError
 from fedjob_client.secure.inputs import Input
-from fedjob_client.secure.rosters import check_roster, check_rule
+from fedjob_client.secure.rosters import check_roster, check_rule, compare_code, signed_code
 from fedjob_client.site.policy import SecureRule
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.privacy.identities import IdentityKey
@@ -33,6 +33,8 @@ class Session:
     masks: Masks | None = None
     peers: list[str] = field(default_factory=list)
     """Names of the parties that the site's rule lists, and that are in the roster."""
+    code: dict[str, list[str]] = field(default_factory=dict)
+    """The result of `compare_code`."""
 
     def masked(self) -> memoryview:
         """Return the masked input, once there is a roster."""
@@ -69,7 +71,7 @@ class Party:
                 attempt=name.attempt,
                 party=self._index,
                 examples=dict(given.examples),
-                names=given.names,
+                names=given.names or signed_code(given.reports.values()),
                 spending=given.spending,
                 identity=self.identity.public,
                 key=key.public_key().public_bytes_raw().hex(),
@@ -104,6 +106,7 @@ class Party:
             raise RefusedError("secureAggregation: the roster is refused: it has a key that is not valid") from None
         if name.purpose is Purpose.UPDATE:
             self.folder.keep_update(session.input)
+            session.code = compare_code(roster, session.ready, self._rule) if self._rule else {}
         session.roster, session.masks, session.peers = roster, masks, peers
         return session
 

@@ -1,11 +1,11 @@
 """Decide whether a party may mask its input for a roster. Pure."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
 from fedjob_client.errors import RefusedError
 from fedjob_client.site.policy import Allowance, SecureRule
-from fedjob_protocol.aggregator_api import SumRule
+from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.identities import is_signed
 from fedjob_protocol.privacy.secure_api import Ready
@@ -54,6 +54,22 @@ def check_rule(roster: Sequence[Ready], own: Ready, rule: SecureRule, weights: S
         if len(found_weights) > 1:
             raise _refused("the sites have different weights; set strategy.weighting: Uniform, or allow UnequalWeights")
     return sorted(present)
+
+
+def signed_code(reports: Iterable[TrainingReport]) -> tuple[str, ...]:
+    """Return `Ready.names` for an update. Parties of release 0.2.0 would refuse a new field, and other terms."""
+    return tuple(sorted({f"{part} {value}" for report in reports for part, value in report.code.items()}))
+
+
+def compare_code(roster: Sequence[Ready], own: Ready, rule: SecureRule) -> dict[str, list[str]]:
+    """Return the listed sites by the code that they have signed for an update: ``same``, ``other`` or ``unknown``."""
+    signed, sites = {each.identity: each.names for each in roster}, dict[str, list[str]]()
+    for name, key in sorted(rule.parties.items()):
+        if own.names and key in signed:
+            sites.setdefault("same" if signed[key] == own.names else "other" if signed[key] else "unknown", []).append(
+                name
+            )
+    return sites
 
 
 def _refused(problem: str) -> RefusedError:

@@ -40,11 +40,12 @@ class AnsweringSite:
 
     def summary(self, question: Question) -> SiteSummary:
         """Summarise the table."""
-        return self._table().summary(question)
+        return self._with_provenance(self._table().summary(question))
 
     def summary_sums(self) -> tuple[SiteSummary, Mapping[str, int]]:
         """Return the declared columns, and the summary as integers by name."""
-        return self._table().figures()
+        blank, sums = self._table().figures()
+        return self._with_provenance(blank), sums
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Log the result of a check."""
@@ -65,6 +66,9 @@ class AnsweringSite:
         self.recorder.evaluations.labels(outcome=view.state.value).inc()
         self.recorder.evaluation_seconds.observe(view.seconds or 0.0)
         return view
+
+    def _with_provenance(self, summary: SiteSummary) -> SiteSummary:
+        return summary.model_copy(update={"provenance": self.job.provenance.told}) if self.job.provenance else summary
 
     def _table(self) -> TableTrainer:
         if not isinstance(trainer := self.job.trainer, TableTrainer):

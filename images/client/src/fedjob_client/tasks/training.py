@@ -79,6 +79,7 @@ def train_for(
     else:
         update = _train_bounded(settings, trainer, base, round_number, task, progress)
     report = with_state(update.report, job.keeper.summary())
+    report = job.provenance.added_to(report, round_number) if job.provenance else report
     if update.examples and (unread := unread_data(job.config.data, job.context.data)):
         report = report.model_copy(update={"unread": (*unread, *(report.unread or ()))})
     return replace(update, report=disclosed(report, job.config.privacy))

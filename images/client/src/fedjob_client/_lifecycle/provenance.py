@@ -1,0 +1,127 @@
+"""Take the fingerprints of a job's data and code, once for all clients of a process."""
+
+import hmac
+import logging
+import os
+import secrets
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+from fedjob_client._lifecycle.data_files import DataFiles
+from fedjob_client._lifecycle.source_code import read_sources
+from fedjob_client.errors import RefusedError
+from fedjob_client.settings import Settings
+from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
+from fedjob_protocol._provenance import Provenance
+from fedjob_protocol.aggregator_api import Notice, TrainingReport
+from fedjob_protocol.algorithms._loading import extend_path, offered
+from fedjob_protocol.algorithms._references import module_of
+from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.code_settings import entry_modules
+from fedjob_protocol.config import ClientConfig, DataConfig, Role
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.object_urls import TEST_PATHS
+from fedjob_protocol.privacy.secure_api import digest_of
+
+FOLDER: Final = "_fingerprints"
+"""In the state directory."""
+
+_log = logging.getLogger(__name__)
+
+
+class ProvenanceTracker:
+    """Create it before the job's code is imported; ``data`` has the local paths.
+
+    Raises:
+        RefusedError: A member has imported an earlier version of that code.
+    """
+
+    def __init__(self, config: ClientConfig, data: DataConfig, settings: Settings) -> None:
+        self._config, self._settings = config, settings
+        paths = (data.path, *map(data.parameters.get, TEST_PATHS)) if config.role is Role.TRAINER else ()
+        self._roots = [Path(path) for path in paths if path and isinstance(path, str)]
+        # A trainer may download its data, or fill a folder with caches, while it is created.
+        self._files = DataFiles(self._roots) if all(map(os.path.isfile, self._roots)) else None
+        self._is_settled, self._has_changed, self._round = False, False, 0
+        extend_path(config.trainer_path)
+        self.told = Provenance(trainer_fingerprint=self._trainer(), algorithm_fingerprint=self._algorithm())
+        """The fingerprints that may leave the client."""
+
+    def settle(self) -> None:
+        """Complete the fingerprints, once the first trainer exists."""
+        if self._is_settled:
+            return
+        self._files = self._files or DataFiles(self._roots, self._settings.state_dir)
+        data = self._data(self._files.digest) if self._files.digest else None
+        self.told, self._is_settled = self.told.model_copy(update={"data_fingerprint": data}), True
+
+    def added_to(self, report: TrainingReport, round_number: int) -> TrainingReport:
+        """Return a report with the fingerprints, and with a notice if the files have changed under this process."""
+        if round_number != self._round and not self._has_changed and self._files and self._files.has_changed():
+            self._note_change()
+        self._round = round_number
+        notices = (*(report.notices or ()), *[Notice.DATA_CHANGED] * self._has_changed)
+        return report.model_copy(update={**dict(self.told), "notices": notices or None})
+
+    def _note_change(self) -> None:
+        self._has_changed, privacy = True, self._config.privacy
+        owner_sees_no_status = self._settings.server_urls or (privacy and privacy.differential)
+        level = logging.WARNING if owner_sees_no_status else logging.INFO
+        _log.log(level, "the data in %s changed during the job, whose results may mix two versions", self._roots[0])
+
+    def _trainer(self) -> str | None:
+        name, parameters = self._config.trainer, self._config.model.parameters
+        return self._code(name, entry_modules(name, [parameters.get("clientapp")])) if name else None
+
+    def _algorithm(self) -> str | None:
+        settings = self._config.algorithm
+        if settings is None or (name := settings.name) in STRATEGIES:
+            return None
+        module = module_of(name) or (offered()[name].module if name in offered() else None)
+        return self._code(name, [module]) if module else None
+
+    def _code(self, name: str, modules: list[str]) -> str | None:
+        folders = [Path(folder) for folder in (self._config.trainer_path or "").split(os.pathsep) if folder]
+        digests, stale = read_sources(modules, folders)
+        if stale and self._settings.server_urls:
+            raise RefusedError(f"the code of {name} has changed since this client imported it; restart the client")
+        if not digests:
+            return None
+        fingerprint = _fingerprint(name.encode(), digest_of("code", digests).encode())
+        listed = shortened([f"{module} {digest[:8]}" for module, digest in sorted(digests.items())], 50)
+        _log.info("the code of %s is %s, from %s", name, fingerprint, listed)
+        return fingerprint
+
+    def _data(self, digest: bytes) -> str | None:
+        config, is_member = self._config, bool(self._settings.server_urls)
+        owner = "member" if is_member else f"client-{config.index}"
+        if config.privacy and config.privacy.differential:  # whether a row was corrected is a fact about that row
+            if self._kept(f"{owner}-job-{config.job_uid}", digest) not in (None, digest):
+                self._note_change()
+            return None
+        # A pod's token is that of its replacements too, and aggregators do not have it.
+        token = None if is_member else self._settings.token
+        if not (secret := self._kept(f"{owner}.key", secrets.token_bytes(32)) or (token or "").encode()):
+            return None
+        key = hmac.digest(secret, f"fedjob/data/{config.job_uid}".encode(), "sha256")
+        return _fingerprint(key, hmac.digest(key, digest, "sha256"))
+
+    def _kept(self, name: str, first: bytes) -> bytes | None:
+        """Return the first value that was stored under a name; ``None`` without a folder that lasts."""
+        if self._settings.state_dir is None or os.environ.get(TEMPORARY_STATE_VARIABLE) == "1":
+            return None
+        file = self._settings.state_dir / FOLDER / name
+        try:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.touch(0o600)
+            if len(file.read_bytes()) != len(first):
+                file.write_bytes(first)
+            return file.read_bytes()
+        except OSError as error:
+            _log.warning("%s: %s; a change of the data during a restart may go unnoticed", file, error.strerror)
+            return None
+
+
+def _fingerprint(scope: bytes, value: bytes) -> str:
+    return f"{sha256(scope).hexdigest()[:8]}:{sha256(value).hexdigest()[:32]}"
