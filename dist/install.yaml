@@ -3269,7 +3269,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   purpose:
-                    description: Survey, Update or Evaluation.
+                    description: Survey, Comparison, Update or Evaluation.
                     enum:
                     - Survey
                     - Update
@@ -3525,9 +3525,10 @@ spec:
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples,
                         Rounded, SecretNoise, TensorsMissing, BudgetRestarted, StateNotKept,
-                        StateNotStorable, StateLost, WeightNotLimited, ColumnsNotMatched,
-                        ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
-                        NegativeVariance, UpdateNotDelivered or EvaluationNotDelivered.
+                        StateNotStorable, StateLost, DataChanged, CodeChanged, CodeDiffers,
+                        WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored,
+                        UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
+                        UpdateNotDelivered or EvaluationNotDelivered.
                       maxLength: 1024
                       type: string
                     round:
@@ -3540,7 +3541,7 @@ spec:
                   - round
                   - message
                   type: object
-                maxItems: 16
+                maxItems: 32
                 type: array
                 x-kubernetes-list-type: atomic
             type: object

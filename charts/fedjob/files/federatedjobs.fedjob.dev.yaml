@@ -2557,15 +2557,16 @@ spec:
               warnings:
                 description: Warnings about the result, one of each kind.
                 type: array
-                maxItems: 16
+                maxItems: 32
                 items:
                   description: A way in which the result differs from what the manifest suggests.
                   type: object
                   properties:
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-                        StateNotKept, StateNotStorable, StateLost, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored,
-                        UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered or EvaluationNotDelivered.
+                        StateNotKept, StateNotStorable, StateLost, DataChanged, CodeChanged, CodeDiffers, WeightNotLimited,
+                        ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
+                        UpdateNotDelivered or EvaluationNotDelivered.
                       type: string
                       maxLength: 1024
                     round:
@@ -2948,7 +2949,7 @@ spec:
                 type: object
                 properties:
                   purpose:
-                    description: Survey, Update or Evaluation.
+                    description: Survey, Comparison, Update or Evaluation.
                     type: string
                     enum:
                     - Survey

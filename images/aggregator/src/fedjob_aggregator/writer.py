@@ -26,14 +26,16 @@ from fedjob_aggregator.aggregation.spooling import Spool
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round
 from fedjob_aggregator.rounds.machine import AddSum, Attempt, Fold, weight
 from fedjob_aggregator.rounds.views import make_record
+from fedjob_aggregator.storage._provenance_history import ProvenanceHistory
 from fedjob_aggregator.storage._state_history import StateHistory
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
+from fedjob_protocol._provenance import Discrepancy
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError
 from fedjob_protocol.algorithms._averaging import Averaging, as_algorithm
 from fedjob_protocol.algorithms._step import NextCheckpoint, RoundStep
 from fedjob_protocol.description import description_of
-from fedjob_protocol.errors import ErrorCode, Refusal
+from fedjob_protocol.errors import ErrorCode, Refusal, shortened
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.routes import __version__
 from fedjob_protocol.strategies.strategy import Strategy
@@ -69,6 +71,7 @@ class Writer:
         self._initial: VerifiedUpload | None = None
         self.own_class = own_class
         self._states = StateHistory()
+        self._provenance = ProvenanceHistory()
         self.budget = ClientBudget(store)
         self._num_waiting = 0
         """Steps that the thread has not finished."""
@@ -223,8 +226,11 @@ class Writer:
         weights = {client: weight(spec, update.examples) for client, update in sorted(attempt.folded.items())}
         seeds = attempt.parties.seeds if attempt.parties else None
         self._totals.finalise(seeds, weight=sum(weights.values()), clients_per_round=spec.clients_per_round)
+        discrepancies = self._provenance.discrepancies(self._store.log, attempt.folded.values())
         if traits.needs_all_sites and not traits.trains:
-            self._check_rows(sum(update.examples for update in attempt.folded.values()))
+            changed = discrepancies.get(Discrepancy.DATA_CHANGED, ())
+            sites = [each.name for each in spec.participants if each.client in changed]
+            self._check_rows(sum(update.examples for update in attempt.folded.values()), sites)
         totals = self._totals.read(weights, spec.num_clients or len(spec.participants))
         checkpoint = self._step.finish(totals)
         is_only_masked = seeds is not None and not (spec.privacy and spec.privacy.differential)
@@ -232,15 +238,17 @@ class Writer:
         return checkpoint, {
             "is_zero_total": is_only_masked and is_zero_total(totals),
             "negative_variances": negative or None,
+            "discrepancies": discrepancies or None,
             "lost_state": self._states.lost(self._store.log, attempt.folded.values()) or None,
         }
 
-    def _check_rows(self, rows: int) -> None:
+    def _check_rows(self, rows: int, changed: list[str]) -> None:
         first = self._store.log.record(0)
         surveyed = sum(site.summary.rows for site in first.survey.sites) if first and first.survey else rows
         if surveyed != rows:
             change = f"the sites have {rows} rows, but had {surveyed} in the survey"
-            raise AlgorithmError(f"{change}: a table has changed; start a new job")
+            where = f" at {shortened(changed, 5)}" if changed else ""
+            raise AlgorithmError(f"{change}: a table has changed{where}; start a new job")
 
     def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
         started = time.monotonic()

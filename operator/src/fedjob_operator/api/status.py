@@ -33,7 +33,7 @@ MAX_RECENT_ROUNDS = 10
 """Maximum number of rows of `status.recentRounds`."""
 MAX_CONTRIBUTORS = 1000
 """Maximum number of contributors in a row of `status.recentRounds`, so that the object stays small."""
-MAX_WARNINGS = 16
+MAX_WARNINGS = 32
 MAX_ENDED_PODS = 1000
 MAX_LOG = 16_384
 """Longest log in `status.endedPods`, in characters."""
@@ -153,7 +153,8 @@ class JobWarning(Answer):
 
     reason: Text
     """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-    StateNotKept, StateNotStorable, StateLost, WeightNotLimited, ColumnsNotMatched,
+    StateNotKept, StateNotStorable, StateLost,
+    DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     UpdateNotDelivered or EvaluationNotDelivered."""
     round: RoundNumber
@@ -355,7 +356,7 @@ class SecureSum(Answer):
     """The current secure sum."""
 
     purpose: Purpose
-    """Survey, Update or Evaluation."""
+    """Survey, Comparison, Update or Evaluation."""
     round: RoundNumber
     """Number of its round."""
     attempt: Amount = 1
