@@ -93,23 +93,25 @@ class Blocked(BaseException):
 
 
 class VirtualThread(Executor):
-    """Runs steps on the event loop, in order, each after a random delay."""
+    """Runs steps on the event loop, in order, each after a random delay and a call of ``at_step``."""
 
-    def __init__(self, simulation: Simulation) -> None:
-        self._simulation = simulation
+    def __init__(self, simulation: Simulation, at_step: Callable[[], None] = lambda: None) -> None:
+        self.longest_seconds = STEP_SECONDS
+        self._simulation, self._at_step = simulation, at_step
         self._steps: list[tuple[Future[Any], Callable[[], Any]]] = []
         self._is_stopped = False
 
-    def submit(self, action: Callable[[], Any]) -> Future[Any]:
+    def submit(self, action: Callable[..., Any], *arguments: Any) -> Future[Any]:
         future: Future[Any] = Future()
-        self._steps.append((future, action))
+        self._steps.append((future, partial(action, *arguments)))
         if self._is_stopped:
             self.shutdown()
         elif len(self._steps) == 1:
-            self._simulation.soon(self._run, most=STEP_SECONDS)
+            self._simulation.soon(self._run, most=self.longest_seconds)
         return future
 
     def _run(self) -> None:
+        self._at_step()
         if self._is_stopped:
             return
         future, action = self._steps[0]
@@ -123,7 +125,7 @@ class VirtualThread(Executor):
                 future.set_exception(error)
         del self._steps[0]
         if self._steps:
-            self._simulation.soon(self._run, most=STEP_SECONDS)
+            self._simulation.soon(self._run, most=self.longest_seconds)
 
     def shutdown(self, **_: bool) -> None:
         self._is_stopped = True
@@ -212,6 +214,7 @@ class SimulatedAggregator:
         boot_id: Identity of this run.
         invariants: Check every committed round.
         replica: Its name, if the job has several aggregators.
+        algorithm: The name of the job's algorithm.
     """
 
     def __init__(
@@ -223,8 +226,11 @@ class SimulatedAggregator:
         boot_id: str,
         invariants: Invariants | None = None,
         replica: str | None = None,
+        algorithm: str | None = None,
     ) -> None:
         self.alive = True
+        self.at_step: Callable[[], None] = lambda: None
+        """May kill it."""
         self._simulation = simulation
         self._volume = volume
         self._invariants = invariants
@@ -232,10 +238,10 @@ class SimulatedAggregator:
         disk, clock = FaultyDisk(), lambda: simulation.seconds
         with (
             patch.multiple(app, Service=ObservedService, Replica=partial(Replica, clock=clock)),
-            patch.object(writer, "ThreadPoolExecutor", lambda **_: VirtualThread(simulation)),
+            patch.object(writer, "ThreadPoolExecutor", lambda **_: VirtualThread(simulation, self._step)),
             patch.object(checkpoints, "Disk", lambda: disk),
         ):
-            settings = app.Settings(folder=volume.folder, replica=replica)
+            settings = app.Settings(folder=volume.folder, replica=replica, algorithm=algorithm)
             self.service = app.create_service(
                 settings, boot_id=boot_id, wall_clock=lambda: simulation.now, metrics=_shared_metrics()
             )
@@ -245,6 +251,9 @@ class SimulatedAggregator:
         if replica is None and invariants is not None and store.last_round == len(invariants.records):
             self._committed(store.record)  # the previous run ended before it noticed
 
+    def _step(self) -> None:
+        self.at_step()
+
     def _observe(self, event: Event, has_effect: bool) -> None:
         self._volume.fence.applied(event, has_effect=has_effect)
         if isinstance(event, Committed) and self.alive:
@@ -253,7 +262,7 @@ class SimulatedAggregator:
     def _committed(self, record: RoundRecord) -> None:
         if self._invariants is not None:
             arrays, _ = decode((self._volume.folder / checkpoint_name(record.round)).read_bytes())
-            self._invariants.committed(record, arrays["counts"])
+            self._invariants.committed(record, arrays)
 
     # Endpoints
 

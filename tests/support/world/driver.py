@@ -182,6 +182,8 @@ class Driver:
             self._world.invariants.started(action, self._world.store.read())
         except AssertionError as error:  # the loop would try again
             self._world.end(error)
+        if self._world.programs is not None:
+            return await self._world.programs.perform(action)
         answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
 
         def failed(code: str | None, message: str) -> None:

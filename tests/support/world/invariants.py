@@ -1,11 +1,11 @@
 """Invariants of every schedule, regardless of faults."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import numpy as np
 
 from fedjob_aggregator.rounds.machine import Claim, Evaluate, Event, Open, ReportFailure
-from fedjob_operator.api.resolve import clients_per_round, over_select
+from fedjob_operator.api.resolve import clients_per_round, over_select, traits
 from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import Action, OpenRound, StartTask
@@ -22,6 +22,12 @@ Intent = tuple[int, int, int]
 
 class BrokenInvariantError(AssertionError):
     """An invariant was violated."""
+
+
+def require(holds: bool, message: str) -> None:
+    """Raise `BrokenInvariantError` unless a condition holds."""
+    if not holds:
+        raise BrokenInvariantError(message)
 
 
 class Invariants:
@@ -43,32 +49,44 @@ class Invariants:
         self._intents: dict[Intent, tuple[int, ...]] = {}
         self._drawn: dict[tuple[int, int], tuple[int, ...]] = {}
         self._trained: set[tuple[str, int, int]] = set()
-        self._models: list[np.ndarray] = []
+        self._models: list[np.ndarray | None] = []
         self.records: list[RoundRecord] = []
 
     # Aggregator commits
 
-    def committed(self, record: RoundRecord, model: np.ndarray) -> None:
+    def committed(self, record: RoundRecord, tensors: Mapping[str, np.ndarray]) -> None:
         """Check that a durable round follows and builds on the previous one, and includes only its contributors."""
         if self._job.spec.aggregator.replicas > 1 and self.records and record.digest == self.records[-1].digest:
             return  # a new leader confirms its predecessor's commits
         number, parent = len(self.records), self.records[-1].digest if self.records else None
-        self._check(record.round == number, f"round {record.round} was committed after round {number - 1}")
-        self._check(record.parent == parent, f"round {number} was built on {record.parent}, not on {parent}")
+        require(record.round == number, f"round {record.round} was committed after round {number - 1}")
+        require(record.parent == parent, f"round {number} was built on {record.parent}, not on {parent}")
         if record.base is not None:
             start = record.base.round
             known = start < number and self.records[start].digest == record.base.digest
-            self._check(known, f"round {number} started from round {start} with {record.base.digest}")
+            require(known, f"round {number} started from round {start} with {record.base.digest}")
         clients = [contribution.client for contribution in record.contributors]
-        if number > 0:
+        model = tensors.get("counts")  # models of tables have only their digest
+        if number > 0 and model is not None:
             change = model - self._models[number - 1 if record.base is None else record.base.round]
             mean = np.bincount(clients, minlength=model.size) / len(clients)
-            self._check(np.allclose(change, mean, atol=1e-3), f"round {number} of {clients} added {change}")
-        self._check(len(set(clients)) == len(clients), f"round {number} counts a client twice: {clients}")
-        self._check(set(clients) <= set(record.participants), f"round {number} counts strangers: {clients}")
+            require(np.allclose(change, mean, atol=1e-3), f"round {number} of {clients} added {change}")
+        require(len(set(clients)) == len(clients), f"round {number} counts a client twice: {clients}")
+        require(set(clients) <= set(record.participants), f"round {number} counts strangers: {clients}")
         self.records.append(record)
         self._models.append(model)
+        if number > 0 and model is not None and traits(self._job.spec).keeps_memory:
+            self._check_memory(clients, tensors["calls"])
         self._on_commit(record)
+
+    def _check_memory(self, clients: list[int], remembered: np.ndarray) -> None:
+        """Check that clients remember the rounds in which they have counted, and no others."""
+        for client in clients:
+            counted = [at.round for at in self.records[1:] if any(each.client == client for each in at.contributors)]
+            bits = int(remembered[client])
+            require(
+                bits == sum(2**at for at in counted), f"client {client} counted in {counted}, but remembers {bits:b}"
+            )
 
     # Operator actions
 
@@ -81,36 +99,36 @@ class Invariants:
             goal = action.task.destination
             self._check_intent((goal.term, action.round, goal.attempt), None)
         if job.status.current_round is not None:
-            self._check(job.status.term >= 1, "an effect before any claim")
+            require(job.status.term >= 1, "an effect before any claim")
 
     def _check_intent(self, intent: Intent, clients: tuple[int, ...] | None) -> None:
         written = self._intents.get(intent)
-        self._check(written is not None, f"an effect of {intent} before its intent was written")
-        self._check(clients in (None, written), f"round {intent[1]} was opened for {clients}, not for {written}")
+        require(written is not None, f"an effect of {intent} before its intent was written")
+        require(clients in (None, written), f"round {intent[1]} was opened for {clients}, not for {written}")
 
     def written(self, before: FederatedJobStatus, after: FederatedJobStatus) -> None:
         """Check a status write."""
-        self._check(after.term >= before.term, f"the term went back from {before.term} to {after.term}")
+        require(after.term >= before.term, f"the term went back from {before.term} to {after.term}")
         committed = after.rounds.committed
-        self._check(committed >= before.rounds.committed, f"the status went back to round {committed}")
-        self._check(committed < len(self.records), f"the status says that round {committed} is committed")
+        require(committed >= before.rounds.committed, f"the status went back to round {committed}")
+        require(committed < len(self.records), f"the status says that round {committed} is committed")
         if committed >= 0:
             digest = self.records[committed].digest
-            self._check(after.model is not None and after.model.digest == digest, f"round {committed} is {digest}")
+            require(after.model is not None and after.model.digest == digest, f"round {committed} is {digest}")
         if after.phase is not before.phase:
             known = after.phase in TRANSITIONS[before.phase]
-            self._check(known, f"the phase went from {before.phase} to {after.phase}")
-        self._check(before.phase not in TERMINAL or after == before, "a finished job was changed")
+            require(known, f"the phase went from {before.phase} to {after.phase}")
+        require(before.phase not in TERMINAL or after == before, "a finished job was changed")
         if after.current_round is not None:
             self._intended(before.current_round, after.current_round, after)
 
     def _intended(self, before: CurrentRound | None, current: CurrentRound, status: FederatedJobStatus) -> None:
         number, resample = current.number, current.resample
-        self._check(number == status.rounds.committed + 1, f"round {number} is not the next one")
+        require(number == status.rounds.committed + 1, f"round {number} is not the next one")
         if before is not None:
             older = (before.number, before.attempt, before.resample)
             newer = (number, current.attempt, resample)
-            self._check(newer >= older, f"the intent went back from {older} to {newer}")
+            require(newer >= older, f"the intent went back from {older} to {newer}")
         self._intents[status.term, number, current.attempt] = current.selected
         if number == 0:
             return
@@ -118,7 +136,7 @@ class Invariants:
         if drawn is None:
             self._late = status.clients.late_indices
             drawn = self._drawn[number, resample] = self._select(number, resample, status.clients.lost_indices)
-        self._check(current.selected == drawn, f"round {number}.{resample} is for {current.selected}, not for {drawn}")
+        require(current.selected == drawn, f"round {number}.{resample} is for {current.selected}, not for {drawn}")
 
     def _select(self, number: int, resample: int, lost: tuple[int, ...]) -> tuple[int, ...]:
         spec = self._job.spec
@@ -132,20 +150,15 @@ class Invariants:
 
     def suspended(self, seconds: float, *, has_pods: bool) -> None:
         """Check a job that has been suspended for the given time."""
-        self._check(not has_pods or seconds < SUSPENDED_SECONDS, f"pods are there {seconds:.0f} s after a suspension")
+        require(not has_pods or seconds < SUSPENDED_SECONDS, f"pods are there {seconds:.0f} s after a suspension")
 
     # Client actions
 
     def trained(self, incarnation: str, index: int, round_number: int) -> None:
         """Check that a client trains only once per round, unless it crashed."""
         key = (incarnation, index, round_number)
-        self._check(key not in self._trained, f"client {index} trained twice for round {round_number}")
+        require(key not in self._trained, f"client {index} trained twice for round {round_number}")
         self._trained.add(key)
-
-    @staticmethod
-    def _check(holds: bool, message: str) -> None:
-        if not holds:
-            raise BrokenInvariantError(message)
 
 
 class Fence:

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from contextvars import Context
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from random import Random
@@ -35,7 +36,7 @@ class Simulation:
 
     def later(self, delay: float, effect: Effect) -> None:
         """Schedule an effect after the given number of seconds."""
-        asyncio.get_running_loop().call_later(delay, effect)
+        asyncio.get_running_loop().call_later(delay, effect, context=Context())  # of no program
 
     def soon(self, effect: Effect, *, most: float = 0.02) -> None:
         """Schedule an effect after a short delay."""
@@ -63,12 +64,12 @@ class Faults:
     quiet_rounds: int = 0
     """Number of commits before faults start: 0 starts immediately, 1 after the initial model."""
     happened: list[Fault] = field(default_factory=list)
-    _opportunities: Counter[str] = field(default_factory=Counter)
+    opportunities: Counter[str] = field(default_factory=Counter)
 
     def strikes(self, name: str) -> bool:
         """Return whether this fault triggers now."""
-        self._opportunities[name] += 1
-        fault = Fault(name, self._opportunities[name])
+        self.opportunities[name] += 1
+        fault = Fault(name, self.opportunities[name])
         if self.budget <= 0 or not self._is_drawn(fault):
             return False
         self.budget -= 1

@@ -21,7 +21,9 @@ from fedjob_operator.core.decide import decide
 from fedjob_operator.core.inventory import leading_index
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
+from fedjob_operator.ports import Programs
 from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.privacy.secure_api import SumName
 from fedjob_protocol.reasons import Reason
 from tests.support.virtual_time import run
 from tests.support.world.aggregator import SimulatedAggregator, Volume, simulated_edges
@@ -61,6 +63,8 @@ class Setting:
     """Maximum number of concurrent clients; ``None`` for no limit."""
     faults: Callable[[Random], Faults] = draw_faults
     """Fault generator."""
+    world: "type[World] | None" = None
+    """A subclass that runs it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,6 +75,10 @@ class Outcome:
     records: tuple[RoundRecord, ...]
     faults: tuple[Fault, ...]
     finished: bool
+    revealed: frozenset[SumName] = frozenset()
+    """The attempts at secure sums for which a party has sent its seed."""
+    trainings: frozenset[tuple[int, int]] = frozenset()
+    """Round and client of each training by a real trainer."""
 
     @property
     def chain(self) -> tuple[str, ...]:
@@ -95,6 +103,10 @@ class World:
         store: Keeps the resource; a test may break its rules.
     """
 
+    aggregator_class = SimulatedAggregator
+    programs: Programs | None = None
+    """Makes the operator's calls, if they are requests of HTTP."""
+
     def __init__(
         self,
         setting: Setting,
@@ -114,7 +126,7 @@ class World:
         self.volumes = [self._new_volume(index) for index in range(setting.job.spec.aggregator.replicas)]
         self.network = Network(self.simulation, self.faults)
         self.invariants = Invariants(setting.job, num_clients=setting.num_clients, on_commit=self._committed)
-        self.store = store(setting.job, self.faults, written=self.invariants.written, edited=self._edited)
+        self.store = store(setting.job, self.faults, written=self._written, edited=self._edited)
         self.pods = SimulatedPods(
             self.simulation, self.network, begin=self._begin, changed=self._pods_changed, gpus=setting.gpus
         )
@@ -211,6 +223,9 @@ class World:
         if not self.drivers:
             self.simulation.soon(self._start_operator, most=30.0)
 
+    def _written(self, before: FederatedJobStatus, after: FederatedJobStatus) -> None:
+        self.invariants.written(before, after)
+
     def _pods_changed(self) -> None:
         for driver in self.drivers:
             driver.wake()
@@ -225,13 +240,14 @@ class World:
         self._boots += 1
         match role:
             case PodRole.AGGREGATOR:
-                return SimulatedAggregator(
+                return self.aggregator_class(
                     self.simulation,
                     self.faults,
                     self.volumes[index],
                     boot_id=f"boot-{self._boots}",
                     invariants=self.invariants,
                     replica=self._replica_name(index),
+                    algorithm=self.setting.job.spec.strategy.name,
                 )
             case PodRole.CLIENT:
                 return SimulatedClient(
@@ -343,7 +359,7 @@ class World:
 
 def undisturbed(setting: Setting) -> Outcome:
     """Run the schedule without faults."""
-    return World(setting, 0, faults=no_faults).run()
+    return (setting.world or World)(setting, 0, faults=no_faults).run()
 
 
 class FailedScheduleError(AssertionError):
@@ -374,7 +390,7 @@ def check(setting: Setting, seed: int, baseline: Outcome, **rules: Any) -> Outco
 
 def play(setting: Setting, seed: int, baseline: Outcome, **rules: Any) -> Outcome:
     """Run like `check`, but skip shrinking, which takes at least one extra run per fault."""
-    world = World(setting, seed, **rules)
+    world = (setting.world or World)(setting, seed, **rules)
     title = f"{setting.name}, seed {seed}"
     try:
         outcome = world.run()
@@ -404,7 +420,7 @@ def explained(
         return False
 
     faults = shrunk(error.faults, fails)
-    repeat = f"World(setting, {seed}, faults=exactly({[tuple(fault) for fault in faults]}))"
+    repeat = f"play(setting, {seed}, baseline, faults=exactly({[tuple(fault) for fault in faults]}))"
     return FailedScheduleError(f"{len(faults)} of {len(error.faults)} faults do it: {repeat}: {found}", faults)
 
 
@@ -423,3 +439,7 @@ def check_outcome(setting: Setting, outcome: Outcome, baseline: Outcome, *, titl
     )
     if setting.is_fixed or outcome.contributors[1:] == baseline.contributors[1:]:
         assert outcome.chain == baseline.chain, f"model differs from the fault-free run: {story}"
+    assert outcome.records[0].survey == baseline.records[0].survey, f"the survey differs: {story}"
+    if setting.is_fixed and not needs_evaluator(setting.job):
+        metrics, expected = ([record.metrics for record in each.records] for each in (outcome, baseline))
+        assert metrics == expected, f"the clients' metrics are {metrics}, not {expected}: {story}"

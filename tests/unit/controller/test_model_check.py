@@ -5,7 +5,7 @@ between any two effects, is duplicated (the old one continues with stale state),
 aggregator is killed or restarted in place and keeps only its disk; clients and the evaluator are killed; calls are
 dropped, duplicated, delayed past their timeout, or lose their response; the disk is full; a user suspends and resumes
 the job, adds rounds, or edits the deadline. `tests.support.world.invariants` checks every step. A failure reports its
-schedule and a minimal set of faults. Reproduce it with ``World(setting, seed, faults=exactly(faults)).run()``.
+schedule and a minimal set of faults. Reproduce it with ``play(setting, seed, baseline, faults=exactly(faults))``.
 
 Schedules use plain seeds because Hypothesis took three times as long per schedule and found fewer bugs in the same
 number of schedules (it never found the missing term fence). `tests.support.world.simulation` provides shrinking.
@@ -18,6 +18,7 @@ import os
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import islice
 from random import Random
 from typing import Final
 
@@ -154,8 +155,8 @@ SEEDS: Final = range(-(-SCHEDULES // len(SETTINGS)))
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_every_round_is_committed_once_in_a_sample_of_schedules(which):
     baseline = undisturbed(which)
-    outcomes = [check(which, seed, baseline) for seed in range(7)]
-    assert any(outcome.faults for outcome in outcomes)
+    disturbed = (seed for seed in SEEDS if check(which, seed, baseline).faults)
+    assert len(list(islice(disturbed, 2))) == 2
 
 
 @pytest.mark.slow
@@ -179,17 +180,19 @@ def test_every_round_is_committed_once_in_the_long_run(which):
         check(which, seed, baseline)
 
 
-def test_on_demand_pods_give_the_same_model_and_request_only_one_rounds_resources():
+@pytest.mark.parametrize("schedules", [1, pytest.param(6, marks=pytest.mark.slow)])
+def test_on_demand_pods_give_the_same_model_and_request_only_one_rounds_resources(schedules):
     job = unclaimed().rounds(4).clients(8).policy(clientsPerRound=4).evaluated()
     baseline = undisturbed(setting("permanent pods", job))
     on_demand = setting("on demand", job.having(clientPods="PerRound"), gpus=2)
-    for seed in range(6):
+    for seed in range(schedules):
         world = World(on_demand, seed, faults=no_faults)
         check_outcome(on_demand, world.run(), baseline, title=f"on demand, seed {seed}")
         assert (world.pods.max_held, world.pods.max_clients) == (2, 4)
 
 
-def test_a_takeover_during_a_wave_causes_no_retraining():
+@pytest.mark.parametrize("schedules", [2, pytest.param(20, marks=pytest.mark.slow)])
+def test_a_takeover_during_a_wave_causes_no_retraining(schedules):
     """Clients that have reported have no pod by then, and their work is in the sums."""
     on_demand = setting(
         "on demand", unclaimed().rounds(4).clients(6).policy(clientsPerRound=4).having(clientPods="PerRound")
@@ -200,7 +203,7 @@ def test_a_takeover_during_a_wave_causes_no_retraining():
     def dying(rng: Random) -> Faults:
         return Faults(rng=rng, rates={"operator killed": 0.02, "operator doubled": 0.05}, budget=6)
 
-    for seed in range(20):
+    for seed in range(schedules):
         world = World(replace(on_demand, gpus=2, platform=CLUSTER), seed, faults=dying)
         world.shares_machine = False  # or the clients would end with the operator
         trained = list[tuple[int, int]]()
@@ -215,7 +218,7 @@ def test_a_takeover_during_a_wave_causes_no_retraining():
         check_outcome(on_demand, outcome, baseline, title=f"seed {seed}")
         killed += len(outcome.faults)
         assert len(trained) == len(set(trained)), f"seed {seed}: {sorted(trained)}"
-    assert killed > 20, "too few operators were killed"
+    assert killed > schedules, "too few operators were killed"
 
 
 def seen_in(outcome: Outcome) -> Iterator[str]:
@@ -325,6 +328,7 @@ def test_a_client_that_follows_a_lower_term_is_detected(monkeypatch):
     assert re.search(r"client \d: a task of term \d+ had an effect after", str(error))
 
 
+@pytest.mark.slow
 def test_an_aggregator_without_compare_and_set_is_found_by_late_copies():
     """A delayed duplicate of a round's open request coincides with the updates of that round's stragglers."""
     which = setting("stragglers", unclaimed().clients(4).policy(clientsPerRound=1, overSelect=3), is_fixed=False)
@@ -336,10 +340,11 @@ def test_an_aggregator_without_compare_and_set_is_found_by_late_copies():
     assert not is_found(which, within=20, faults=late_copies)
 
 
-def test_a_schedule_is_reproducible_from_its_faults():
+@pytest.mark.parametrize("schedules", [2, pytest.param(20, marks=pytest.mark.slow)])
+def test_a_schedule_is_reproducible_from_its_faults(schedules):
     which = SETTINGS[1]
     baseline = undisturbed(which)
-    for seed in range(20):
+    for seed in range(schedules):
         outcome = play(which, seed, baseline)
         assert play(which, seed, baseline, faults=exactly(outcome.faults)) == outcome
 

@@ -54,8 +54,7 @@ SETTINGS: Final = (
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_every_round_is_committed_once_in_a_sample_of_schedules(which):
     baseline = undisturbed(which)
-    outcomes = [check(which, seed, baseline) for seed in range(4)]
-    assert any(outcome.faults for outcome in outcomes)
+    assert any(check(which, seed, baseline).faults for seed in range(4))
 
 
 @pytest.mark.slow
