@@ -3268,6 +3268,42 @@ spec:
                     maxItems: 10000
                     type: array
                     x-kubernetes-list-type: atomic
+                  others:
+                    description: The other sealed statistics of this round. After
+                      a crash, they are repeated under the same seals.
+                    items:
+                      description: A secure sum that may have been read.
+                      properties:
+                        clients:
+                          description: Indices of its clients, ascending.
+                          items:
+                            maximum: 9999
+                            minimum: 0
+                            type: integer
+                          maxItems: 10000
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        purpose:
+                          description: The statistic.
+                          enum:
+                          - Survey
+                          - Update
+                          - Evaluation
+                          - Comparison
+                          type: string
+                        seal:
+                          description: Digest of the parties and their inputs.
+                          maxLength: 71
+                          pattern: ^sha256:[0-9a-f]{64}$
+                          type: string
+                      required:
+                      - purpose
+                      - clients
+                      - seal
+                      type: object
+                    maxItems: 4
+                    type: array
+                    x-kubernetes-list-type: atomic
                   purpose:
                     description: Survey, Comparison, Update or Evaluation.
                     enum:

@@ -2990,6 +2990,42 @@ spec:
                     type: string
                     format: date-time
                     maxLength: 64
+                  others:
+                    description: The other sealed statistics of this round. After a crash, they are repeated under the same
+                      seals.
+                    type: array
+                    maxItems: 4
+                    items:
+                      description: A secure sum that may have been read.
+                      type: object
+                      properties:
+                        purpose:
+                          description: The statistic.
+                          type: string
+                          enum:
+                          - Survey
+                          - Update
+                          - Evaluation
+                          - Comparison
+                        clients:
+                          description: Indices of its clients, ascending.
+                          type: array
+                          maxItems: 10000
+                          items:
+                            type: integer
+                            minimum: 0
+                            maximum: 9999
+                          x-kubernetes-list-type: atomic
+                        seal:
+                          description: Digest of the parties and their inputs.
+                          type: string
+                          pattern: ^sha256:[0-9a-f]{64}$
+                          maxLength: 71
+                      required:
+                      - purpose
+                      - clients
+                      - seal
+                    x-kubernetes-list-type: atomic
                 required:
                 - purpose
                 - round

@@ -37,9 +37,9 @@ class Secrecy:
 
     def written(self, status: FederatedJobStatus) -> None:
         """Check a status write."""
-        if (intent := status.secure_sum) and intent.seal:
+        if (intent := status.secure_sum) and (intent.seal or (intent.purpose, intent.round) in self._seals):
             first = self._seals.setdefault((intent.purpose, intent.round), intent.seal)
-            require(first == intent.seal, f"{intent.purpose} {intent.round} has a second seal")
+            require(first == intent.seal, f"{intent.purpose} {intent.round} has lost its seal, or has a second one")
 
     def asked(self, request: Request) -> None:
         """Check a request of an operator."""

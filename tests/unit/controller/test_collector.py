@@ -15,7 +15,7 @@ from fedjob_client.settings import Settings
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_operator.adapters._released_clients import released_task
 from fedjob_operator.adapters.http import HttpPrograms
-from fedjob_operator.api.status import SurveyStatus
+from fedjob_operator.api.status import SecureSum, SurveyStatus
 from fedjob_operator.core.actions import AskClients, AskParty, FetchInfo, OpenRound, StartTask
 from fedjob_operator.core.observed import PodRole
 from fedjob_protocol.aggregator_api import SumRule
@@ -120,6 +120,9 @@ async def test_sites_answer_one_set_of_pooled_figures_in_a_job(tmp_path, monkeyp
     async with surveyed(tmp_path, MASKED) as operator:
         await operator.survey()
         monkeypatch.setattr("fedjob_protocol.tables._flags.level_rows", lambda _: {"east": 7})
+        forgetful = SecureSum(purpose="Survey", round=0, attempt=9)  # otherwise the operator itself refuses
+        status = operator.job.status.model_copy(update={"secure_sum": forgetful})
+        operator.job = operator.job.model_copy(update={"status": status})
         with pytest.raises(AssertionError, match=r"has revealed for round 0 \(Comparison\)"):
             await operator.survey(crash_at=0)
 

@@ -23,10 +23,12 @@ from fedjob_client.secure._masked_upload import MaskedUpload
 from fedjob_client.secure.folder import PartyFolder
 from fedjob_client.tasks import training
 from fedjob_operator.api.resolve import num_clients
-from fedjob_operator.api.types import Phase
+from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.types import ConditionType, IntentState, Phase
 from fedjob_operator.core.decide import decide
 from fedjob_protocol.privacy.masks import Masks
 from fedjob_protocol.privacy.secure_api import Purpose
+from fedjob_protocol.reasons import Reason
 from tests.support.builders import JobBuilder, a_job
 from tests.support.world import counting
 from tests.support.world.simulation import Fault, Faults, draw_faults, exactly, late_requests, no_faults
@@ -167,6 +169,50 @@ def test_a_schedule_is_reproducible_from_its_faults(prepared):
     second = play(which, 1, baseline, faults=exactly(first.faults))
     assert (second.faults, second.revealed) == (first.faults, first.revealed)
     assert second.records[-1].committed_at == first.records[-1].committed_at
+
+
+class Interrupted(WholeWorld):
+    """Kills the operator at the first status for which ``interrupts`` returns true. The next comes hours later."""
+
+    def __init__(self, which: Setting, interrupts: Callable[[FederatedJobStatus], bool], *, with_pods: bool) -> None:
+        super().__init__(which, 0, faults=no_faults)
+        self.shares_machine, self._interrupts, self.is_interrupted = with_pods, interrupts, False
+
+    def _written(self, before: FederatedJobStatus, after: FederatedJobStatus) -> None:
+        super()._written(before, after)
+        if not self.is_interrupted and self._interrupts(after):
+            self.is_interrupted = True
+            self.drivers[0].kill()
+
+    def _start_operator(self) -> None:
+        self.simulation.later(7200.0 * self.is_interrupted, super()._start_operator)
+
+
+@pytest.mark.parametrize("name", ["hosts", pytest.param("masks", marks=pytest.mark.slow)])
+def test_an_evaluation_outlasts_an_operator_that_is_away_for_hours(name, prepared):
+    def is_evaluating(status):
+        return status.current_round is not None and status.current_round.state is IntentState.EVALUATING
+
+    which, baseline = prepared(name)
+    world = Interrupted(which, is_evaluating, with_pods=False)
+    outcome = world.run()
+    check_outcome(which, outcome, baseline, title=name)
+    outage = outcome.records[2].committed_at - outcome.records[1].committed_at
+    assert outage.total_seconds() > which.job.spec.evaluation.deadline_seconds
+
+
+def test_new_pods_reveal_no_second_survey_after_a_crash_in_the_comparison(tmp_path):
+    """The pods have lost their seals, and the difference of the two totals would be the new row."""
+
+    def adds_row(status):
+        if is_comparing := status.secure_sum is not None and status.secure_sum.purpose is Purpose.COMPARISON:
+            with (tmp_path / "b.csv").open("a") as table:
+                table.write("\n5.55,east,yes")
+        return is_comparing
+
+    outcome = Interrupted(setting("a new row", JOBS["masked survey"](tmp_path)), adds_row, with_pods=True).run()
+    assert outcome.status.condition(ConditionType.FAILED).reason == Reason.SEAL_BROKEN
+    assert [name.purpose for name in outcome.revealed] == [Purpose.SURVEY]
 
 
 # The checks themselves are checked: with a broken rule, some schedule has to fail.

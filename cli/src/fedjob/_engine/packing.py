@@ -136,7 +136,7 @@ def packing_of(spec: FederatedJobSpec) -> dict[str, int | None]:
 
 def is_sealed(job: FederatedJob) -> bool:
     """Return whether a secure sum has to be completed by the same parties."""
-    return job.status.secure_sum is not None and job.status.secure_sum.seal is not None
+    return job.status.secure_sum is not None and bool(job.status.secure_sum.seal or job.status.secure_sum.others)
 
 
 def packed_like(job: FederatedJob, other: FederatedJob) -> FederatedJob:

@@ -352,6 +352,17 @@ class SurveyStatus(Answer):
     """Differences between the sites that may be mistakes."""
 
 
+class SealedSum(Answer):
+    """A secure sum that may have been read."""
+
+    purpose: Purpose
+    """The statistic."""
+    clients: tuple[Index, ...] = Field(max_length=MAX_CLIENTS)
+    """Indices of its clients, ascending."""
+    seal: Digest
+    """Digest of the parties and their inputs."""
+
+
 class SecureSum(Answer):
     """The current secure sum."""
 
@@ -369,6 +380,8 @@ class SecureSum(Answer):
     """Digest of the parties and their inputs, written before any of them is asked to unmask."""
     sealed_at: Time | None = None
     """Time of the seal."""
+    others: tuple[SealedSum, ...] | None = Field(default=None, max_length=len(Purpose))
+    """The other sealed statistics of this round. After a crash, they are repeated under the same seals."""
 
 
 class PrivacyStatus(Answer):

@@ -129,14 +129,13 @@ def _directed(context: Context, direction: Direction, record: RoundRecord, state
 
 
 def _time_limit(context: Context, record: RoundRecord) -> datetime:
-    """Return the end of the evaluation. Time in which no program could evaluate does not count."""
+    """Return the end of the evaluation. Time in which no program could ask or evaluate does not count."""
     pods = context.pods
     if needs_evaluator(context.job):
         ready = [pods.evaluator.pod.since] if pods.evaluator and pods.evaluator.pod else []
     else:
         ready = [pods.clients[index].since for index in pods.ready]
-    began = max(record.committed_at, min(ready, default=record.committed_at))
-    began = last_progress(context, began) if has_on_demand_pods(context.spec) else began
+    began = last_progress(context, record.committed_at, min(ready, default=None))
     return after(began, context.spec.evaluation.deadline_seconds)
 
 

@@ -115,7 +115,8 @@ def exchange(
     status, uid, seal = context.status, context.job.training_uid, seal_of(roster)
     known = sum_of(status, name.purpose, name.round) or SecureSum(purpose=name.purpose, round=name.round)
     if known.seal not in (None, seal):
-        found = "a party has another input or key than when the sum was sealed, so its training is not reproducible"
+        cause = "its training is not reproducible" if name.purpose is Purpose.UPDATE else "its data have changed"
+        found = f"a party has another input or key than when the sum was sealed, so {cause}"
         return Refused(known.clients, Reason.SEAL_BROKEN, f"{found}, or it has lost its state folder")
     calls, views = list[AskParty](), dict[int, PartyView]()
     for ready in roster:

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, reduce
 
-from fedjob_operator.api.status import SecureSum
+from fedjob_operator.api.status import SealedSum, SecureSum
 from fedjob_operator.core.actions import AskClients
 from fedjob_operator.core.clients import client_title
 from fedjob_operator.core.context import Context, Step
@@ -43,11 +43,17 @@ def begin(context: Context, purpose: Purpose, number: int) -> Step:
     """Return the step that writes the intent of a sum.
 
     The status holds one sum, so after a crash an earlier one of the same round begins again. Its attempt must be new:
-    some parties may still have their keys of the last one.
+    some parties may still have their keys of the last one. Its seal must stay: others may have lost their folders.
     """
     last = context.status.secure_sum
-    attempt = last.attempt + 1 if last and last.round == number and last.purpose is not Purpose.UPDATE else 1
-    return _with(context, SecureSum(purpose=purpose, round=number, attempt=attempt))
+    if last is None or last.round != number or last.purpose is Purpose.UPDATE:
+        return _with(context, SecureSum(purpose=purpose, round=number))
+    sealed = {each.purpose: each for each in last.others or ()}
+    if last.seal:
+        sealed[last.purpose] = SealedSum(purpose=last.purpose, clients=last.clients, seal=last.seal)
+    own = sealed.pop(purpose, None)
+    intent = SecureSum(purpose=purpose, round=number, attempt=last.attempt + 1, others=(*sealed.values(),) or None)
+    return _with(context, intent.model_copy(update=dict(own)) if own else intent)
 
 
 def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
