@@ -102,9 +102,10 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
     survey, preparation = outcome
     for check in STATISTICS.values():
         if isinstance(check, SurveyCheck) and preparation and (question := check.question_after(survey, preparation)):
-            findings = _omitted(context, intent, check, question) or _inquire(context, current, intent, check, question)
-            if isinstance(findings, Step):
-                return findings
+            if (findings := _omitted(context, intent, check, question)) is None:
+                if isinstance(checked := _inquire(context, current, intent, check, question), Step):
+                    return checked
+                findings = checked
             survey = _with_findings(survey, check.purpose, findings)
     if absent := sorted(set(context.pods.wanted) - set(intent.clients)):
         warning = f"{_named(context, absent)}: absent during the survey, so in no pooled figure and not compared"
