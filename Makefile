@@ -11,7 +11,7 @@ PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses $(WORKERS)
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
-SUITES := test test-slow test-install test-stores test-adapters test-compile test-references test-api test-platforms test-chart e2e test-faults e2e-faults
+SUITES := test test-slow test-contract test-install test-stores test-adapters test-compile test-references test-api test-platforms test-chart e2e test-faults e2e-faults
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
@@ -70,7 +70,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-platforms test-gpu test-slow test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -87,7 +87,7 @@ types: $(VENV)/.dev ## Check the types
 	$(BIN)/mypy
 
 test: $(VENV)/.dev ## Set everything up and run the quick tests; needs no cluster
-	$(PYTEST) -m "not slow" tests/unit tests/integration tests/released tests/portable $(ARGS)
+	$(PYTEST) -m "not slow" tests/unit tests/integration tests/contract tests/released tests/portable $(ARGS)
 	@$(MAKE) --no-print-directory test-simulator ARGS=
 
 test-all: $(VENV)/.dev ## Run every suite that has not passed at this commit (AGAIN=1: those too); ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
@@ -120,6 +120,9 @@ test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or pri
 
 test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time
 	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
+
+test-contract: $(VENV)/.dev ## Run each algorithm in processes, on hosts and at members; masked; killed (one: ARGS="-k Scaffold")
+	$(PYTEST) tests/contract $(ARGS)
 
 test-faults: $(VENV)/.dev ## Kill everything at every step and compare with undisturbed runs (ARGS=--subset: a sample)
 	$(BIN)/python -m pytest --numprocesses 2 --dist worksteal --ignore tests/faults/api tests/faults $(ARGS)

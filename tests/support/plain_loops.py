@@ -2,8 +2,8 @@
 
 import numpy as np
 import pytest
-from fedjob_client.testing import simulate
 
+from fedjob_client.testing import simulate
 from fedjob_protocol.strategies.fednova import FedNova
 from fedjob_protocol.strategies.scaffold import Scaffold
 

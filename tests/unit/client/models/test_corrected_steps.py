@@ -2,12 +2,12 @@
 
 import numpy as np
 import pytest
-from fedjob_client.testing import simulate
 
 from fedjob_client import builtin
 from fedjob_client.builtin import BuiltinTrainer, make_model
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import TrainerError
+from fedjob_client.testing import simulate
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.seeds import training_seed
 from fedjob_protocol.strategies.fedavg import FedAvg

@@ -1,0 +1,119 @@
+"""Run one subject in one cell: a place for its clients, with or without masks, with or without kills.
+
+Three sites have two clients each, so that a host holds several clients and a secure sum still has three parties.
+Every job reads tables and is evaluated by its clients, so the survey and the evaluation are in each cell too.
+"""
+
+import itertools
+import json
+import shutil
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.support.certificates import make_certificate
+from tests.support.cohorts import COLUMNS, cohorts, write_table
+from tests.support.faults.points import Fault, environment_of
+from tests.support.outside import HandStarted
+from tests.support.repository import ROOT
+from tests.support.runs import RUN_SECONDS, Folder, live_run, manifest, write_manifest
+from tests.support.tcp_ports import free_port
+from tests.support.waiting import wait_until
+
+SITES = ("north", "south", "lake")
+VICTIM = 2
+
+
+class Cell(NamedTuple):
+    place: str
+    sums: str
+    fate: str
+
+    def __str__(self):
+        return "-".join(self)
+
+
+CELLS = [
+    Cell(*each)
+    for each in itertools.product(("process", "host", "member"), ("plain", "masked"), ("undisturbed", "killed"))
+]
+
+
+@dataclass
+class Outcome:
+    exit: int
+    output: str
+    folder: Folder
+    kills: int
+
+
+def run(subject, cell, root, rounds_before_kill=1):
+    shutil.copy(Path(__file__).with_name("own_code.py"), root)
+    shutil.copy(ROOT / "examples/13-own-analysis/src/own_analysis/__init__.py", root / "own_analysis.py")
+    for name, columns in cohorts().items():
+        in_grams = {"weight": columns["weight"] * 1000} if name == "north" else {}  # for a warning of the survey
+        write_table(root / f"{name}.csv", columns | in_grams)
+    faults = _kills(cell, rounds_before_kill) if cell.fate == "killed" else ()
+    settings = environment_of(faults, root) if faults else {}
+    address, certificate = f"127.0.0.1:{free_port()}", str(make_certificate(root))
+    listen = ("--listen", address, "--tls-cert", certificate) if cell.place == "member" else ()
+    file = write_manifest(root, _job(subject, cell))
+    with live_run(file, root / "run", *listen, settings=settings) as job, ExitStack() as stack:
+
+        def start(index):
+            options = _member_options(subject, root, index)
+            variables = settings | {"FEDJOB_CLIENT_INDEX": str(index), "PYTHONPATH": str(root)}
+            member = HandStarted(root, f"https://{address}", *options, "--server-ca", certificate, **variables)
+            stack.callback(member.kill)
+            return member
+
+        if listen:
+            wait_until(lambda: "fedjob-client" in job.output or not job.is_alive, "the hint for members")
+            members = [start(index) for index in range(2 * len(SITES))]
+            wait_until(lambda: members[VICTIM].process.poll() or not job.is_alive, lambda: job.output, RUN_SECONDS)
+            if job.is_alive:
+                start(VICTIM)
+        return Outcome(job.finish(), job.output, job.folder, len(list(root.glob("fuse-*"))))
+
+
+def _kills(cell, rounds):
+    """Kill a client that has done its work but not sent it, and then the aggregator that has all answers."""
+    trainings = (rounds + 1) * (2 if cell.place == "host" else 1)
+    return (
+        Fault(program=f"client-{VICTIM}", point="train", when="after", nth=trainings),
+        Fault(program="aggregator", point="commit", nth=rounds + 2),
+    )
+
+
+def _job(subject, cell):
+    def group(name):
+        own = {"replicas": 2, "clientsPerPod": 2 if cell.place == "host" else 1, "data": {"path": f"{name}.csv"}}
+        place = {"external": {"minClients": 2}} if cell.place == "member" else own
+        return {"name": name, **place, **({"trainer": subject.trainer} if subject.trainer else {})}
+
+    has_model = subject.model != "none"
+    outcome = {"label": "ill", "positive": [1]} if has_model else {"ignore": ["ill"]}
+    return manifest(
+        "contract",
+        rounds=60 if subject.traits.stops_itself else 3,
+        model={"name": subject.model},
+        strategy={"name": subject.strategy, "parameters": subject.parameters},
+        data={"name": "patients" if cell.place == "member" else "table", "parameters": outcome},
+        clientGroups=[*map(group, SITES)],
+        evaluation={"modes": ["Clients"] if has_model else []},
+        **({"privacy": {"secureAggregation": {}, "columns": COLUMNS}} if cell.sums == "masked" else {}),
+    )
+
+
+def _member_options(subject, root, index):
+    site = SITES[index // 2]
+    policy = {
+        "data": {"patients": {"name": "table", "path": f"{site}.csv"}},
+        "trainers": [subject.trainer or f"builtin:{subject.model}"],
+        "algorithms": [subject.strategy if subject.traits.has_site_code else "FedAvg"],
+        "statistics": {},
+    }
+    file = root / f"site-{index}.yaml"
+    file.write_text(json.dumps(policy))
+    return "--site", str(file), "--group", site, "--state-dir", str(root / f"member-{index}")

@@ -1,0 +1,47 @@
+"""A user's trainer and algorithms. Each cell gets a copy of this file."""
+
+import numpy as np
+
+from fedjob_client.trainer import Update
+from fedjob_protocol.algorithms import Algorithm, Mean, Sum, Table
+
+
+class Momentum:
+    """Keeps a velocity between rounds, and does not read FedProx's mu."""
+
+    def __init__(self, context):
+        self.data = context.load_data()
+        self.num_examples, self.num_test_examples = len(self.data.train), len(self.data.test)
+        self.velocity = 0.0
+
+    def init(self, seed):
+        return {"w": np.zeros(self.data.train.x.shape[1], np.float32)}
+
+    def train(self, params, config):
+        rows = np.random.default_rng(config.seed).permutation(self.num_examples)[:40]
+        x, y = self.data.train.x[rows], self.data.train.y[rows]
+        self.velocity = 0.9 * self.velocity + (x @ params["w"] - y) @ x / len(y)
+        return Update(delta={"w": -config.learning_rate * self.velocity}, num_examples=self.num_examples)
+
+    def evaluate(self, params, config):
+        return {"loss": float(np.mean((self.data.test.x @ params["w"] - self.data.test.y) ** 2))}
+
+
+class Cooling(Algorithm):
+    """Asks for a mean and a sum at once, and sends the sites a state that grows."""
+
+    def ask(self, state):
+        return {"update": Mean(), "losses": Sum(state.round)}
+
+    def contribute(self, state, site):
+        training = site.train()
+        return {"update": training.update, "losses": [*state.arrays.get("losses", ()), training.metrics["loss"]]}
+
+    def update(self, state, totals):
+        losses = totals["losses"] / len(totals.weights)
+        rate = losses[-1] / losses[0]
+        model = {name: tensor + rate * totals["update"][name] for name, tensor in state.model.items()}
+        return state.replace(model=model).with_arrays(losses=losses)
+
+    def report(self, state):
+        return [Table(title="Losses", columns=["round", "loss"], rows=enumerate(state.arrays["losses"], 1))]

@@ -1,0 +1,37 @@
+"""The jobs that go through every cell. A built-in algorithm is one of them as soon as `make generate` has listed it."""
+
+from dataclasses import dataclass, field
+
+from fedjob_protocol.algorithms import Analysis, Traits
+from fedjob_protocol.builtin import STRATEGIES, TRAITS
+
+
+@dataclass(frozen=True)
+class Subject:
+    strategy: str
+    traits: Traits
+    parameters: dict = field(default_factory=dict)
+    trainer: str | None = None
+    warnings: frozenset = frozenset()
+    """Reasons that its status must have."""
+
+    @property
+    def model(self):
+        return "own" if self.trainer else "logistic" if self.traits.trains or self.traits.fits_regression else "none"
+
+
+def _built_in(name):
+    """Give each required parameter the first of its ``Field(examples=…)``, or else 1."""
+    required = (item for item in STRATEGIES[name].model_fields.values() if item.is_required())
+    return Subject(name, TRAITS[name], {item.alias: (item.examples or [1])[0] for item in required})
+
+
+SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
+    "trainer with state": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1}, "own_code:Momentum", {"SettingIgnored"}),
+    "own algorithm": Subject("own_code:Cooling", Traits()),
+    "own analysis": Subject(
+        "own_analysis:Quantiles",
+        Analysis.traits,
+        {"column": "age", "low": 44, "high": 76, "step": 8, "probabilities": [0.5]},
+    ),
+}

@@ -1,0 +1,57 @@
+"""One digest, the same results and the same warnings, wherever the clients run, with masks, and after kills."""
+
+import functools
+import re
+
+import pytest
+
+from tests.contract.cells import CELLS, run
+from tests.contract.subjects import SUBJECTS
+
+QUICK = {
+    "Newton": {"member-masked-undisturbed"},
+    "Scaffold": {"host-plain-killed"},
+    "trainer with state": {"process-masked-killed", "member-plain-killed"},
+    "own algorithm": {"host-masked-killed"},
+}
+"""The cells of `make test`."""
+CASES = [
+    pytest.param(name, cell, id=f"{name}-{cell}", marks=() if str(cell) in QUICK.get(name, ()) else pytest.mark.slow)
+    for name in SUBJECTS
+    for cell in CELLS[1:]
+]
+
+
+@pytest.fixture(scope="module")
+def reference(tmp_path_factory):
+    return functools.cache(lambda name: promised(run(SUBJECTS[name], CELLS[0], tmp_path_factory.mktemp("reference"))))
+
+
+def promised(outcome):
+    assert outcome.exit == 0, outcome.output
+    status, records = outcome.folder.status(), outcome.folder.rounds()
+    return {
+        "digests": [record.digest for record in records],
+        "results": [(record.results, record.fit) for record in records],
+        "loss": (records[-1].metrics or {}).get("loss", 0),
+        "warnings": {(warning.reason, warning.round) for warning in status.warnings or ()},
+        # With masks, a warning of the survey names no site.
+        "doubtful columns": {name for text in status.survey.warnings for name in re.findall(r"column '(\w+)'", text)},
+    }
+
+
+@pytest.mark.parametrize(("name", "cell"), CASES)
+def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp_path):
+    subject, expected = SUBJECTS[name], reference(name)
+    assert expected["doubtful columns"] == {"weight"}
+    assert {reason for reason, _ in expected["warnings"]} == subject.warnings
+
+    outcome = run(subject, cell, tmp_path, rounds_before_kill=int(len(expected["digests"]) > 2))
+
+    if cell.sums == "masked" and subject.traits.reads_each_site:
+        assert outcome.exit != 0
+        assert re.search(r"spec\.strategy.* secure", outcome.output)
+        assert outcome.folder.committed() == -1
+    else:
+        assert promised(outcome) == expected | {"loss": pytest.approx(expected["loss"], abs=1e-9)}
+        assert outcome.kills == (2 if cell.fate == "killed" else 0)
