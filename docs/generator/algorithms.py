@@ -2,8 +2,10 @@
 
 import ast
 import inspect
+import re
 from typing import Final
 
+from fedjob_client.testing import simulate
 from fedjob_protocol import algorithms as interface
 from fedjob_protocol.algorithms import _site
 from fedjob_protocol.strategies import strategy
@@ -28,6 +30,7 @@ def algorithms() -> str:
         assert isinstance(definition, ast.ClassDef)
         lines = [line.split("  # noqa")[0] for line in source.splitlines()]
         blocks += [f"## {kind.__name__}", fence("python", "\n".join(outline(definition, lines)))]
+    signature, docstring, _ = inspect.getsource(simulate).split('"""')
     return page(
         "Algorithms",
         f'The classes of `{interface.__name__}`. `UPDATE` is `"{interface.UPDATE}"`, the usual name of the channel '
@@ -35,4 +38,6 @@ def algorithms() -> str:
         "`Curve` or a `Text`. The traits decide [which features combine](combinations.md). `MeanStrategy` and the "
         f"classes after it are in `{strategy.__name__}`.",
         *blocks,
+        "## fedjob_client.testing.simulate",
+        fence("python", re.sub(r"  # noqa.*", "", f'{signature}"""{docstring}"""')),
     )

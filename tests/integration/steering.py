@@ -33,7 +33,7 @@ class Held:
             time.sleep(0.01)
 
     def init(self, seed):
-        return {"w": np.full(4, seed, dtype=np.float32)}
+        return {"w": np.full(4, seed % 8, dtype=np.float32)}  # a large value would absorb the updates
 
     def train(self, params, config):
         with contextlib.suppress(FileNotFoundError):

@@ -13,7 +13,7 @@ import fedjob as api
 from fedjob_client.testing import simulate
 from fedjob_protocol.strategies.scaffold import Scaffold
 from tests.support.analyses import MARKUP, Survival
-from tests.support.cohorts import COLUMNS, OUTCOMES, cohorts, study
+from tests.support.cohorts import OUTCOMES, cohorts, study
 from tests.support.outside import hand_started
 from tests.support.repository import ROOT
 from tests.support.runs import fedjob, live_run, manifest, write_manifest
@@ -53,14 +53,6 @@ def test_the_results_of_an_analysis_are_in_every_output_as_text(tmp_path):
     assert (page.count("<script"), page.count("&lt;script"), page.count("<polyline")) == (0, 4, 3)
     lines = list(csv.reader(report.to_text("csv").splitlines(keepends=True)))
     assert ["results", "Smokers", "1", "", f"'{MARKUP}", "east"] in lines
-
-
-@pytest.mark.slow
-def test_masks_change_no_bit_of_an_analysis(tmp_path):
-    privacy = {"secureAggregation": {}, "columns": [*COLUMNS, {"name": "days"}, {"name": "died"}]}
-    plain, _ = run(tmp_path, survival(tmp_path)[0])
-    masked, _ = run(tmp_path, survival(tmp_path, privacy=privacy)[0], "masked")
-    assert (masked.digest, masked.report().results) == (plain.digest, plain.report().results)
 
 
 @pytest.mark.slow

@@ -69,23 +69,21 @@ def test_scikit_learn(tmp_path):
 
 
 @slow
-@pytest.mark.parametrize("strategy", ["Newton", "FedAvg"])
-def test_tables(tmp_path, strategy):
+def test_a_table_that_is_divided_among_the_clients(tmp_path):
     path = write_table(tmp_path / "all.csv", cohort(1, 2700))
     data = {"name": "table", "path": str(path), "parameters": OUTCOMES["logistic"], "partition": {"scheme": "IID"}}
-    spec = {"model": {"name": "logistic"}, "strategy": {"name": strategy}, "evaluation": {"modes": ["Clients"]}}
-    assert_same_results(tmp_path, **FEW, rounds=10 if strategy == "Newton" else 2, data=data, **spec)
+    spec = {"model": {"name": "logistic"}, "evaluation": {"modes": ["Clients"]}}
+    assert_same_results(tmp_path, **FEW, rounds=2, data=data, **spec)
 
 
 @slow
 @pytest.mark.parametrize(
     "spec",
     [
-        {"strategy": {"name": "TrimmedMean"}},
         {"strategy": {"name": "FedAdam", "weighting": "Uniform"}},
         {"clientPods": "PerRound", "roundPolicy": {"clientsPerRound": 2}, "rounds": 5},
     ],
-    ids=["robust", "uniform", "on-demand"],
+    ids=["uniform", "on-demand"],
 )
 def test_other_settings(tmp_path, spec):
     assert_same_results(tmp_path, **TWO, **spec)

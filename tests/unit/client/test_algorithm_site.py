@@ -5,11 +5,14 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from fedjob_client.errors import ClientError, RefusedError
+from fedjob_client.errors import ClientError, RefusedError, public_message
 from fedjob_client.local._site import ClientSite
 from fedjob_client.local.model_files import LoadedModel
-from fedjob_protocol.algorithms import Algorithm, DisclosureError, Each, Mean, Sum, Traits
+from fedjob_client.testing import simulate
+from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Analysis, DisclosureError, Each, Mean, Sum, Traits
+from fedjob_protocol.strategies.fedavg import FedAvg, FedProx
 from fedjob_protocol.tensors import decode
+from tests.support.cohorts import cohorts
 
 
 class Counter(Algorithm):
@@ -71,6 +74,7 @@ def test_nothing_is_computed_that_the_site_may_not_disclose(tmp_path):
         ({"ask": lambda _: {"calls": Each()}}, "reads_each_site"),
         ({"ask": lambda _: {"calls": Mean()}}, "each tensor of the model"),
         ({"ask": lambda _: {"calls": Sum((2000, 2000))}}, "4000000 values"),
+        ({"ask": lambda _: {"calls": Sum(1)}, "contribute": lambda *_: {"calls": [True]}}, "booleans"),
         ({"ask": lambda _: {}}, "at least one channel"),
         ({"traits": Traits()}, "keeps_memory"),
     ],
@@ -78,3 +82,45 @@ def test_nothing_is_computed_that_the_site_may_not_disclose(tmp_path):
 def test_a_site_sends_only_what_was_declared(tmp_path, replaced, message):
     with pytest.raises(ClientError, match=message):
         answer(tmp_path, **replaced)
+
+
+def test_the_coordinator_reads_a_broken_rule_but_no_figure(tmp_path):
+    def quote(*_):
+        raise AlgorithmError("row 17 is odd")
+
+    with pytest.raises(ClientError, match="17") as shape:
+        answer(tmp_path, contribute=lambda *_: {"calls": np.zeros(17)})
+    with pytest.raises(ClientError, match="17") as own:
+        answer(tmp_path, contribute=quote)
+    assert "another shape" in public_message(shape.value)
+    assert "17" not in public_message(shape.value)
+    assert public_message(own.value) is None
+
+
+def test_an_algorithm_can_ask_for_the_term_of_fedprox():
+    class Proximal(Algorithm):
+        def ask(self, state):
+            return {"update": Mean()}
+
+        def contribute(self, state, site):
+            return {"update": site.train(proximal_mu=2).update}
+
+        def update(self, state, totals):
+            return state.replace(model={name: x + totals["update"][name] for name, x in state.model.items()})
+
+    own, proximal, plain = (
+        simulate(each, cohorts(), rounds=2, model="logistic").state.model["w"].tolist()
+        for each in (Proximal(), FedProx(mu=2), FedAvg())
+    )
+    assert own == proximal != plain
+
+
+def test_an_analysis_without_a_report_is_refused():
+    class Silent(Counter):
+        traits = Analysis.traits.model_copy(update={"keeps_memory": True})
+
+        def update(self, state, totals):
+            return state.complete()
+
+    with pytest.raises(AlgorithmError, match="no method report"):
+        simulate(Silent(), cohorts())

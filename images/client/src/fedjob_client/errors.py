@@ -49,6 +49,14 @@ class TrainerError(ClientError):
     reason = Reason.TRAINER_ERROR
 
 
+class _MisuseError(TrainerError):
+    """An algorithm breaks a rule of its interface. ``public`` says so without the details, which may tell of data."""
+
+    def __init__(self, public: str, *details: str) -> None:
+        super().__init__("; ".join([public, *details]))
+        self.public = public
+
+
 class ArchitectureError(ClientError):
     """The initial checkpoint has other tensors than the trainer's model."""
 
@@ -120,7 +128,9 @@ _LIBRARIES: Final = (
 
 def public_message(error: BaseException) -> str | None:
     """Return what the server of a member may read of an error; ``None`` if it could quote the data."""
-    return error.public if isinstance(error, ColumnError) else str(error) if isinstance(error, RefusedError) else None
+    if isinstance(error, ColumnError | _MisuseError):
+        return error.public
+    return str(error) if isinstance(error, RefusedError) else None
 
 
 def raised_by_user(error: BaseException) -> BaseException | None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, cast
 
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.checks._rehearsal import survey_here
@@ -67,6 +67,8 @@ def simulate(  # noqa: PLR0913 - the fields of a manifest
         AlgorithmError: The algorithm or a trainer fails, or it has no result within ``rounds``.
         ClientError: The tables or the settings cannot be used.
     """
+    if isinstance(given := cast("object", algorithm), type):
+        raise SettingsError(f"simulate got the class {given.__name__}; pass an instance, with its parameters")
     own = {"seed": seed} | ({"proximal_mu": algorithm.mu} if isinstance(algorithm, FedProx) else {})
     config, algorithm = TrainingConfig.model_validate({**(training or {}), **own}), as_algorithm(algorithm)
     named = dict(sites) if isinstance(sites, Mapping) else {f"site-{at}": site for at, site in enumerate(sites)}

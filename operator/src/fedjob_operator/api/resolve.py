@@ -119,7 +119,8 @@ def runs_own_code(spec: FederatedJobSpec, group: ClientGroup) -> bool:
 
 def built_in_parameter(strategy: Strategy, name: str, default: Any = None) -> Any:
     """Return a parameter of a built-in strategy. In one of the user's, the name may mean something else."""
-    return strategy.parameters.get(name, default) if strategy.name in STRATEGIES else default
+    fields = STRATEGIES[strategy.name].model_fields.values() if strategy.name in STRATEGIES else ()
+    return strategy.parameters.get(name, default) if any(field.alias == name for field in fields) else default
 
 
 def is_newton(spec: FederatedJobSpec) -> bool:

@@ -402,9 +402,12 @@ def _unsupported(spec: FederatedJobSpec, strategies: Collection[str] | None) -> 
     """Yield the features that neither the operator nor `fedjob run` supports; ``None`` allows all strategies."""
     yield from _urls(spec)
     yield from training_problems(spec)
-    yield from table_problems(spec)
     if strategies is not None and spec.strategy.name not in strategies and not module_of(spec.strategy.name):
         yield not_built_in("spec.strategy.name", spec.strategy.name, strategies)
+        if "." in spec.strategy.name:
+            yield Problem("spec.strategy.name", "has a dot; name a class of your own as module:Class")
+    else:  # they follow from its traits
+        yield from table_problems(spec)
     external = [index for index, group in enumerate(spec.client_groups) if group.external is not None]
     if not has_on_demand_pods(spec):
         return

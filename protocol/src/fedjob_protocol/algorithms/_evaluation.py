@@ -19,12 +19,14 @@ from fedjob_protocol.privacy.metric_sums import metric_figures, metric_layout, m
 from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.scores import NAMES, pooled_metrics
 from fedjob_protocol.sums import added
-from fedjob_protocol.wire import MAX_MESSAGE, Message
+from fedjob_protocol.wire import MAX_MESSAGE, MAX_METRICS, Message
 
 MAX_PROBLEMS: Final = 3
 """Maximum number of clients whose problem is in a message."""
 LARGEST_METRIC: Final = 1e100
 """Largest value of a client's metric. A larger one would make the combined metric infinite."""
+UNCOUNTED: Final = "fedjob/uncounted"
+"""Among a party's names: some of its clients announce 1 example since they have no count. It gets no weight."""
 
 
 class EvaluationSettings(Message):
@@ -86,7 +88,9 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
         view = site.evaluate(state.question.batch_size, state.question.parameters)
         if not state.is_masked:
             return {self.answer_channel: view}
-        return {EXAMPLES: 1 if view.examples is None else view.examples, **metric_figures(view)}
+        return metric_figures(view) | (
+            {EXAMPLES: 1, UNCOUNTED: None} if view.examples is None else {EXAMPLES: view.examples}
+        )
 
     @override
     def agreed(self, state: EvaluationInquiry) -> tuple[object, ...]:
@@ -94,7 +98,8 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
 
     @override
     def announced(self, names: Iterable[str]) -> tuple[str, ...]:
-        return own_names(names)
+        names = set(names)
+        return (*own_names(names), *names & {UNCOUNTED})[:MAX_METRICS]
 
     @override
     def update(self, state: EvaluationInquiry, totals: Totals) -> EvaluationInquiry:
@@ -105,8 +110,9 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
             metrics, sums, lost = metric_totals(totals.values)
             problem = NON_FINITE_METRICS + ", ".join(lost) if lost else _answers_problem(failed, state.absent, ())
             examples = sum(totals.weights.values())
-            # A client without a count announces 1. Its empty answer makes the job warn of an unweighted mean.
-            uncounted = sorted(client for client, count in totals.weights.items() if count == 1)
+            # An empty answer makes the job warn of an unweighted mean.
+            counts = (item for ready in state.roster if UNCOUNTED in ready.names for item in ready.examples.items())
+            uncounted = sorted(client for client, count in counts if count == 1)
             clients = tuple(ClientEvaluation(client=client) for client in uncounted[:MAX_CLIENT_EVALUATIONS])
             result = PooledMetrics(metrics=metrics, examples=examples, problem=problem, clients=clients, sums=sums)
             return replace(state, result=result)

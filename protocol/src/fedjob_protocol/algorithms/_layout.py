@@ -106,7 +106,11 @@ def _check(channels: object, traits: Traits) -> None:
 def _fitted(spec: TensorSpec, value: Any, what: str) -> Array:
     array = as_floats(value, what)
     if array.shape != spec.shape:
-        raise AlgorithmError(f"{what} has another shape than {spec.shape}; return the one that ask has stated")
+        error = AlgorithmError(f"{what} has another shape than {spec.shape}; return the one that ask has stated")
+        error.add_note(f"it has {array.shape}")  # which may be a number of rows
+        raise error
+    if array.ndim and np.asarray(value).dtype == bool:
+        raise AlgorithmError(f"{what} has booleans, whose matrix product does not count; convert them to float first")
     if spec.dtype is DType.F64 and not (np.abs(array) <= LARGEST).all():
         raise AlgorithmError(f"{what} is not finite, or above {LARGEST:.4g}; leave out gaps, or use larger units")
     with np.errstate(over="ignore"):  # whoever folds an update refuses infinite values

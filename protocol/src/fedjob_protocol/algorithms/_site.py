@@ -118,9 +118,10 @@ class Site(Protocol):
         Changes are kept if, and only if, this step's answer counts in its round.
         """
 
-    def train(self, *, correction: Mapping[str, Any] | None = None) -> Training:
+    def train(self, *, correction: Mapping[str, Any] | None = None, proximal_mu: float = 0.0) -> Training:
         """Train the round's model with the job's trainer, at most once per step.
 
         Args:
             correction: With the trait ``needs_sgd``: arrays by tensor name, added to the gradient in every step.
+            proximal_mu: Adds this times the distance from the round's model to the gradient, as FedProx does.
         """

@@ -90,7 +90,14 @@ class RoundStep:
                 block = values.read(name, begin, count)
             if name in statistics and name.endswith(VARIANCES):  # the rounding of an update can exceed a tiny variance
                 block = np.where(block < 0, 0, block)
-            return narrowed(rounded.specs[name], block)
+            try:
+                return narrowed(rounded.specs[name], block)
+            except AlgorithmError as error:
+                if self.algorithm.traits.trains:
+                    raise
+                raise AlgorithmError(
+                    f"update: {error}; store the totals, and divide in report, which takes NaN"
+                ) from None
 
         rounded = Tensors(schema, read, values.block_elements)
         return rounded
@@ -99,6 +106,8 @@ class RoundStep:
         is_complete = state.conclusion is not None or (state.fit and state.fit.state is FitState.CONVERGED)
         if self.algorithm.traits.stops_itself and not is_complete:
             return ()
+        if not (self.algorithm.traits.trains or state.fit) and type(self.algorithm).report is Algorithm.report:
+            raise AlgorithmError("the analysis has no method report, so the job would have no result; add one")
         results = _RESULTS.validate_python(self.algorithm.report(state.replace(arrays=Tensors.of(state.arrays))))
         if (size := len(_RESULTS.dump_json(results))) > MAX_RESULT_BYTES:
             raise AlgorithmError(f"report: its results take {size} bytes, more than {MAX_RESULT_BYTES}; report fewer")

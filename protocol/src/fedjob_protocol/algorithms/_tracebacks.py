@@ -8,6 +8,8 @@ from traceback import walk_tb
 from types import FrameType
 from typing import Final
 
+from pydantic import ValidationError
+
 _ENGINE: Final = frozenset({"fedjob_protocol", "fedjob_aggregator", "fedjob_client"})
 _LIBRARIES: Final = (*(sysconfig.get_paths()[name] for name in ("stdlib", "purelib", "platlib")), "<")
 
@@ -19,7 +21,11 @@ def located(error: BaseException, modules: Iterable[str]) -> str:
         file, package = frame.f_code.co_filename, _package(frame)
         if package in packages or (package not in _ENGINE and not file.startswith(_LIBRARIES)):
             place = f" ({Path(file).name}, line {line})"
-    return f"{type(error).__name__}: {' '.join(str(error).split())[:500]}{place}"
+    text = str(error)
+    if isinstance(error, ValidationError):
+        first = error.errors()[0]
+        text = f"{'.'.join(map(str, (error.title, *first['loc'])))}: {first['msg']}"
+    return f"{type(error).__name__}: {' '.join(text.split())[:500]}{place}"
 
 
 def is_raised_by(error: BaseException, modules: Iterable[str]) -> bool:
@@ -27,6 +33,11 @@ def is_raised_by(error: BaseException, modules: Iterable[str]) -> bool:
     packages = _packages(modules)
     callers = [name for frame, _ in walk_tb(error.__traceback__) if (name := _package(frame)) in packages | _ENGINE]
     return bool(callers) and callers[-1] in packages
+
+
+def is_raised_by_engine(error: BaseException) -> bool:
+    """Return whether the engine has worded an exception, so that it quotes no data."""
+    return [_package(frame) in _ENGINE for frame, _ in walk_tb(error.__traceback__)][-1]
 
 
 def _packages(modules: Iterable[str]) -> set[str]:

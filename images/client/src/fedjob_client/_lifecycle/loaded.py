@@ -78,6 +78,10 @@ class Loaded:
             self.current_trainer = self._make()
         return self.current_trainer
 
+    def discard_trainer(self) -> None:
+        """Let the next call start with a new trainer and the stored state, as after a restart."""
+        self._is_stale = True
+
     def use_trainer(self, function: Callable[[Trainer], Result], columns: tuple[str, ...] | None = None) -> Result:
         """Call a function with the trainer. If it raises, the next call gets a new trainer."""
         trainer = self.working_trainer(columns)

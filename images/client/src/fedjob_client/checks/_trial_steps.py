@@ -21,7 +21,7 @@ from fedjob_client.checks.pair import _update_digest
 from fedjob_client.data.partition import FewHeldOutError
 from fedjob_client.differential.records import NoisyTrainer
 from fedjob_client.differential.support import check_settings, loop_for
-from fedjob_client.errors import DataError, one_line
+from fedjob_client.errors import DataError, SettingsError, one_line
 from fedjob_client.local.training import (
     checked_params,
     delta_of,
@@ -32,6 +32,7 @@ from fedjob_client.local.training import (
     trained,
 )
 from fedjob_client.program.loading import JobLoader
+from fedjob_client.randomness import privacy_source
 from fedjob_client.settings import Settings
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
@@ -103,7 +104,35 @@ def _call_trainer(
         # The sum of arrays without dimensions is a number, which Flower refuses.
         after = {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
         job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1))
+    _check_restart(job, base, training)
     return base, _update_digest(delta, results["examples"])
+
+
+def _check_restart(job: Loaded, base: Params, training: TrainingConfig) -> None:
+    """Refuse a ``state_dict`` from which a new trainer continues differently. A job would notice that nowhere."""
+
+    def second_update(job: Loaded) -> str:
+        params = {name: array.copy() for name, array in base.items()}
+        update = trained(job.trainer, params, TrainConfig(**dict(training), round=2))
+        return _update_digest(delta_of(update, base), update.num_examples)
+
+    def restarted() -> str:
+        job.discard_trainer()
+        return call()
+
+    if not isinstance(_own_trainer(job), Stateful) or job.keeper.problem or privacy_source():
+        return
+    preparation = job.trainer.preparation if isinstance(job.trainer, TableTrainer) else None
+    call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=preparation)
+    if call() != (digest := restarted()) and digest == restarted():  # otherwise no training is reproducible
+        raise SettingsError(
+            "state: a new trainer with the stored state_dict trains differently from the one that has run, so a "
+            "restart would change the model; add all that a training changes, such as generators and schedulers"
+        )
+
+
+def _own_trainer(job: Loaded) -> object:
+    return unwrapped(job.trainer.prepared if isinstance(job.trainer, TableTrainer) else job.trainer)
 
 
 def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
@@ -151,8 +180,7 @@ def _train(results: dict[str, Any], base: Params, training: TrainingConfig, job:
 
 def _check_state(results: dict[str, Any], job: Loaded) -> None:
     """Show what the client stores. A job might call ``load_state_dict`` only after a crash, so call it here."""
-    state, trainer = job.keeper.summary(), job.trainer
-    trainer = unwrapped(trainer.prepared if isinstance(trainer, TableTrainer) else trainer)
+    state, trainer = job.keeper.summary(), _own_trainer(job)
     if state.problem:
         print(f"state: cannot be stored: {state.problem}; inherit from Stateful to name what the trainer keeps")
     elif state.names:

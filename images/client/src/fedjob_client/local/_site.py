@@ -1,5 +1,6 @@
 """A client's half of a round: give the job's algorithm its site, and encode what it contributes."""
 
+import math
 import time
 from collections.abc import Callable, Mapping, MutableMapping
 from functools import cached_property
@@ -7,7 +8,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
+from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError, _MisuseError
 from fedjob_client.local.encoding import EncodedUpdate, encode_update
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.personal import Folder
@@ -19,9 +20,10 @@ from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureErro
 from fedjob_protocol.algorithms._checkpoint import restored
 from fedjob_protocol.algorithms._step import RoundStep
 from fedjob_protocol.algorithms._tensors import Tensors, as_floats
+from fedjob_protocol.algorithms._tracebacks import is_raised_by_engine
 
-Train: TypeAlias = Callable[[Params | None], tuple[Training, TrainingReport]]
-"""Runs the trainer with a correction of its gradients."""
+Train: TypeAlias = Callable[[Params | None, float], tuple[Training, TrainingReport]]
+"""Runs the trainer with a correction of its gradients, and the weight of a proximal term."""
 
 
 class ClientSite:
@@ -51,6 +53,8 @@ class ClientSite:
         except DisclosureError as error:
             raise RefusedError(str(error)) from error
         except AlgorithmError as error:
+            if error.__cause__ is None and is_raised_by_engine(error):
+                raise _MisuseError(str(error), *getattr(error, "__notes__", ())) from None
             raise TrainerError(str(error)) from error.__cause__
         if self._trained is not None:
             return encode_update(tensors, self._trained[0].examples, self._trained[1])
@@ -88,19 +92,21 @@ class ClientSite:
             raise RefusedError(f"state: {lost}; restore its state folder, or start a new job with spec.model.initFrom")
         return {name: array.copy() for name, array in self._store[self._counted].items()} if self._counted else {}
 
-    def train(self, *, correction: Mapping[str, Any] | None = None) -> Training:
+    def train(self, *, correction: Mapping[str, Any] | None = None, proximal_mu: float = 0.0) -> Training:
         """Train the round's model."""
         if not self._traits.trains or self._trained is not None:
             raise AlgorithmError("site.train may be called once per step, by an algorithm with the trait trains")
         if correction is not None and not self._traits.needs_sgd:
             raise AlgorithmError("the algorithm corrects the gradient; declare the trait needs_sgd")
+        if not 0 <= proximal_mu < math.inf:
+            raise AlgorithmError("site.train: proximal_mu must be a finite number of at least 0")
         arrays = {}
         for name, value in (correction or {}).items():
             array, tensor = as_floats(value, f"the correction of {name!r}"), self._base.params.get(name)
             if tensor is None or tensor.shape != array.shape:
                 raise AlgorithmError(f"the correction {name!r} of shape {array.shape} fits no tensor of the model")
             arrays[name] = array.astype(tensor.dtype)
-        self._trained = self._train(arrays if self._traits.needs_sgd else None)
+        self._trained = self._train(arrays if self._traits.needs_sgd else None, float(proximal_mu))
         return self._trained[0]
 
     def _examples(self) -> int:

@@ -174,11 +174,12 @@ def _train_once(
     task: TrainTask,
     progress: TrainingProgress,
     correction: Params | None,
+    proximal_mu: float,
 ) -> tuple[Training, TrainingReport]:
     began = time.perf_counter()
     # Copies, because the delta is taken to the original arrays, and the trainer may change its arguments.
     params = {name: np.array(array) for name, array in base.params.items()}
-    config = task.config
+    config = task.config.model_copy(update={"proximal_mu": proximal_mu}) if proximal_mu else task.config
     progress.round, progress.epochs = round_number, config.epochs
     settings = f"{config.epochs} epochs, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
     _log.info("round %d: training begins: %s", round_number, settings)

@@ -71,10 +71,14 @@ class MaskedReply(Replies):
             context = self._handshake.job.context(task.purpose, task.round, *statistic.agreed(state))
         except AlgorithmError as error:
             return TrainerFailed(reason=Reason.TABLE_MISMATCH, message=str(error))
-        sums = added({name: part[name] for name in part.keys() - {EXAMPLES, SCHEMA}} for part in parts.values())
-        if (names := statistic.announced(sums)) is None:
+        sums = added(
+            {name: part[name] for name in part.keys() - {EXAMPLES, SCHEMA} if part[name] is not None}
+            for part in parts.values()
+        )
+        if (names := statistic.announced({name for part in parts.values() for name in part})) is None:
             data = wide_bytes(sums.get(name, 0) for name in statistic.layout(state))
         else:
+            # A name with None is only announced. In the input, it would break a seal of an earlier release.
             data = json.dumps(sums).encode()
         return Input(
             context=context,

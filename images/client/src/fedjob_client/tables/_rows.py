@@ -1,9 +1,9 @@
 """A site's table, as an algorithm sees it. `fedjob_protocol.algorithms.Site` documents each member."""
 
-from collections.abc import Iterator, Mapping, MutableMapping
+from collections.abc import Iterator, MutableMapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, NoReturn
 
 import numpy as np
 
@@ -29,6 +29,9 @@ class PreparedRows:
 
     def __len__(self) -> int:
         return len(self._rows.numbers)
+
+    def __getitem__(self, column: str) -> NoReturn:
+        raise AlgorithmError("site.table has no []; use its methods numbers, codes or indicators with a column's name")
 
     @property
     def columns(self) -> tuple[str, ...]:
@@ -133,7 +136,7 @@ class JoiningSite:
     max_parameter_ratio: float
     memory: MutableMapping[str, Any] = field(default_factory=dict)
 
-    def train(self, *, correction: Mapping[str, Any] | None = None) -> Training:  # noqa: ARG002 - that of a site
+    def train(self, **_: Any) -> Training:
         raise AlgorithmError("site.train may only be called in a round")
 
 
