@@ -10,7 +10,7 @@ from fedjob_client.command import SiteOptions, main
 from fedjob_client.errors import RefusedError, SettingsError, explained
 from fedjob_client.local._algorithm import import_algorithm
 from fedjob_client.site import Site, permitted
-from fedjob_client.site.policy import Required, SecureRule
+from fedjob_client.site.policy import Required, SecureRule, SiteFile
 from fedjob_protocol.builtin import TRAITS
 from tests.support.own_algorithm import NAME, an_algorithm_project
 from tests.unit.client.site.test_site import wanted
@@ -49,6 +49,16 @@ def test_a_site_runs_only_what_it_lists(tmp_path, policy, flags, expected):
 def test_an_entry_without_effect_is_refused(name, message):
     with pytest.raises(SettingsError, match=message):
         SiteOptions(algorithm=(name,)).read()
+
+
+def test_only_a_listed_analysis_needs_no_listed_trainer():
+    data = {"patients": {"name": "table", "path": "patients.csv"}}
+    site = SiteFile(data=data, statistics={}, algorithms=("FedAvg", "Newton", NAME))
+    job = {"data": {"name": "patients"}, "model": {"name": "none"}}
+    assert permitted(site, wanted(**job, algorithm={"name": NAME, "traits": {"trains": False}})).data.name == "table"
+    for newton in (False, True):
+        with pytest.raises(RefusedError, match="trainers: 'builtin:none' is not allowed"):
+            permitted(site, wanted(**job, newton=newton))
 
 
 def test_a_site_that_demands_secure_sums_keeps_no_memory():

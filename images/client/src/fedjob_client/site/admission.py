@@ -45,8 +45,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
         raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
     check_algorithm(site, wanted)
     trainer = wanted.trainer or f"{BUILT_IN}{wanted.model.name}"
-    has_model = model_traits(wanted.model.name).outcome is not Outcome.NONE  # otherwise `algorithms` decides alone
-    if trainer not in site.trainers and (wanted.trainer is not None or (site.is_complete and has_model)):
+    if trainer not in site.trainers and (wanted.trainer is not None or (site.is_complete and _needs_trainer(wanted))):
         hint = "list it in the site's policy" if site.is_complete else "start the client with --trainer"
         raise RefusedError(f"trainers: {trainer!r} is not allowed here; {hint}")
     if wanted.trainer is None and wanted.model.name in MODELS:
@@ -118,6 +117,12 @@ def _min_cell(site: Site, name: str) -> int:
         return 1
     limits = site.statistics or (Disclosure() if site.require.secure_aggregation else None)
     return 1 if limits is None or limits.allow_small_groups else limits.min_cell
+
+
+def _needs_trainer(wanted: ClientConfig) -> bool:
+    """Return false for an analysis without a model, which a site allows by listing its algorithm."""
+    traits = wanted.traits
+    return traits.trains or traits.fits_regression or model_traits(wanted.model.name).outcome is not Outcome.NONE
 
 
 def _check_width(model: ModelConfig) -> None:
