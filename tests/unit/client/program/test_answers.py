@@ -32,6 +32,16 @@ def test_an_answer_and_its_substitute_have_the_task_of_their_statistic(purpose, 
     assert StepView.model_validate_json(short.body).answers[4].reason == "TransferFailed"
 
 
+@pytest.mark.parametrize("purpose", ["Survey", "Comparison", "Evaluation"])
+def test_a_party_that_fails_has_sent_nothing_without_masks(purpose):
+    step = {"purpose": purpose, "round": 0}
+    request = MemberRequest(id="1", method="POST", path="/v1/steps", body=json.dumps(step))
+    view = StepView(**step, state="Failed", answers={0: {"reason": "RefusedBySite", "message": "too few rows"}})
+    answer = MemberAnswer(boot_id="b", status=200, body=view.model_dump_json(by_alias=True))
+    line = described(request, answer, a_config(privacy={"secureAggregation": {}}), {})
+    assert (line.refused, line.sent_bytes, line.privacy) == ("too few rows", 0, None)
+
+
 def test_rounds_are_named_by_what_they_compute():
     jobs = [
         {},

@@ -13,6 +13,7 @@ from fedjob_client.program._auditor import NO_JOB, asked_subject
 from fedjob_client.site._outgoing import OTHER, Outgoing, round_task
 from fedjob_client.site.audit import Proof, TaskKind
 from fedjob_protocol import routes
+from fedjob_protocol._step_api import ClientAnswer
 from fedjob_protocol.algorithms._known_statistics import STATISTICS
 from fedjob_protocol.client_api import EvaluationState, TaskState
 from fedjob_protocol.config import ClientConfig
@@ -54,6 +55,8 @@ def described(
     about = replace(_task_of(request, view, job), told=told)
     if answer.status >= HTTPStatus.BAD_REQUEST:
         return _problem(about, request, view)
+    if view.get("reason") and view.keys() <= ClientAnswer.model_fields.keys():  # a failure without any figure
+        return about.failing(view["reason"], view.get("message") or "")
     if "sum" in view:
         return _of_party(about, view, proofs)
     if "trainings" in view or view.get("state") == EvaluationState.RUNNING:
