@@ -39,14 +39,14 @@ CALLS = {
         ("client-1", "upload masked"): 2,
         ("client-1", "reveal"): 5,
     },
-    "study": {  # its survey and its first step
-        ("fedjob", "call"): 30,
-        ("fedjob", "status write"): 12,
+    "study": {  # its survey, the comparison of its sites, and its first step
+        ("fedjob", "call"): 39,
+        ("fedjob", "status write"): 16,
         ("aggregator", "open"): 2,
         ("aggregator", "unmask"): 1,
-        ("client-0", "announce"): 2,
-        ("client-0", "roster"): 2,
-        ("client-0", "reveal"): 2,
+        ("client-0", "announce"): 3,
+        ("client-0", "roster"): 3,
+        ("client-0", "reveal"): 3,
         ("client-0", "upload"): 1,
     },
 }
