@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from fedjob_operator.adapters._released_clients import step_view
 from fedjob_operator.core._collector import Collector
 from fedjob_operator.core.actions import AskClients, AskParty
 from fedjob_operator.core.context import Context, Step
@@ -12,6 +13,7 @@ from fedjob_operator.core.evaluation import Result
 from fedjob_operator.core.hosts import MAX_ASKED, by_pod, is_host
 from fedjob_operator.core.observed import Observed, PodView
 from fedjob_operator.core.secure_totals import Inputs
+from fedjob_protocol._step_api import StepTask, StepView
 from fedjob_protocol.aggregator_api import ClientEvaluation, ModelReference
 from fedjob_protocol.algorithms import _evaluation
 from fedjob_protocol.algorithms._known_statistics import STATISTICS
@@ -20,6 +22,7 @@ from fedjob_protocol.algorithms._survey import Survey
 from fedjob_protocol.client_api import EvaluateTask, SurveyTask, SurveyView
 from fedjob_protocol.host_api import HostEvaluateTask, HostSurveyTask
 from fedjob_protocol.privacy.secure_api import Purpose
+from fedjob_protocol.wire import Message
 
 MAX_SURVEYED: Final = Survey.max_clients
 
@@ -40,6 +43,20 @@ class AskSummary(AskClients):
     KEY = "survey/{0.pod.incarnation}"
     key = property(KEY.format)
     task: Any
+
+
+def as_step(action: Evaluate | AskSummary, answer: Message) -> tuple[AskClients, StepView]:
+    """Return a released action and its answer as those of a step."""
+    task = action.task
+    asked: dict[str, Any] = {"job_uid": task.job_uid, "clients": getattr(task, "clients", (action.pod.index,))}
+    if isinstance(task, SurveyTask):
+        task = StepTask(purpose=Purpose.SURVEY, round=0, question=task.question, **asked)
+    elif isinstance(task, EvaluateTask):
+        question = _evaluation.EvaluationSettings(batch_size=task.batch_size, parameters=task.parameters)
+        task = StepTask(
+            purpose=Purpose.EVALUATION, round=task.base.round, origin=task.origin, question=question, **asked
+        )
+    return AskClients(pod=action.pod, task=task), step_view(task, answer)
 
 
 def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) -> tuple[Evaluate, ...]:

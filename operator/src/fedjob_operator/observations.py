@@ -34,9 +34,10 @@ from fedjob_protocol.aggregator_api import (
     RoundLog,
     RoundView,
 )
-from fedjob_protocol.client_api import ClientInfo, TaskView
+from fedjob_protocol.client_api import ClientInfo, EvaluationView, SurveyView, TaskView
 from fedjob_protocol.errors import ErrorCode
-from fedjob_protocol.host_api import Counts
+from fedjob_protocol.host_api import Counts, HostEvaluations, Summaries
+from fedjob_protocol.old_names import moved
 from fedjob_protocol.privacy.party_api import PartyView, RosterTask
 
 Item = TypeVar("Item")
@@ -111,6 +112,8 @@ class Observations:
                 self.update(counts=self._with_clients(self._seen.counts, action.pod, answer.clients))
             case actions.AskClients(), StepView():
                 self._learn_answers(action, answer)
+            case actions.AskClients(), EvaluationView() | HostEvaluations() | SurveyView() | Summaries():
+                self._learn_answers(*moved(actions.__name__, "as_step")(action, answer))
             case actions.AskParty(), PartyView():
                 self._learn_party(action, answer)
             case actions.Dismiss(), ClientInfo():

@@ -14,7 +14,6 @@ from starlette.requests import Request
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.app import create_app
-from fedjob_client.differential.records import proof_of
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.program import _released_routes as released
 from fedjob_client.program._hosted import LoadedHost
@@ -27,7 +26,7 @@ from fedjob_client.secure.inputs import Input
 from fedjob_client.secure.job import SecureJob
 from fedjob_client.settings import Settings
 from fedjob_client.site import Note, Site
-from fedjob_client.site._outgoing import training_in
+from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.tasks import machine
 from fedjob_client.tasks._delivery.interface import now
 from fedjob_client.tasks._giving_up import ATTEMPT_IS_OVER, upload_failure
@@ -82,6 +81,27 @@ class _View:
         await self._steps.close()
 
 
+class _NotingTransfer:
+    """Calls ``note`` before each try to send an update or a failure."""
+
+    def __init__(self, transfer: Transfer, note: Note) -> None:
+        self._transfer, self._note = transfer, note
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._transfer, name)
+
+    async def upload(self, target: Destination, update: EncodedUpdate, *, seconds: float, about: Outgoing) -> None:
+        proof = [about.privacy] if about.privacy else []  # a note of release 0.1.0 takes none
+        self._note(about.task, about.round, None, update.size, *proof)
+        await self._transfer.upload(target, update, seconds=seconds, about=about)
+
+    async def report_failure(
+        self, target: Destination, reason: Reason, message: str, *, about: Outgoing, **options: Any
+    ) -> None:
+        self._note(about.task, about.round, about.failing(reason, message).refused, 0)
+        await self._transfer.report_failure(target, reason, message, about=about, **options)
+
+
 class _Single(_View):
     _note: Note | None = None
 
@@ -94,13 +114,8 @@ class _Single(_View):
         site: Site,
         note: Note | None = None,
     ) -> None:
-        self._steps = Steps(job.config, OneClient(job, worker), transfer, recorder, site, observe=self._observe)
-        self._note = note
-
-    def _observe(self, job: Loaded, update: EncodedUpdate) -> None:
-        if self._note is not None and self._steps.round is not None:
-            about = training_in(job.config, self._steps.round.task.round)
-            self._note(about.task, about.round, None, update.size, proof_of(update))
+        noting: Any = transfer if note is None else _NotingTransfer(transfer, note)
+        self._steps, self._note = Steps(job.config, OneClient(job, worker), noting, recorder, site), note
 
 
 class TaskRunner(_Single):
