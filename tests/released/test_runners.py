@@ -13,6 +13,7 @@ from fedjob_operator.core.observed import Observed
 from fedjob_operator.observations import Observations
 from fedjob_protocol.client_api import EvaluateTask, SurveyTask, SurveyView, TrainTask
 from fedjob_protocol.host_api import HostEvaluateTask, HostEvaluations
+from fedjob_protocol.privacy.party_api import PartyView
 from tests.integration.client_support import an_aggregator
 from tests.support.waiting import WAIT_SECONDS, async_wait_until
 from tests.unit.client.builders import a_config
@@ -66,3 +67,15 @@ def test_observations_keep_the_answers_to_released_actions():
     hosted = HostEvaluateTask(**dict(QUESTION), clients=(7, 8))
     observations.learn(actions.Evaluate(pod=pod, task=hosted), HostEvaluations(clients={8: EVALUATED}))
     assert observations.look(()).client_evaluations == {pod.index: EVALUATED, 8: EVALUATED}
+
+
+def test_observed_takes_its_released_arguments():
+    refusal = SurveyView(question={}, reason="RefusedBySite", message="too few rows")
+    arguments = {
+        "evaluation": EVALUATED,
+        "client_evaluations": {2: EVALUATED},
+        "summaries": {"a": refusal, "b": refusal},
+        "host_summaries": {"a": {3: refusal}},
+        "parties": {"a": PartyView(sum={"purpose": "Update", "round": 1, "attempt": 2})},
+    }
+    assert {name: getattr(Observed(**{name: value}), name) for name, value in arguments.items()} == arguments

@@ -11,7 +11,7 @@ from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.csv_columns import with_columns
 from fedjob_operator.core.evaluation import Result
 from fedjob_operator.core.hosts import MAX_ASKED, by_pod, is_host
-from fedjob_operator.core.observed import Observed, PodView
+from fedjob_operator.core.observed import Exchange, Observed, PodRole, PodView, Reply
 from fedjob_operator.core.secure_totals import Inputs
 from fedjob_protocol._step_api import StepTask, StepView
 from fedjob_protocol.aggregator_api import ClientEvaluation, ModelReference
@@ -47,8 +47,12 @@ class AskSummary(AskClients):
 
 def as_step(action: Evaluate | AskSummary, answer: Message) -> tuple[AskClients, StepView]:
     """Return a released action and its answer as those of a step."""
-    task = action.task
-    asked: dict[str, Any] = {"job_uid": task.job_uid, "clients": getattr(task, "clients", (action.pod.index,))}
+    task = _step_task(action.task, action.pod.index)
+    return AskClients(pod=action.pod, task=task), step_view(task, answer)
+
+
+def _step_task(task: SurveyTask | EvaluateTask | StepTask, client: int) -> StepTask:
+    asked: dict[str, Any] = {"job_uid": task.job_uid, "clients": getattr(task, "clients", (client,))}
     if isinstance(task, SurveyTask):
         task = StepTask(purpose=Purpose.SURVEY, round=0, question=task.question, **asked)
     elif isinstance(task, EvaluateTask):
@@ -56,7 +60,7 @@ def as_step(action: Evaluate | AskSummary, answer: Message) -> tuple[AskClients,
         task = StepTask(
             purpose=Purpose.EVALUATION, round=task.base.round, origin=task.origin, question=question, **asked
         )
-    return AskClients(pod=action.pod, task=task), step_view(task, answer)
+    return task
 
 
 def evaluations(context: Context, clients: Iterable[int], task: EvaluateTask) -> tuple[Evaluate, ...]:
@@ -115,3 +119,32 @@ def observed_field(seen: Observed, name: str) -> dict[str, Any]:
             view = SurveyView(question=task.question, summary=own.value, reason=own.reason, message=own.message)
             values[pod] = view if name == "summaries" else {**values.get(pod, {}), index: view}
     return values
+
+
+def with_replies(fields: dict[str, Any]) -> dict[str, Any]:
+    """Move the released arguments of `Observed` into ``replies``. An evaluation counts as one with default settings."""
+    replies = {exchange: dict(each) for exchange, each in fields.get("replies", {}).items()}
+    indices = {pod.incarnation: pod.index for pod in fields.get("pods", ())}
+    incarnations = {(pod.role, pod.index): pod.incarnation for pod in fields.get("pods", ())}
+
+    def add(place: tuple[PodRole, int], incarnation: str, asked: SurveyTask | EvaluateTask, view: Message) -> None:
+        task = _step_task(asked, place[1])
+        reply = Reply(task=task, incarnation=incarnation, answer=step_view(task, view).answers.get(place[1]))
+        replies.setdefault(Exchange.of(task), {})[place] = reply
+
+    def index_of(incarnation: str) -> int:
+        return int(indices.setdefault(incarnation, max(indices.values(), default=-1) + 1))
+
+    views = {(PodRole.CLIENT, index): view for index, view in fields.pop("client_evaluations", {}).items()}
+    for place, view in (views | {(PodRole.EVALUATOR, 0): fields.pop("evaluation", None)}).items():
+        if view is not None:  # it has neither job nor address, and no decision reads them
+            asked = EvaluateTask(job_uid="-", base=view.base, model_url="http://unknown.invalid")
+            add(place, incarnations.get(place, ""), asked, view)
+    singles = {pod: {index_of(pod): view} for pod, view in fields.pop("summaries", {}).items()}
+    for pod, by_client in {**singles, **fields.pop("host_summaries", {})}.items():
+        for index, view in by_client.items():
+            add((PodRole.CLIENT, index), pod, SurveyTask(job_uid="-", question=view.question), view)
+    for pod, party in fields.pop("parties", {}).items():
+        known = replies.setdefault(Exchange(purpose=party.sum.purpose, round=party.sum.round), {})
+        known[PodRole.CLIENT, index_of(pod)] = Reply(incarnation=pod, attempt=party.sum.attempt, party=party)
+    return fields | {"replies": replies}

@@ -117,6 +117,7 @@ MOVED: Final = {
         ".core.divergence .core.adoption .core.stopping ._released_steps fedjob_protocol.algorithms._evaluation"
     ),
     "fedjob_operator.core.hosts": "._released_steps",
+    "fedjob_operator.core.observed": "._released_steps",
     "fedjob_operator.core.pods": ".core.gpus .core.replacements",
     "fedjob_operator.core.secure_totals": "._released_steps",
     "fedjob_operator.reconcile": ".performer",

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
+from functools import wraps
 from signal import Signals
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.volumes import VolumeRecord
@@ -319,7 +320,7 @@ class Observed:
             """Return a field that a release had."""
             if name not in ("summaries", "host_summaries", "parties"):
                 raise AttributeError(f"'Observed' object has no attribute {name!r}")
-            return moved("fedjob_operator.core.actions", "observed_field")(self, name)
+            return moved(__name__, "observed_field")(self, name)
 
     def _evaluations(self, role: PodRole) -> dict[int, EvaluationView]:
         """Return the newest evaluations without masks, by index."""
@@ -341,3 +342,15 @@ class Observed:
     def client_evaluations(self) -> dict[int, EvaluationView]:
         """Last evaluation by client index."""
         return self._evaluations(PodRole.CLIENT)
+
+
+if not TYPE_CHECKING:
+    _RELEASED_FIELDS: Final = frozenset({"evaluation", "client_evaluations", "summaries", "host_summaries", "parties"})
+
+    @wraps(_init := Observed.__init__)
+    def _init_with_released_fields(self: Observed, **fields: Any) -> None:
+        if not _RELEASED_FIELDS.isdisjoint(fields):
+            fields = moved(__name__, "with_replies")(fields)
+        _init(self, **fields)
+
+    Observed.__init__ = _init_with_released_fields
