@@ -34,6 +34,9 @@ class Peek(Analysis):
     def update(self, state, totals):
         return state.complete()
 
+    def report(self, state):
+        return []
+
 
 def peek(*sites, **parameters):
     """Return the last site's table, and the end of the run."""

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol.algorithms import UPDATE, Algorithm, AlgorithmError, Channel, Each, Mean, Site, State, Totals
+from fedjob_protocol.algorithms import UPDATE, Algorithm, AlgorithmError, Channel, Each, Mean, State, Totals
 from fedjob_protocol.algorithms._tensors import Tensors, narrowed
 from fedjob_protocol.algorithms._traits import AVERAGING, ROBUST_AVERAGING
 from fedjob_protocol.strategies.strategy import Finding, Floats, MeanStrategy, RobustStrategy, Updates, Values
@@ -25,10 +25,6 @@ class Averaging(Algorithm):
     @override
     def ask(self, state: State) -> Mapping[str, Channel]:
         return {UPDATE: Mean(about="an update of the model")}
-
-    @override
-    def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
-        return {UPDATE: site.train().update}
 
     @override
     def update(self, state: State, totals: Totals) -> State:
@@ -82,10 +78,6 @@ class RobustAveraging(Algorithm):
     @override
     def ask(self, state: State) -> Mapping[str, Channel]:
         return {UPDATE: Each(None, about="an update of the model")}
-
-    @override
-    def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
-        return {UPDATE: site.train().update}
 
     @override
     def update(self, state: State, totals: Totals) -> State:

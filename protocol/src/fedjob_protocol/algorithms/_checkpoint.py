@@ -12,7 +12,7 @@ from fedjob_protocol.aggregator_api import ROUND_KEY
 from fedjob_protocol.algorithms import AlgorithmError, State, Totals, Traits
 from fedjob_protocol.algorithms._tensors import Tensors
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tensors import TensorSchema
+from fedjob_protocol.tensors import MAX_HEADER_BYTES, MAX_TENSORS, TensorSchema, header_bytes
 
 SHARED_KEY: Final = "fedjob.shared"
 """Set if sites need the file with the arrays."""
@@ -56,4 +56,7 @@ def stored(traits: Traits, state: State, counted: Mapping[int, int], totals: Tot
         raise AlgorithmError(f"update: notes must be strings of {MAX_NOTE_BYTES} bytes at most; put numbers in arrays")
     notes = {NOTE_PREFIX + name: text for name, text in state.notes.items()}
     metadata = {_RELEASED_KEYS.get(key, key): text for key, text in notes.items()}
-    return Tensors.of(arrays), metadata | ({SHARED_KEY: "1"} if arrays and traits.has_site_code else {})
+    arrays = Tensors.of(arrays)
+    if len(arrays) > MAX_TENSORS or len(header_bytes(arrays.schema, {ROUND_KEY: str(state.round)})) > MAX_HEADER_BYTES:
+        raise AlgorithmError(f"update: a checkpoint cannot hold the names of {len(arrays)} arrays; stack them")
+    return arrays, metadata | ({SHARED_KEY: "1"} if arrays and traits.has_site_code else {})

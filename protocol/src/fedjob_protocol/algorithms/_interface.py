@@ -3,11 +3,11 @@
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, ClassVar, Generic, Self
+from typing import Any, ClassVar, Generic, Self, cast
 
 from typing_extensions import TypeVar
 
-from fedjob_protocol.algorithms._channels import Channel, Totals
+from fedjob_protocol.algorithms._channels import UPDATE, Channel, Totals
 from fedjob_protocol.algorithms._results import Result
 from fedjob_protocol.algorithms._site import Site
 from fedjob_protocol.algorithms._traits import Traits
@@ -92,9 +92,9 @@ class Algorithm(ABC, Generic[StateT, SiteT]):
     def check_disclosure(self, state: StateT, site: SiteT) -> None:
         """At a site: raise `DisclosureError` if its answer would break its limits. By default nothing does."""
 
-    @abstractmethod
-    def contribute(self, state: StateT, site: SiteT) -> Mapping[str, Any]:
-        """At a site: return its values for the channels of `ask`."""
+    def contribute(self, state: StateT, site: SiteT) -> Mapping[str, Any]:  # noqa: ARG002 - for subclasses
+        """At a site: return its values for the channels of `ask`; by default, the ``update`` of one training."""
+        return {UPDATE: cast("Site", site).train().update}
 
     @abstractmethod
     def update(self, state: StateT, totals: Totals) -> StateT:
@@ -112,3 +112,13 @@ class Analysis(Algorithm):
     """An algorithm that computes a result from the tables of all sites, and ends with `State.complete`."""
 
     traits: ClassVar[Traits] = Traits(trains=False, needs_all_sites=True, stops_itself=True)
+
+
+def check_site_methods(algorithm: Algorithm) -> None:
+    """Raise `ValueError` if the sites would never call one of an algorithm's methods, or need one that it lacks."""
+    names, kind = ("check_disclosure", "contribute"), type(algorithm)
+    own = [name for name in names if getattr(kind, name) is not getattr(Algorithm, name)]
+    if own and not algorithm.traits.has_site_code:
+        raise ValueError(f"with has_site_code=False, no site calls {own[0]}; remove the method or the trait")
+    if "contribute" not in own and not algorithm.traits.trains:
+        raise ValueError("the analysis has no method contribute; add one")

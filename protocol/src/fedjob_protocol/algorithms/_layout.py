@@ -101,6 +101,9 @@ def _check(channels: object, traits: Traits) -> None:
             raise AlgorithmError(f"ask: the channel {name!r} is Each; declare the trait reads_each_site")
         if isinstance(channel, Mean) and not traits.trains:
             raise AlgorithmError(f"ask: the channel {name!r} is a Mean, but only a training has a weight; use Sum")
+        if not traits.has_site_code and (name != UPDATE or channel.shape is not None):
+            sent = f"with has_site_code=False, sites send only {UPDATE!r}, without a shape"
+            raise AlgorithmError(f"ask: {sent}; remove the channel {name!r} or the trait")
 
 
 def _fitted(spec: TensorSpec, value: Any, what: str) -> Array:

@@ -16,6 +16,7 @@ from pydantic import ValidationError
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.algorithms._averaging import as_algorithm
+from fedjob_protocol.algorithms._interface import check_site_methods
 from fedjob_protocol.algorithms._parameters import ParameterError, construct, field_errors, takes_dict
 from fedjob_protocol.algorithms._references import module_of, traits_line
 from fedjob_protocol.algorithms._tracebacks import located
@@ -147,6 +148,7 @@ def _check_kind(strategy: object) -> None:
     if isinstance(strategy, Algorithm):
         if not isinstance(strategy.traits, Traits):
             raise TypeError(f"traits is a {type(strategy.traits).__name__}; write traits = Traits(...)")
+        check_site_methods(strategy)
         return
     if isinstance(strategy, RobustStrategy):
         if not isinstance(strategy.least_updates, int):

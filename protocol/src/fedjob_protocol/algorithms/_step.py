@@ -11,6 +11,7 @@ from pydantic import TypeAdapter
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Result, Site, State, Totals
 from fedjob_protocol.algorithms._averaging import Averaging, RobustAveraging
 from fedjob_protocol.algorithms._checkpoint import stored
+from fedjob_protocol.algorithms._interface import check_site_methods
 from fedjob_protocol.algorithms._layout import Layout
 from fedjob_protocol.algorithms._results import MAX_RESULT_BYTES
 from fedjob_protocol.algorithms._tensors import Tensors, narrowed
@@ -56,6 +57,7 @@ class RoundStep:
         self.algorithm, self.state, self.counted = algorithm, state, counted
         self._schema = Tensors.of(state.model).schema
         with wrap_errors(algorithm):
+            check_site_methods(algorithm)
             self.layout = Layout(algorithm.ask(state), self._schema, algorithm.traits)
 
     def answer(self, site: Site) -> dict[str, Array]:
@@ -85,13 +87,15 @@ class RoundStep:
             )
 
     def _rounded(self, values: Tensors, schema: TensorSchema, statistics: frozenset[str]) -> Tensors:
+        specs = {spec.name: spec for spec in schema.tensors}  # not from the result: that cycle would hold the model
+
         def read(name: str, begin: int, count: int) -> Array:
             with wrap_errors(self.algorithm):
                 block = values.read(name, begin, count)
             if name in statistics and name.endswith(VARIANCES):  # the rounding of an update can exceed a tiny variance
                 block = np.where(block < 0, 0, block)
             try:
-                return narrowed(rounded.specs[name], block)
+                return narrowed(specs[name], block)
             except AlgorithmError as error:
                 if self.algorithm.traits.trains:
                     raise
@@ -99,8 +103,7 @@ class RoundStep:
                     f"update: {error}; store the totals, and divide in report, which takes NaN"
                 ) from None
 
-        rounded = Tensors(schema, read, values.block_elements)
-        return rounded
+        return Tensors(schema, read, values.block_elements)
 
     def _results(self, state: State) -> tuple[Result, ...]:
         is_complete = state.conclusion is not None or (state.fit and state.fit.state is FitState.CONVERGED)

@@ -74,9 +74,9 @@ def run_rounds(
                 upload = _site(trainers[index], base, number, index, training, Path(folder)).answer(
                     algorithm, number, ""
                 )
-                if upload.examples:
+                if upload.examples or not step.layout.keeps_updates:
                     answers[index] = dict(decode(b"".join(upload.blocks))[0])
-                    weights[index] = upload.examples if traits.trains and weighting is Weighting.EXAMPLES else 1
+                    weights[index] = upload.examples if weighting is Weighting.EXAMPLES else min(upload.examples, 1)
             after = step.finish(Totals(_totals(step.layout, answers, weights, clip_norm), weights, len(trainers)))
             metadata = {**after.metadata, ROUND_KEY: str(number)}
             base = replace(base, round=number, params=_read(after.model), arrays=_read(after.arrays), metadata=metadata)
@@ -107,7 +107,7 @@ def _read(tensors: Tensors) -> Params:
 def _totals(
     layout: Layout, answers: Mapping[int, Params], weights: Mapping[int, int], clip_norm: float | None
 ) -> dict[str, Any]:
-    if not answers:
+    if not any(weights.values()):
         raise AlgorithmError("no site of this round has examples")
     if layout.keeps_updates:
         return {UPDATE: _UpdatesInMemory(layout, answers, weights)}
@@ -117,6 +117,8 @@ def _totals(
         exact.add(index, tensors)
         if not all(np.isfinite(tensors[name]).all() for name in begins):
             raise AlgorithmError(f"contribute: a Mean of site {index} is not finite")
+        if not weights[index]:
+            continue
         limit = fitting(weights[index], len(answers), bits)
         fold = partial(sums.fold, NumpyKernels(), scale_bits=bits, weight=weights[index], limit=limit)
         factor, _ = clipping((tensors[name].ravel() for name in begins), clip_norm)
