@@ -152,7 +152,8 @@ def test_other_trainers_are_not_accused(tmp_path, trainer, line):
 
 
 def test_a_single_client_is_not_checked(tmp_path):
-    assert "isolation" not in Job.from_yaml(write_job(tmp_path, "Global", replicas=1)).try_client()
+    with pytest.warns(FedjobWarning, match=r"changes mine\.VELOCITY.* a restart loses"):
+        assert "isolation" not in Job.from_yaml(write_job(tmp_path, "Global", replicas=1)).try_client()
 
 
 def digits(folder, clients, *, data=(), **spec):

@@ -122,7 +122,7 @@ def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hostin
     elif group.name in hosting.chosen:
         packing = f"a run on this machine would choose {hosting.chosen[group.name]}, to fit into its memory"
     return LeakCheck(
-        host=_config(job, first, import_path).model_copy(update={"hosts": 2, "newton": False}),
+        host=_config(job, first, import_path).model_copy(update={"hosts": 2}),
         trainings=(_training(job, first), _training(job, first + 1)),
         libraries=tuple(hosting.libraries),
         packing=packing,

@@ -215,6 +215,9 @@ def test_a_pod_without_a_volume_neither_writes_nor_copies_a_large_state(tmp_path
     assert (summary.since, summary.is_durable, summary.problem, state_files(tmp_path)) == (1, False, None, [])
     assert "no lasting state folder" in caplog.text
 
+    assert value(client, 2) == 3
+    assert "no lasting state folder" in client.keeper.summary().problem
+
 
 def test_the_evaluator_does_not_share_the_state_of_the_client_with_its_index(tmp_path):
     value(a_client(Inferred, tmp_path), 1)

@@ -58,7 +58,7 @@ class StateSummary:
     """Attributes, or keys of the ``state_dict``."""
     is_durable: bool = True
     problem: str | None = None
-    """Why no folder would keep it."""
+    """Why no folder would keep it, or why a step was not undone."""
 
 
 class StateKeeper:
@@ -89,6 +89,9 @@ class StateKeeper:
         self._first_generators: States = {}
         self.problem: Exception | None = None
         """Why the state is only in the trainer, from now on."""
+        self._last_step: Step = (-1, 0)
+        self._missed_rollback = False
+        """With a `problem`: a step has started from what a repeated or an unfinished one has left."""
 
     @property
     def has_no_state(self) -> bool:
@@ -144,6 +147,8 @@ class StateKeeper:
         is_current = self._state is not None and not self._is_dirty and files.previous == self._stored_at
         if not (self.problem or is_current or self._restore(files)):
             return False
+        self._missed_rollback |= bool(self.problem) and (step <= self._last_step or not self._is_captured)
+        self._last_step = step
         self._files, self._is_dirty, self._is_captured = files, True, False
         self._set_generators(step)
         return True
@@ -178,7 +183,7 @@ class StateKeeper:
     def summary(self) -> StateSummary:
         """Describe the state. Within a step, the trainer must have done its work."""
         self._capture()
-        problem = None if isinstance(self.problem, TooLargeError) else self.problem
+        problem = None if isinstance(self.problem, TooLargeError) and not self._missed_rollback else self.problem
         return StateSummary(
             since=self._current.since,
             names=(*self._current.changed, *self._current.removed),

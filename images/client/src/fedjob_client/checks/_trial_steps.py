@@ -5,6 +5,7 @@ import tempfile
 import textwrap
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -17,6 +18,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client.checks._first_round import first_round
 from fedjob_client.checks._rehearsal import survey_here
+from fedjob_client.checks.module_state import digests_of, own_modules
 from fedjob_client.checks.pair import _update_digest
 from fedjob_client.data.partition import FewHeldOutError
 from fedjob_client.differential.records import NoisyTrainer
@@ -36,6 +38,7 @@ from fedjob_client.randomness import privacy_source
 from fedjob_client.settings import Settings
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
+from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
@@ -50,6 +53,8 @@ FATES: Final = {
     "unread": "counters without effect",
 }
 MAX_LISTED: Final = 20
+MAX_REPEATED_SECONDS: Final = 5.0
+"""Longest training that is repeated to see whether the globals that it changes matter."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +74,7 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
     """Call the trainer, and print the result of each step."""
     if noise := config.privacy.differential if config.privacy else None:
         check_settings(config, noise.unit)
-    config, index = config.model_copy(update={"newton": False}), config.index
+    traits, index = config.traits, config.index
     results: dict[str, Any] = {}
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         loader = JobLoader(config, Settings(state_dir=Path(folder)))
@@ -77,9 +82,13 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
         preparation = job.call(index, _survey)
         base: Params = {}
         digest = ""
-        if config.traits.trains or config.algorithm is None:
+        if traits.trains:
             base, digest = _call_trainer(results, job, training, options)
-        if config.algorithm:  # it starts again from the initial model, so with the state before that
+        elif traits.fits_regression:  # a plain training gives it a model to evaluate
+            plain = loader.load(config.model_copy(update=ClientConfig.naming(StrategySettings())))
+            plain.call(index, lambda _: None, preparation=preparation)
+            base, digest = _call_trainer(results, plain, training, options)
+        if traits.has_site_code:  # it starts again from the initial model, so with the state before that
             work = partial(_try_algorithm, preparation, training)
             results["algorithm"] = job.call(index, work, step=(0, 0), preparation=preparation)
     return Trial(
@@ -98,18 +107,25 @@ def _call_trainer(
     """Return the initial model, and the digest of an update."""
     index = job.config.index
     base = job.call(index, partial(_init, results), step=(0, 0))
+    modules = [each for each in own_modules(job.config) if each.__name__.partition(".")[0] != "fedjob_client"]
+    before = digests_of(modules)
     delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
+    changed = [name for name, digest in digests_of(modules).items() if digest != before.get(name)]
     _check_state(results, job)
     if callable(getattr(job.trainer, "evaluate", None)):
         # The sum of arrays without dimensions is a number, which Flower refuses.
         after = {name: np.asarray(array + delta[name], array.dtype) for name, array in base.items()}
         job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1))
-    _check_restart(job, base, training)
+    if warning := _check_restart(job, base, training, changed if results["seconds"] <= MAX_REPEATED_SECONDS else []):
+        results["warning"] = warning
     return base, _update_digest(delta, results["examples"])
 
 
-def _check_restart(job: Loaded, base: Params, training: TrainingConfig) -> None:
-    """Refuse a ``state_dict`` from which a new trainer continues differently. A job would notice that nowhere."""
+def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_globals: list[str]) -> str | None:
+    """Refuse a ``state_dict`` from which a new trainer continues differently; return a warning if globals may do that.
+
+    A job would notice neither. A changed global alone proves nothing: it may be a cache.
+    """
 
     def second_update(job: Loaded) -> str:
         params = {name: array.copy() for name, array in base.items()}
@@ -120,15 +136,27 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig) -> None:
         job.discard_trainer()
         return call()
 
-    if not isinstance(_own_trainer(job), Stateful) or job.keeper.problem or privacy_source():
-        return
+    is_stateful = isinstance(_own_trainer(job), Stateful)
+    if not (is_stateful or changed_globals) or job.keeper.problem or privacy_source():
+        return None
     preparation = job.trainer.preparation if isinstance(job.trainer, TableTrainer) else None
     call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=preparation)
-    if call() != (digest := restarted()) and digest == restarted():  # otherwise no training is reproducible
+    first = digest = ""
+    with suppress(*() if is_stateful else (Exception,)):  # the check for leaks explains a second training that fails
+        first, digest = call(), restarted()
+    if first == digest:
+        return None
+    if is_stateful and digest == restarted():  # otherwise no training is reproducible
         raise SettingsError(
             "state: a new trainer with the stored state_dict trains differently from the one that has run, so a "
             "restart would change the model; add all that a training changes, such as generators and schedulers"
         )
+    if not changed_globals or (job.config.privacy and job.config.privacy.differential):  # its generators are secret
+        return None
+    return (
+        f"a training changes {shortened(changed_globals, MAX_LISTED)}, and gives another update when it is repeated; "
+        "a restart loses globals and class attributes, so keep state in self, and draw random numbers from config.seed"
+    )
 
 
 def _own_trainer(job: Loaded) -> object:

@@ -74,9 +74,16 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
     orders = Orders(check.libraries) if check else None
     trial = _run_steps(config, training, options)
     results = trial.results
-    if check is None or orders is None or not trial.base:
-        return results
-    warning = None
+    if check and orders and trial.base and (warning := _check_leaks(orders, check, trial, began)):
+        results["warning"] = warning
+    if "warning" in results:
+        print(f"warning: {results['warning']}", file=sys.stderr)
+    return results
+
+
+def _check_leaks(orders: Orders, check: LeakCheck, trial: "Trial", began: float) -> str | None:
+    """Add the verdict to the results, and return a warning if there is one."""
+    results, warning = trial.results, None
     if trial.hosting_problem:
         verdict = Verdict("Leaks", trial.hosting_problem)
     elif check.packing is None and results["seconds"] > MAX_OPTIONAL_SECONDS:
@@ -90,11 +97,8 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
         sys.stdout.flush()
         sys.exit(f"fedjob: {verdict.text}; or set clientsPerPod: 1 ({check.packing})")
     else:
-        warning = f"{verdict.text}; until then, keep clientsPerPod at 1"
-    if warning:
-        results["warning"] = warning
-        print(f"warning: {warning}", file=sys.stderr)
-    return results
+        warning = f"{verdict.text}; until then, keep clientsPerPod at 1, and expect another model after a restart"
+    return warning
 
 
 def _compare(orders: Orders, check: LeakCheck, trial: "Trial", seconds: float) -> tuple[Verdict, str | None]:
