@@ -261,7 +261,7 @@ class RoundSpec(Message):
     survey: TableSurvey | None = Field(default=None, exclude_if=is_absent)
     """In round 0 of a job on tables, for its record."""
     num_clients: int | None = Field(default=None, ge=1, exclude_if=is_absent)
-    """Clients of the job, for an algorithm that runs at the sites and may leave some out. Default: the participants."""
+    """Clients of the job, for an algorithm that may leave some out. Default: the participants."""
     has_hosts: bool = Field(default=False, exclude_if=is_absent)
     """True if participants share a program, which may upload their partial sum."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)

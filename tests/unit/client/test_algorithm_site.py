@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
+from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.errors import ClientError, RefusedError, public_message
 from fedjob_client.local._site import ClientSite
 from fedjob_client.local.model_files import LoadedModel
@@ -34,7 +35,9 @@ def answer(folder, number=1, *, counted=0, base=None, **replaced):
     vars(algorithm).update(replaced)
     state = {"metadata": {"fedjob.round": str(base)}, "arrays": {"fedjob.counted": np.array([0.0, counted])}}
     model = LoadedModel(digest="", round=base, params={"w": np.zeros(2)}, **state)
-    site = ClientSite(SimpleNamespace(num_examples=5), model, None, index=1, folder=folder)
+    site = ClientSite(
+        SimpleNamespace(num_examples=5), model, None, index=1, folder=folder, limits=Disclosure(min_cell=7)
+    )
     return decode(b"".join(site.answer(algorithm, number, "cpu").blocks))[0]["calls"]
 
 
@@ -54,6 +57,10 @@ def test_the_memory_starts_empty_when_the_job_returns_to_its_best_model(tmp_path
 def test_a_lost_memory_is_refused(tmp_path):
     with pytest.raises(ClientError, match="client 1 has lost the algorithm's memory of round 1"):
         answer(tmp_path, 2, counted=1)
+
+
+def test_a_site_without_a_table_has_the_limits_of_its_policy(tmp_path):
+    assert answer(tmp_path, contribute=lambda _, site: {"calls": site.min_cell}) == 7
 
 
 def test_nothing_is_computed_that_the_site_may_not_disclose(tmp_path):

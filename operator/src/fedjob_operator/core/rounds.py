@@ -69,6 +69,7 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     Weighting,
 )
+from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.client_api import (
     Destination,
     ModelOrigin,
@@ -608,7 +609,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         weighting=update_weighting(spec),
         max_weight=current.max_weight,
         strategy=strategy_settings(spec),
-        num_clients=num_clients(spec) if traits(spec).has_site_code and not traits(spec).needs_all_sites else None,
+        num_clients=_told_clients(context),
         expects_evaluation=is_due(spec, current.number) or budget.is_evaluated_as_last(context, current),
         max_model_bytes=spec.model.max_bytes,
         survey=pooled(context)[0] if is_init else None,
@@ -616,6 +617,14 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         privacy=client_privacy(spec),
     )
     return OpenRound(pod=context.leader, round=current.number, spec=body)
+
+
+def _told_clients(context: Context) -> int | None:
+    """Return the number of clients if the algorithm may read it. Aggregators before 0.3 refuse the field."""
+    spec, leader = context.spec, context.seen.replicas.get(context.leader.incarnation)
+    is_older = leader is not None and leader.state.version.startswith(("0.1.", "0.2."))
+    may_read = traits(spec).has_site_code or spec.strategy.name not in STRATEGIES
+    return num_clients(spec) if may_read and not (is_older or traits(spec).needs_all_sites) else None
 
 
 def max_weight(context: Context, current: CurrentRound) -> int | None:

@@ -30,9 +30,17 @@ class ClientSite:
     """One client in one round, as `fedjob_protocol.algorithms.Site`. ``folder`` keeps its memory."""
 
     def __init__(
-        self, trainer: Trainer, base: LoadedModel, train: Train, *, index: int = 0, folder: Path | None = None
+        self,
+        trainer: Trainer,
+        base: LoadedModel,
+        train: Train,
+        *,
+        index: int = 0,
+        folder: Path | None = None,
+        limits: Disclosure = OWN_CLIENT,
     ) -> None:
         self._trainer, self._base, self._train, self._index, self._folder = trainer, base, train, index, folder
+        self._limits = trainer.limits if isinstance(trainer, TableTrainer) else limits
         self._trained: tuple[Training, TrainingReport] | None = None
 
     def answer(self, algorithm: Algorithm, number: int, machine: str) -> EncodedUpdate:
@@ -77,10 +85,6 @@ class ClientSite:
     def max_parameter_ratio(self) -> float:
         """The most parameters for each row."""
         return self._limits.max_parameter_ratio
-
-    @property
-    def _limits(self) -> Disclosure:
-        return self._trainer.limits if isinstance(self._trainer, TableTrainer) else OWN_CLIENT
 
     @cached_property
     def memory(self) -> MutableMapping[str, Any]:

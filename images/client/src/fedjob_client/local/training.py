@@ -18,6 +18,7 @@ from threadpoolctl import threadpool_info
 from fedjob_client._sgd import needs_sgd
 from fedjob_client._watched import WatchedConfig, unread_training
 from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.errors import (
     ArchitectureError,
     Cancelled,
@@ -38,7 +39,17 @@ from fedjob_client.local.saved_models import in_types_of
 from fedjob_client.randomness import privacy_source, secret_noise
 from fedjob_client.tables.preprocessing import continued
 from fedjob_client.tables.trainer import TableTrainer, prepare
-from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update, check_shapes
+from fedjob_client.trainer import (
+    Array,
+    ClientContext,
+    EvalConfig,
+    Metrics,
+    Params,
+    TrainConfig,
+    Trainer,
+    Update,
+    check_shapes,
+)
 from fedjob_protocol.aggregator_api import (
     MAX_EPOCH_METRICS,
     MAX_MACHINE_LENGTH,
@@ -147,9 +158,9 @@ def train(
     task: TrainTask,
     progress: TrainingProgress,
     job: ClientConfig | None = None,
-    folder: Path | None = None,
+    context: ClientContext | None = None,
 ) -> EncodedUpdate:
-    """Answer a round of the job's algorithm; by default, train once. ``folder`` keeps the algorithm's memory.
+    """Answer a round of the job's algorithm; by default, train once.
 
     Raises:
         Cancelled: The training was cancelled.
@@ -160,7 +171,8 @@ def train(
     job = job or (trainer.config if isinstance(trainer, TableTrainer) else None)
     algorithm = as_algorithm(load(job.site_algorithm if job else StrategySettings()))
     train_once = partial(_train_once, trainer, base, round_number, task, progress)
-    site = ClientSite(trainer, base, train_once, index=job.index if job else 0, folder=folder)
+    folder, limits = (context.state_folder, context.disclosure or Disclosure()) if context else (None, OWN_CLIENT)
+    site = ClientSite(trainer, base, train_once, index=job.index if job else 0, folder=folder, limits=limits)
     update = site.answer(algorithm, round_number, hardware("cpu"))
     if not algorithm.traits.trains:
         _log.info("round %d: summed over %d rows", round_number, update.examples)

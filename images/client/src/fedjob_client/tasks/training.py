@@ -73,7 +73,7 @@ def train_for(
     """Train as `fedjob_client.local.training.train` does. In a private job, the report tells nothing about the data."""
     settings = _checked_settings(job)
     if settings is None:
-        update = train(trainer, base, round_number, task, progress, job.config, job.context.state_folder)
+        update = train(trainer, base, round_number, task, progress, job.config, job.context)
     elif settings.unit is PrivacyUnit.RECORD:
         update = _train_records(job, settings, trainer, base, round_number, task, progress)
     else:
