@@ -115,7 +115,7 @@ def test_the_package_with_custom_strategies_is_installed_and_runs(tmp_path):
     assert (tmp_path / "n/aggregator/checkpoints/round-000002.state.safetensors").is_file()
     wrong = ["--set", "spec.strategy.parameters={step: 3}"]
     failed = fedjob("run", package / "job.yaml", "--dir", tmp_path / "w", *wrong, cwd=tmp_path, **settings)
-    assert (failed.returncode, "step: unknown parameter; expected steps" in failed.stdout) == (1, True), failed.stdout
+    assert (failed.returncode, "step: unknown parameter; expected steps" in failed.stderr) == (2, True), failed.stderr
     elsewhere = fedjob("run", package / "job.yaml", "--dir", tmp_path / "e", cwd=tmp_path)
     assert (elsewhere.returncode, '"GeometricMedian" is not built in' in elsewhere.stderr) == (2, True)
 
