@@ -214,6 +214,7 @@ importing.find_spec = lambda name, *others: None if name == "tensorboardX" else 
 
 
 @pytest.mark.slow
+@pytest.mark.cold
 def test_without_the_package_nothing_starts(tmp_path):
     settings = running_first(tmp_path, WITHOUT_TENSORBOARD)
     done = fedjob("run", EXAMPLE, "--tensorboard", "curves", cwd=tmp_path, **settings)
