@@ -1266,7 +1266,8 @@ spec:
                     type: integer
                   name:
                     description: A built-in model (cnn, cox, linear, logistic, mlp,
-                      none, softmax), or any name if all groups have a custom trainer.
+                      none, poisson, softmax), or any name if all groups have a custom
+                      trainer.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -1702,9 +1703,9 @@ spec:
                     default: FedAvg
                     description: A built-in strategy (FedAdagrad, FedAdam, FedAvg,
                       FedAvgM, FedNova, FedProx, FedYogi, Krum, Median, MultiKrum,
-                      Newton, Scaffold, TrimmedMean), your own strategy or algorithm
-                      as `module:Class`, or an entry point of a package in the images.
-                      Default FedAvg.
+                      Newton, Scaffold, Study, TrimmedMean), your own strategy or
+                      algorithm as `module:Class`, or an entry point of a package
+                      in the images. Default FedAvg.
                     maxLength: 253
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$|^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$

@@ -9,6 +9,7 @@ from types import MappingProxyType
 from typing import Final
 
 from fedjob_operator.api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
+from fedjob_protocol.algorithms._declared import IN_SCHEMA
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 from fedjob_protocol.object_urls import SCHEMES
@@ -179,7 +180,7 @@ _EVALUATION: Final = (
 )
 
 
-_SCHEMAS: Final = {name: kind.model_json_schema() for name, kind in sorted(STRATEGIES.items())}
+_SCHEMAS: Final = {name: kind.model_json_schema() for name, kind in sorted(IN_SCHEMA.items())}
 
 
 def _parameter_rules(name: str) -> Iterator[Validation]:

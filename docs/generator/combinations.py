@@ -62,7 +62,7 @@ def combinations() -> str:
     kinds: dict[Traits, list[str]] = {}
     for name, traits in TRAITS.items():
         kinds.setdefault(traits, []).append(name)
-    built_in = {", ".join(names): {"name": _simplest(names)} for names in kinds.values()}
+    built_in = {", ".join(names): _simplest(names) for names in kinds.values()}
     single = [Traits(), *(Traits(**{name: not field.default}) for name, field in Traits.model_fields.items())]
     own = {code(traits_line(each).removeprefix("traits: ")): {"name": "own:Class", "traits": each} for each in single}
     return page(
@@ -82,8 +82,10 @@ def combinations() -> str:
     )
 
 
-def _simplest(names: list[str]) -> str:
-    return min(names, key=lambda name: len(STRATEGIES[name].model_fields))
+def _simplest(names: list[str]) -> dict[str, Any]:
+    name = min(names, key=lambda name: len(STRATEGIES[name].model_fields))
+    fields = STRATEGIES[name].model_fields.values()
+    return {"name": name, "parameters": {field.alias: field.examples[0] for field in fields if field.examples}}
 
 
 def _matrix(strategies: Mapping[str, dict[str, Any]]) -> str:

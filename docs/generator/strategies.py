@@ -37,14 +37,14 @@ def _parameter(name: str, field: dict[str, Any], is_required: bool) -> str:  # n
     default = field.get("default")
     if isinstance(default, bool):
         return f"{code(name)} {str(default).lower()}"
-    return f"{code(name)} " + ("**required**" if is_required else "-" if default is None else f"{default:g}")
+    return f"{code(name)} " + ("**required**" if is_required else "-" if default in (None, []) else f"{default:g}")
 
 
 def _range(field: dict[str, Any]) -> str:
     """Return the range of a parameter in words, after "must be"."""
     field = field | field.get("anyOf", [{}])[0]
-    if field["type"] == "boolean":
-        return "true or false"
+    if plain := {"boolean": "true or false", "string": "a text", "array": "a list"}.get(field["type"]):
+        return plain
     words = {
         "minimum": "at least",
         "exclusiveMinimum": "more than",

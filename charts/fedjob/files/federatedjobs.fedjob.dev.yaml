@@ -57,8 +57,8 @@ spec:
                 type: object
                 properties:
                   name:
-                    description: A built-in model (cnn, cox, linear, logistic, mlp, none, softmax), or any name if all groups
-                      have a custom trainer.
+                    description: A built-in model (cnn, cox, linear, logistic, mlp, none, poisson, softmax), or any name if
+                      all groups have a custom trainer.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1
@@ -452,7 +452,7 @@ spec:
                 properties:
                   name:
                     description: A built-in strategy (FedAdagrad, FedAdam, FedAvg, FedAvgM, FedNova, FedProx, FedYogi, Krum,
-                      Median, MultiKrum, Newton, Scaffold, TrimmedMean), your own strategy or algorithm as `module:Class`,
+                      Median, MultiKrum, Newton, Scaffold, Study, TrimmedMean), your own strategy or algorithm as `module:Class`,
                       or an entry point of a package in the images. Default FedAvg.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$|^[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_.]*$

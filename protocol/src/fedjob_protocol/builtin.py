@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from pydantic import Field, field_validator
 
+from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.declaration import (
     MAX_COMPARED,
@@ -281,6 +282,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "MultiKrum": (MultiKrumParameters, "fedjob_protocol.strategies.krum:MultiKrum"),
     "Newton": (NewtonParameters, "fedjob_protocol.strategies.newton:Newton"),
     "Scaffold": (ScaffoldParameters, "fedjob_protocol.strategies.scaffold:Scaffold"),
+    "Study": (StudyParameters, "fedjob_protocol.strategies._study:Study"),
     "TrimmedMean": (TrimmedMeanParameters, "fedjob_protocol.strategies.trimmed_mean:TrimmedMean"),
     "cnn": (CnnParameters, "fedjob_client.models.cnn:Cnn"),
     "cox": (NoParameters, "fedjob_client.models.cox:CoxRegression"),
@@ -288,6 +290,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "logistic": (NoParameters, "fedjob_client.models.logistic:LogisticRegression"),
     "mlp": (MlpParameters, "fedjob_client.models.mlp:Mlp"),
     "none": (NoParameters, "fedjob_client.models._none:NoModel"),
+    "poisson": (NoParameters, "fedjob_client.models._poisson:PoissonRegression"),
     "softmax": (NoParameters, "fedjob_client.models.softmax:SoftmaxRegression"),
     "cifar10": (NoParameters, "fedjob_client.data.cifar10:cifar10"),
     "csv": (CsvParameters, "fedjob_client.data.csv_table:csv_table"),
@@ -327,6 +330,7 @@ TRAITS: Final[Mapping[str, Traits]] = {
     "MultiKrum": Traits(has_site_code=False, reads_each_site=True),
     "Newton": Traits(trains=False, needs_all_sites=True, stops_itself=True, fits_regression=True),
     "Scaffold": Traits(keeps_memory=True, needs_sgd=True),
+    "Study": Traits(trains=False, needs_all_sites=True, stops_itself=True),
     "TrimmedMean": Traits(has_site_code=False, reads_each_site=True),
 }
 MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
@@ -359,5 +363,14 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
     ),
     "mlp": ModelTraits(has_example_gradients=True),
     "none": ModelTraits(outcome=Outcome.NONE),
+    "poisson": ModelTraits(
+        title="Poisson regression",
+        outcome=Outcome.VALUES,
+        minimum=0.0,
+        ratio="rate ratio",
+        predictor="log rate",
+        learning_rate=0.01,
+        is_regression=True,
+    ),
     "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True),
 }

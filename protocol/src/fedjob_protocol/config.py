@@ -10,7 +10,7 @@ from pydantic import Field
 
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
 from fedjob_protocol.algorithms import Traits
-from fedjob_protocol.algorithms._declared import traits_of
+from fedjob_protocol.algorithms._declared import study_of, traits_of
 from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.csv_columns import CsvColumns
 from fedjob_protocol.privacy.settings import Privacy
@@ -211,6 +211,8 @@ class ClientConfig(Message):
     @staticmethod
     def naming(settings: StrategySettings) -> dict[str, Any]:
         """Return the fields that name an algorithm, in the form that the oldest client with it knows."""
+        if study := study_of(settings.name, settings.parameters):
+            settings = settings.model_copy(update={"parameters": study.for_sites()})
         is_released = settings.name == NEWTON or not traits_of(settings.name, settings.traits).has_site_code
         return {"newton": settings.name == NEWTON, "algorithm": None if is_released else settings}
 

@@ -30,6 +30,7 @@ from fedjob_operator.api.status import LayoutEntry
 from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import MAX_CLIENTS, Checkpoint, EvaluationMode, LateJoiners, as_object, dump, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.algorithms._declared import IN_SCHEMA
 from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES
 from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
@@ -191,7 +192,7 @@ def _strategy(spec: FederatedJobSpec) -> Iterator[Problem]:
 def _of_custom_strategy(path: str, given: Mapping[str, object]) -> Iterator[Problem]:
     """Yield parameters that a built-in strategy has, too, and that are out of its range: the CRD has one for all."""
     for name, value in given.items():
-        kind = next((kind for kind in STRATEGIES.values() if name in field_names(kind)), None)
+        kind = next((kind for kind in IN_SCHEMA.values() if name in field_names(kind)), None)
         problems = parameter_problems(path, {name: value}, kind) if kind is not None else ()
         yield from (problem for problem in problems if problem.path == f"{path}.{name}")
 

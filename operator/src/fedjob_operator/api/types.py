@@ -22,7 +22,7 @@ from pydantic import (
     WrapValidator,
 )
 
-from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.algorithms._declared import IN_SCHEMA
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN, Sha256Digest, Whole, integral
 
 PERCENT_PATTERN: Final = r"^([1-9][0-9]?|100)%$"
@@ -245,7 +245,7 @@ CountOrPercentOrZero = Annotated[int | str, *_count_or_percent(0)]
 
 def _strategy_parameters() -> Document:
     """Return the schema of each parameter; it has the same range in all strategies that have it."""
-    schemas = [kind.model_json_schema()["properties"] for kind in STRATEGIES.values()]
+    schemas = [kind.model_json_schema()["properties"] for kind in IN_SCHEMA.values()]
     return {
         name: {key: value for key, value in schema.items() if key != "default"}
         for properties in schemas

@@ -1,9 +1,23 @@
-"""The traits of a job's algorithm, known without importing it."""
+"""The traits and the formula of a job's algorithm, known without importing it."""
 
+from collections.abc import Mapping
+from typing import Any, Final
+
+from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms._traits import AVERAGING, Traits
-from fedjob_protocol.builtin import TRAITS
+from fedjob_protocol.builtin import STRATEGIES, TRAITS
+
+IN_SCHEMA: Final = {name: kind for name, kind in STRATEGIES.items() if not issubclass(kind, StudyParameters)}
+"""The parameters that the CRD checks. It has one type for each name, which also binds the user's strategies, and those
+may use words such as ``model`` and ``subset`` for something else."""
 
 
 def traits_of(name: str, declared: Traits | None) -> Traits:
     """Return the traits of a built-in algorithm, else those in the manifest, else those of a strategy with a mean."""
     return TRAITS.get(name) or declared or AVERAGING
+
+
+def study_of(name: str, parameters: Mapping[str, Any]) -> StudyParameters | None:
+    """Return the settings of an algorithm that selects rows and columns by a formula; raise `ValidationError`."""
+    kind = STRATEGIES.get(name)
+    return kind.model_validate(parameters) if kind and issubclass(kind, StudyParameters) else None

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
 from pydantic import BeforeValidator, Field, model_validator
 
+from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.wire import Answer, Lines, Name, ShortText
 
 MAX_RESULT_BYTES: Final = 512 << 10
@@ -54,4 +55,4 @@ class Text(Answer):
     text: Lines
 
 
-Result: TypeAlias = Annotated[Table | Curve | Text, Field(discriminator="kind")]
+Result: TypeAlias = Annotated[Table | Curve | Text | StudyResult, Field(discriminator="kind")]

@@ -4,6 +4,7 @@ import hashlib
 import math
 import re
 import unicodedata
+from collections.abc import Collection
 from typing import Final
 
 from fedjob_protocol.tables.summary import MAX_KEY, NO, YES
@@ -12,6 +13,8 @@ _ANSWERS: Final = {
     **dict.fromkeys(("yes", "true", "ja", "wahr", "oui", "vrai", "sí", "sì", "sim", "verdadero", "vero"), YES),
     **dict.fromkeys(("no", "false", "nein", "falsch", "non", "faux", "nee", "não", "falso"), NO),
 }
+_SHORT_ANSWERS: Final = {"y": YES, "j": YES, "si": YES, "t": YES, "n": NO, "f": NO}
+_PAIRS: Final = (("y", "n"), ("j", "n"), ("t", "f"), ("si", NO))
 _WHOLE: Final = re.compile(r"([-+]?[0-9]+)(\.0*)?")
 _NUMBER: Final = re.compile(r"[-+]?([0-9]+(\.[0-9]*)?|\.[0-9]+)(e[-+]?[0-9]+)?")
 
@@ -52,3 +55,23 @@ def value_key(cell: str | float) -> str:
     if _NUMBER.fullmatch(key) and math.isfinite(number := float(key)):
         return str(int(number)) if number.is_integer() and abs(number) < 1e22 else repr(number)
     return _ANSWERS.get(key, key)
+
+
+def is_number(key: str) -> bool:
+    """Return whether the key of a value is that of a number."""
+    return bool(_NUMBER.fullmatch(key))
+
+
+def short_answers(keys: Collection[str]) -> dict[str, str]:
+    """Return the meaning of letters such as y and n, if a column's keys show that they are answers."""
+    for pair in _PAIRS:
+        others = {key for key in keys if len(key) <= 2} - {*pair, YES, NO, "u"}
+        if not others and all(key in keys for key in pair):
+            return {key: _SHORT_ANSWERS.get(key, key) for key in pair}
+    return {}
+
+
+def key_among(key: str, known: Collection[str]) -> str:
+    """Return a key as it is among known ones: a single ``y`` does not show that it means yes, but they may."""
+    meaning = _SHORT_ANSWERS.get(key, key)
+    return meaning if key not in known and meaning in known else key

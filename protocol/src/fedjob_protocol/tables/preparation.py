@@ -88,7 +88,9 @@ class Preparation(Answer):
 
     @property
     def inputs(self) -> list[Feature]:
-        """The columns that give inputs."""
+        """The columns that give inputs. A formula builds its own."""
+        if self.design.has_formula:
+            return []
         outcomes = (self.design.roles or {}).values()
         varying = (feature for feature in self.features if feature.levels is None or len(feature.levels) > 1)
         return [feature for feature in varying if feature.key not in outcomes]

@@ -107,6 +107,8 @@ class Design(Answer):
     class_weights: dict[Key, Annotated[float, Field(gt=0)]] = Field(default={}, max_length=MAX_LEVELS)
     roles: dict[Literal["label", "time", "event"], Key] | None = Field(default=None, exclude_if=is_absent)
     """Without a model: the columns that these parameters name. They are surveyed like all others, with their gaps."""
+    has_formula: bool = Field(default=False, exclude_if=is_absent)
+    """True in a study. The survey then has only the columns that it uses, and the complete rows of its subset."""
 
 
 class SiteSummary(Answer):

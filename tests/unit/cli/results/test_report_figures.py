@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from scipy import stats
 
 from fedjob._results.report.characteristics import row_counts, table_one
-from fedjob._results.report.distributions import critical_value, p_value
 from fedjob._results.report.document import Coefficient
 from fedjob._results.report.forest import WIDTH, axis_for
 from fedjob._results.report.performance import curves, overall_metrics, site_metrics
 from fedjob._results.report.suppression import suppressed
+from fedjob_protocol._study.distributions import critical_value, p_value
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from fedjob_protocol.sums import power_sums, to_fixed
 from fedjob_protocol.tables.mismatches import compare

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fedjob._results.report.characteristics import has_levels, name_of, spelling
-from fedjob._results.report.distributions import critical_value, p_value
 from fedjob._results.report.document import Coefficient
+from fedjob_protocol._study.distributions import critical_value, p_value
 from fedjob_protocol.tables.columns import by_column
 from fedjob_protocol.tables.fit import Estimate, Fit
 from fedjob_protocol.tables.preparation import INTERCEPT, Preparation

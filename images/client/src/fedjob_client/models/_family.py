@@ -49,7 +49,10 @@ class Glm(Family):
 
     @abstractmethod
     def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
-        """Return each row's loss, score and information with respect to its predictor; finite for any predictor."""
+        """Return each row's loss, score and information with respect to its predictor; finite for any predictor.
+
+        A study reports twice the loss as the deviance, so it should be 0 for a perfect prediction.
+        """
 
     @override
     def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:

@@ -34,6 +34,11 @@ class LinearRegression(Family):
         learning_rate=0.01,
     )
 
+    def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
+        """Return each row's loss, score and information, as `Glm.likelihood` does."""
+        residuals = y - predictors
+        return residuals**2 / 2, residuals, np.ones(len(y))
+
     @override
     def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
         x = np.column_stack([x, np.ones(len(y))])

@@ -15,6 +15,7 @@ from fedjob_client.models._family import Family
 from fedjob_client.tables.cells import as_category, as_yes_or_no, column_of, gaps
 from fedjob_client.tables.preprocessing import inputs
 from fedjob_client.tables.site_table import Rows
+from fedjob_protocol._study.frame import Frame
 from fedjob_protocol.algorithms import AlgorithmError, Training
 from fedjob_protocol.tables.preparation import NOT_CATEGORICAL, OTHER, Preparation
 from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, Kind, Outcome
@@ -23,9 +24,16 @@ from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, Kind, Outcome
 class PreparedRows:
     """Some rows, with the columns of a preparation. The coordinator reads the errors, so they quote no cell."""
 
-    def __init__(self, rows: Rows, preparation: Preparation, dataset: Dataset | None, family: Family | None) -> None:
+    def __init__(
+        self,
+        rows: Rows,
+        preparation: Preparation,
+        dataset: Dataset | None,
+        family: Family | None,
+        frame: Frame | None = None,
+    ) -> None:
         self._rows, self._preparation, self._dataset, self._family = rows, preparation, dataset, family
-        self._design = preparation.design
+        self._design, self.frame = preparation.design, frame
 
     def __len__(self) -> int:
         return len(self._rows.numbers)

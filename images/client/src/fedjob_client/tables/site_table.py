@@ -80,13 +80,8 @@ class SiteTable:
         self.settings = table_settings(config)
         self._offer = offer_of(config)
         self._model, self._traits = model, model_traits(model)
-        if self._traits.outcome is Outcome.NONE:
-            self.settings = _without_model(self.settings, self._offer)
-        else:
-            _check_settings(self.settings, model)
-        table, self.design = results.once(
-            "table", lambda: _read(path_of(config), self.settings, model, kinds or Wanted(), self._offer)
-        )
+        self.settings = self._checked(self.settings)
+        table, self.design = results.once("table", lambda: self._read(path_of(config), kinds or Wanted()))
         self.features = [
             item for key, item in table.columns.items() if key not in (self.design.label, self.design.time)
         ]
@@ -97,6 +92,15 @@ class SiteTable:
             self.test = replace(self.test, numbers=self.test.numbers[test.of(scheme)])
             if scheme.index:
                 self.without_label = 0  # the first client counts them
+
+    def _checked(self, settings: TableParameters) -> TableParameters:
+        if self._traits.outcome is Outcome.NONE:
+            return _without_model(settings, self._offer)
+        _check_settings(settings, self._model)
+        return settings
+
+    def _read(self, path: Path, kinds: Wanted) -> tuple[Table, Design]:
+        return _read(path, self.settings, self._model, kinds, self._offer)
 
     def _all_rows(self, table: Table) -> tuple[Rows, Rows, int]:
         """Return the training and held-out rows of all clients, and the number of rows without a label."""

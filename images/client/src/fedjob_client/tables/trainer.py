@@ -7,6 +7,7 @@ from functools import cache, cached_property
 from typing import Any
 
 import numpy as np
+from pydantic import ValidationError
 
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data.dataset import Dataset
@@ -18,8 +19,9 @@ from fedjob_client.errors import ArchitectureError, ColumnError, DataError, Sett
 from fedjob_client.gpu import cuda_available
 from fedjob_client.models._family import family_of
 from fedjob_client.tables._limits import check_limits, check_parameters, objections
-from fedjob_client.tables._rows import PreparedRows
+from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables._small_groups import small_groups
+from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.cells import as_category, column_of
 from fedjob_client.tables.declared import (
     blank_summary,
@@ -33,9 +35,13 @@ from fedjob_client.tables.site_table import Rows, SiteTable
 from fedjob_client.tables.statistics import check_rows, summarise, usable
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.frame import Consent
+from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.algorithms._averaging import as_algorithm
+from fedjob_protocol.algorithms._declared import study_of
 from fedjob_protocol.algorithms._loading import load
+from fedjob_protocol.algorithms._parameters import field_errors
 from fedjob_protocol.config import ClientConfig, Device, Role
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.privacy.settings import DeclaredColumn
@@ -74,6 +80,9 @@ class TableTrainer:
         self._algorithm, self.traits = algorithm, (algorithm or config).traits
         self._family = None if config.trainer else family_of(config.model)
         self._offer = offer_of(config.data)
+        self._study = algorithm if isinstance(algorithm, StudyParameters) else _study_in(config)
+        if self._study and limits == OWN_CLIENT:  # as in the pooled file, a level may be rare and a site empty
+            self.limits = limits.model_copy(update={"min_rows": 0, "min_cell": 1})
         self.preparation: Preparation | None = None
         self.dataset: Dataset | None = None
         self._trainer: Trainer | None = None
@@ -100,6 +109,12 @@ class TableTrainer:
     def site(self) -> SiteTable:
         """The client's table; most model servers have none."""
         config, shared = self.config, self._context.shared_data
+        if self._study:
+            site: SiteTable = StudyTable(config, self._study, Consent(min_cell=smallest_group(self.limits)), shared)
+            if config.privacy:  # in the order of the manifest, as the sums of all sites have to be
+                places = [name_key(column.name) for column in config.privacy.columns or ()]
+                site.features.sort(key=lambda column: places.index(column.key))
+            return site
         if config.privacy is None:
             return SiteTable(config.data, self.model_name, None, shared)
         site = SiteTable(config.data, self.model_name, declared_kinds(config.privacy.columns), shared)
@@ -109,7 +124,10 @@ class TableTrainer:
     @property
     def _declared(self) -> tuple[DeclaredColumn, ...]:
         privacy = self.config.privacy
-        return (privacy.columns if privacy else None) or ()
+        declared = (privacy.columns if privacy else None) or ()
+        if self._study is None:
+            return declared
+        return tuple(each for each in declared if any(at.key == name_key(each.name) for at in self.site.features))
 
     @property
     def backend(self) -> str:
@@ -156,7 +174,7 @@ class TableTrainer:
             test=lambda: examples(rows()[self.site.holds_out], preparation, dtype),
             count_classes=lambda: len(preparation.classes) if has_classes else None,
         )
-        if self.config.role is Role.TRAINER:
+        if self.config.role is Role.TRAINER and self._study is None:
             self._check_model(preparation, rows()[0], dataset)
             if preparation.design.outcome is not Outcome.NONE:
                 for line in substitutions(self.site.train.table, preparation, fills=not self.site.design.drops_missing):
@@ -169,7 +187,8 @@ class TableTrainer:
         """Return the training rows for an algorithm."""
         if self.preparation is None:
             raise DataError("data table: there was no survey yet")
-        return PreparedRows(self._used_rows()[0], self.preparation, self.dataset, self._family)
+        frame = self.site.frame if isinstance(self.site, StudyTable) else None
+        return PreparedRows(self._used_rows()[0], self.preparation, self.dataset, self._family, frame)
 
     def _check_declared(self, preparation: Preparation) -> None:
         """Refuse inputs beyond those of the accepted job: the server writes the model, and could add any."""
@@ -180,9 +199,11 @@ class TableTrainer:
     def _fitting(self, preparation: Preparation) -> SiteTable:
         """Return the table, after the checks that a site which missed the survey still needs."""
         columns = self.site.train.table.columns
-        if any(item.key in columns and columns[item.key].kind in UNUSABLE for item in needed(preparation)):
+        if self._study is None and any(
+            item.key in columns and columns[item.key].kind in UNUSABLE for item in needed(preparation)
+        ):
             self.site = SiteTable(self.config.data, self.model_name, wanted_by(preparation), self._context.shared_data)
-        for name in ("outcome", "label", "time", "positive", "roles"):
+        for name in ("outcome", "label", "time", "positive", "roles", "has_formula"):
             own, theirs = getattr(self.site.design, name), getattr(preparation.design, name)
             if own != theirs:
                 raise ColumnError(f"data.parameters: {name} is {own} here, but {theirs} in the model; use the same")
@@ -262,6 +283,13 @@ class TableTrainer:
     def predict(self, params: Params, inputs: Array) -> Array:
         """Predict for prepared rows."""
         return self.prepared.predict(params, inputs)
+
+
+def _study_in(config: ClientConfig) -> StudyParameters | None:
+    try:
+        return study_of(config.site_algorithm.name, config.site_algorithm.parameters)
+    except ValidationError as error:
+        raise SettingsError(field_errors(error, "strategy", "parameters")) from None
 
 
 def _groups(dataset: Dataset, preparation: Preparation) -> Iterator[tuple[str, Array]]:

@@ -59,6 +59,14 @@ class Columns:
         self._notes[earlier:] = sorted(self._notes[earlier:])  # the survey's digest must not depend on the threads
         return columns
 
+    def groups(self, place: int) -> Array:
+        """Return a number for each row, the same for equal cells, and -1 for a gap."""
+        texts, codes = distinct(self._grid.columns[place])
+        gaps = (GAPS if self._gaps is None else self._gaps) | {""}
+        numbers: dict[str, int] = {}
+        cells = map(str.strip, texts.to_pylist())
+        return np.array([-1 if value_key(at) in gaps else numbers.setdefault(at, len(numbers)) for at in cells])[codes]
+
     def _words(self, place: int, column: Column, kind: Kind | None) -> Column:
         texts, codes = distinct(self._grid.columns[place])
         spellings = [spelling(text) for text in texts[:_MAX_SPELLINGS].to_pylist()]
@@ -67,7 +75,8 @@ class Columns:
             return column
         unseen = len(texts) - len(keys)
         if levels <= {NO, YES} and kind is not Kind.CATEGORY and not unseen:
-            return replace(column, kind=Kind.NUMBER, values=np.array([float(key or "nan") for key in keys])[codes])
+            values = np.array([float(key or "nan") for key in keys])[codes]
+            return replace(column, kind=Kind.NUMBER, values=values, is_worded=True)
         if kind is not Kind.CATEGORY:
             counts = np.bincount(codes)
             counts[[position for position, key in enumerate(keys) if not key]] = 0

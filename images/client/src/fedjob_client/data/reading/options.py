@@ -38,6 +38,10 @@ class Wanted:
     """If set, all other columns are ignored."""
     categorical: frozenset[str] = frozenset()
     numeric: frozenset[str] = frozenset()
+    dates: frozenset[str] = frozenset()
+    """Columns whose days are needed, if they have dates."""
+    groups: frozenset[str] = frozenset()
+    """Columns of any kind of which only equal cells matter. They need not be in `only`, but must not be ignored."""
     released: frozenset[str | int] | None = None
     """If set, only columns with these keys or positions may be used although they seem to identify rows."""
     trusts_names: bool = True

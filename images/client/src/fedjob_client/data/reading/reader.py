@@ -66,7 +66,8 @@ def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, note
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
     check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
     check(place for key, place in places.items() if key in kinds)
-    read = Columns(grid, settings, notes).read_all({place: kinds.get(key) for key, place in places.items()})
+    cells = Columns(grid, settings, notes)
+    read = cells.read_all({place: kinds.get(key) for key, place in places.items()})
     columns = dict(zip(places, read, strict=True))
     if not wanted.trusts_names:
         check(places[key] for key, column in columns.items() if key not in kinds and column.kind not in UNUSABLE)
@@ -78,4 +79,5 @@ def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, note
         has_header=grid.header is not None,
         notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
         line_of=grid.line_of,
+        groups={key: cells.groups(place) for place, key in enumerate(keys) if key in wanted.groups - wanted.ignored},
     )

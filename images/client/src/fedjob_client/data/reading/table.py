@@ -1,7 +1,7 @@
 """A table in memory."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from fedjob_client.data.dataset import Array
 from fedjob_protocol.tables.summary import Kind
@@ -22,6 +22,10 @@ class Column:
     """Keys of a category's values, in the order of `fedjob_protocol.tables.columns.in_order`."""
     spellings: tuple[str, ...] = ()
     """Each level as the file spells it."""
+    is_worded: bool = False
+    """True for the numbers 1 and 0 if the file has them as yes and no."""
+    days: Array | None = None
+    """For dates that `Wanted.dates` names: days since 1970 as float64, with NaN for gaps."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,3 +44,5 @@ class Table:
     """Each guess, with the parameter that overrides it. They quote neither cells nor the file's name."""
     line_of: Callable[[int], int]
     """Returns the line of a row in the file, from 1; may read the file again."""
+    groups: Mapping[str, Array] = field(default_factory=dict)
+    """For `Wanted.groups`: a number for each row, the same for equal cells, and -1 for a gap."""

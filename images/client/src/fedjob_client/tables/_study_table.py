@@ -1,0 +1,156 @@
+"""A site's table as a formula reads it. Survey and analyses then see the same rows, and only the columns in use."""
+
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import Final, cast
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_client.data.dataset import Array
+from fedjob_client.data.reading.keys import name_key, value_key
+from fedjob_client.data.reading.options import Wanted
+from fedjob_client.data.reading.reader import read_table
+from fedjob_client.data.reading.table import Column, Table
+from fedjob_client.data.shared import SharedData
+from fedjob_client.data.table import TableParameters
+from fedjob_client.errors import ColumnError, SettingsError
+from fedjob_client.models._family import family_of
+from fedjob_client.tables.cells import as_category, column_of
+from fedjob_client.tables.declared import declared_kinds
+from fedjob_client.tables.site_table import Rows, SiteTable
+from fedjob_protocol._formula import functions
+from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._formula.values import Values
+from fedjob_protocol._study.frame import Consent, Family, model_frame
+from fedjob_protocol._study.parameters import Selection, StudyParameters
+from fedjob_protocol.config import ClientConfig, ModelConfig
+from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
+
+_FOR_PREDICTIONS: Final = ("label", "time", "event", "positive", "classes", "classWeights", "heldOut", "testPath")
+
+
+class StudyTable(SiteTable):
+    """Reads a client's file, and builds its model frame. Raises `ClientError`."""
+
+    def __init__(
+        self, config: ClientConfig, study: StudyParameters, consent: Consent, shared: SharedData | None
+    ) -> None:
+        self._study = study
+        declared = declared_kinds(config.privacy.columns) if config.privacy else None
+        super().__init__(config.data, config.model.name, declared, shared)
+        table, rows = self.train.table, self.train.numbers
+        with _refusing():
+            selection = study.selection(key for key, each in table.columns.items() if each.kind not in UNUSABLE)
+            columns = {key: _values(table, key, rows) for key in sorted(selection.read)}
+            groups = {key: _groups(table, key, rows) for key in sorted(selection.grouping)}
+            self.frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
+        self.train = replace(self.train, numbers=rows[self.frame.rows])
+        self.features = [*_surveyed(table, selection)]
+        if declared:
+            self.features = [column for column in self.features if column.kind not in UNUSABLE]
+            _check_declared(self.features, selection, declared)
+        table = replace(table, columns={**table.columns, **{column.key: column for column in self.features}})
+        self.train = replace(self.train, table=table)
+
+    @override
+    def _checked(self, settings: TableParameters) -> TableParameters:
+        given = settings.model_dump(by_alias=True, exclude_unset=True)
+        own = self._offer.own if self._offer else frozenset()
+        idle = [name for name in _FOR_PREDICTIONS if given.get(name) not in (None, 0.0) and name not in own]
+        idle += ["missing"] if given.get("missing") == "Fill" and "missing" not in own else []
+        if idle:
+            remedy = "move it to strategy.parameters" if idle[0] == "positive" else "remove it"
+            raise SettingsError(
+                f"data.parameters.{idle[0]}: a formula names the outcome and uses all complete rows; {remedy}"
+            )
+        return settings.model_copy(update={"held_out": given.get("heldOut", 0.0), "test_path": None})
+
+    @override
+    def _read(self, path: Path, kinds: Wanted) -> tuple[Table, Design]:
+        settings, named = self.settings, self._study.selection()
+        listed, numeric, ignored = (
+            frozenset(map(name_key, names)) for names in (settings.categorical, settings.numeric, settings.ignore)
+        )
+        has_dot = self._study.has_dot
+        stated = (functions.bound(node)["x"] for node in self._study.formula.walk() if node.is_call(*functions.FACTORS))
+        factors = named.categorical.union(filter(None, map(functions.source_column, stated)))
+        # The kind of a column in a term must not change because `by` or `factor` also needs its levels.
+        natural = factors - named.formula.outcome.columns if has_dot else factors & named.plain
+        categorical = listed | ((factors | kinds.categorical) - natural)
+        declared = kinds.categorical | kinds.numeric
+        only = named.read | declared if has_dot else named.read
+        wanted = Wanted(
+            expected=frozenset(key for key in named.read if not key.isdecimal()),
+            ignored=ignored,
+            only=None if has_dot and not declared else only,
+            categorical=categorical,
+            numeric=(numeric | kinds.numeric) - categorical,
+            dates=named.read,
+            groups=named.grouping,
+        )
+        table = read_table(path, settings, self._offer.limited(wanted) if self._offer else wanted)
+        for key in sorted((listed | numeric) - {*table.keys}):
+            column_of(table, key, "that categorical or numeric lists")
+        reference = dict(sorted((name_key(name), value_key(level)) for name, level in settings.reference.items()))
+        return table, Design(outcome=Outcome.NONE, label="", reference=reference, has_formula=True)
+
+    @override
+    def used(self, keys: object) -> tuple[Rows, Rows]:
+        return self.train, self.test
+
+
+@contextmanager
+def _refusing() -> Iterator[None]:
+    try:
+        yield
+    except FormulaError as error:
+        raise ColumnError(str(error)) from None
+
+
+@cache
+def _family(name: str) -> Family:
+    return cast("Family", family_of(ModelConfig(name=name)))
+
+
+def _values(table: Table, key: str, rows: Array) -> Values:
+    column = column_of(table, key, "that the study names")
+    if column.days is not None:
+        values = Values(column.days, "Date")
+    elif column.kind in UNUSABLE:
+        remedy = "to use it, list it in data.parameters.categorical or numeric (a member does that in its policy)"
+        raise ColumnError(f"column {key!r} seems to have identifiers, times or free text; {remedy}")
+    elif column.kind is Kind.CATEGORY:
+        is_worded = {*column.levels} <= {NO, YES} and any(map(str.isalpha, column.spellings))
+        values = Values(np.where(column.values < 0, np.nan, column.values), "Category", column.levels, is_worded)
+    else:
+        values = Values(column.values, is_worded=column.is_worded)
+    return values if len(rows) == table.rows else values.of(rows)
+
+
+def _groups(table: Table, key: str, rows: Array) -> Values:
+    if key not in table.groups:
+        column_of(table, key, "that the study names")
+    codes = table.groups[key][rows]
+    return Values(np.where(codes < 0, np.nan, codes))
+
+
+def _surveyed(table: Table, selection: Selection) -> Iterator[Column]:
+    """Yield the columns in use, and those that the dot leaves out, so that the survey names them."""
+    for key, column in table.columns.items():
+        if column.kind in UNUSABLE:
+            if key not in selection.read | selection.grouping:
+                yield column
+        elif key in selection.surveyed:
+            yield as_category(column) if key in selection.categorical else column
+
+
+def _check_declared(features: Collection[Column], selection: Selection, declared: Wanted) -> None:
+    for column in features:
+        needs_levels = column.key in selection.categorical or column.kind is Kind.CATEGORY
+        if column.key not in declared.categorical and (needs_levels or column.key not in declared.numeric):
+            what = " with its categories" if needs_levels else ""
+            raise ColumnError(f"the study uses column {column.key!r}; list it{what} in privacy.columns")

@@ -1,0 +1,58 @@
+"""What makes a fitted formula doubtful, although R would give the same figures."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.parameters import COX
+from fedjob_protocol._study.plan import Plan
+from fedjob_protocol._study.result import Coefficient, Regression, term_name
+from fedjob_protocol.errors import shortened
+
+FEW_CLUSTERS: Final = 30
+"""Cameron and Miller, Journal of Human Resources 50, 2015, section 6, put the limit between 20 and 50."""
+OVERDISPERSED: Final = 1.5
+LARGE_CHANGE: Final = 0.2
+"""The share by which an estimate changes much, if the change is also more than its standard error."""
+
+
+def doubts(plan: Plan, regression: Regression) -> Iterator[str]:
+    """Yield the warnings."""
+    by_reason: dict[str, list[str]] = {}
+    for each in regression.coefficients:
+        if each.adjusted.reason:
+            by_reason.setdefault(each.adjusted.reason, []).append(term_name(each.parts))
+    yield from (f"there is no estimate of {shortened(names, 6)}: {reason}" for reason, names in by_reason.items())
+    yield from _confounding(plan, regression)
+    if regression.clusters and regression.clusters < FEW_CLUSTERS:
+        yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are likely too narrow"
+    if model_traits(plan.outcome.model).minimum == 0 and regression.errors == "Model":
+        if plan.outcome.events and not plan.formula.offsets:
+            yield "the outcome is yes or no, so the intervals of these risk ratios are too wide; set robust"
+        elif "fraction" in plan.codes:
+            yield "the outcome has fractions, so it is no count and the intervals do not hold; set robust"
+        elif not plan.outcome.events and regression.deviance > OVERDISPERSED * (plan.rows - regression.parameters + 10):
+            yield "the counts vary more than the model assumes, so the intervals are too narrow; set robust"
+
+
+def _confounding(plan: Plan, regression: Regression) -> Iterator[str]:
+    remedy = f"add {'strata(.site)' if plan.outcome.model == COX else '.site'} to the formula"
+    if changes := [*filter(None, map(_change, regression.coefficients))]:
+        yield f"the site confounds the model: within sites, the coefficient of {shortened(changes, 4)}; {remedy}"
+    by = plan.selection.by.columns if plan.selection.by else frozenset()
+    for each in regression.coefficients:
+        is_lost = each.within_sites and each.within_sites.reason and not each.adjusted.reason
+        if is_lost and len(each.parts) == 1 and each.parts[0].column in by:
+            yield f"{term_name(each.parts)} has no estimate within sites, so its effect may be that of the sites"
+
+
+def _change(coefficient: Coefficient) -> str | None:
+    pooled, within = coefficient.adjusted, coefficient.within_sites
+    if within is None or within.estimate is None or pooled.estimate is None:
+        return None
+    pooled_error, own_error = pooled.standard_error or 0.0, within.standard_error or 0.0
+    # Hausman's test: a variable that mostly differs between sites changes by chance alone.
+    by_chance = 2 * max(own_error**2 - pooled_error**2, 0.0) ** 0.5
+    if abs(within.estimate - pooled.estimate) <= max(LARGE_CHANGE * abs(pooled.estimate), pooled_error, by_chance):
+        return None
+    return f"{term_name(coefficient.parts)} is {within.estimate:.3g} instead of {pooled.estimate:.3g}"

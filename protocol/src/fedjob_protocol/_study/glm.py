@@ -1,0 +1,127 @@
+"""Linear, logistic and Poisson models, and any other built-in family with independent rows."""
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.design import Design
+from fedjob_protocol._study.fit import Estimator, Likelihood, NewtonFit
+from fedjob_protocol._study.frame import Frame
+from fedjob_protocol._study.model import Model
+from fedjob_protocol._study.outcome import Outcome
+from fedjob_protocol._study.task import DONE, Memory, Task
+from fedjob_protocol.algorithms import Sum
+from fedjob_protocol.strategies.strategy import Floats
+
+START: Final = "start"
+_MAX_STEPS: Final = 200
+
+
+class GlmModel(Model):
+    """A generalised linear model."""
+
+    @override
+    def preparations(self) -> Mapping[str, Task]:
+        # Without an offset, a binary model is safest from zero, where its information is largest.
+        traits, design = model_traits(self.plan.outcome.model), self.plan.standardisation.design
+        is_needed = not traits.has_identity_link and (not traits.is_binary or design.offsets)
+        return {START: _Start(design, self.plan.outcome)} if is_needed else {}
+
+    @override
+    def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
+        intercept = float(self.plan.memory(START).get("intercept", 0))
+        return NewtonFit(GlmLikelihood(design, self.plan.outcome, intercept), self.plan.rows, is_robust)
+
+    @override
+    def within_sites(self, design: Design) -> Estimator:
+        return NewtonFit(_WithinSites(design, self.plan.outcome), self.plan.rows, absorbed=len(self.plan.sites))
+
+
+class GlmLikelihood(Likelihood):
+    """The likelihood of independent rows."""
+
+    def __init__(self, design: Design, outcome: Outcome, intercept: float = 0.0) -> None:
+        self.design, self.outcome, self._intercept = design, outcome, intercept
+        self.is_least_squares = model_traits(outcome.model).has_dispersion
+
+    @override
+    def start(self) -> Floats:
+        return np.array([0.0 if column.factors else self._intercept for column in self.design.columns])
+
+    @override
+    def contribute(self, at: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
+        loss, score, information = 0.0, np.zeros(len(at)), np.zeros((len(at), len(at)))
+        for _, x, (losses, scores, weights) in self._rows(at, frame):
+            loss += losses.sum()
+            score += scores @ x
+            information += (x.T * weights) @ x
+        return {"loss": loss, "score": score, "information": information}
+
+    @override
+    def scores(self, at: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
+        return ((rows, x * scores[:, None]) for rows, x, (_, scores, _) in self._rows(at, frame))
+
+    def _rows(self, at: Floats, frame: Frame) -> Iterator[tuple[slice, Floats, tuple[Floats, Floats, Floats]]]:
+        family, y, offset = frame.family(self.outcome.model), self.outcome.values(frame), self.design.offset(frame)
+        for rows, x in self.design.blocks(frame):
+            yield rows, x, family.likelihood(x @ at + offset[rows], y[rows])
+
+
+class _WithinSites(GlmLikelihood):
+    """The profile likelihood: each site fits its own intercept, which therefore never leaves it."""
+
+    @override
+    def _rows(self, at: Floats, frame: Frame) -> Iterator[tuple[slice, Floats, tuple[Floats, Floats, Floats]]]:
+        predictors = self.design.predictors(frame, at)
+        if (intercept := own_intercept(frame, self.outcome, predictors)) is None:
+            return
+        family = frame.family(self.outcome.model)
+        losses, scores, weights = family.likelihood(predictors + intercept, self.outcome.values(frame))
+        mean = sum(weights[rows] @ x for rows, x in self.design.blocks(frame)) / max(weights.sum(), 1e-300)
+        for rows, x in self.design.blocks(frame):
+            yield rows, x - mean, (losses[rows], scores[rows], weights[rows])
+
+
+def own_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float | None:
+    """Return the intercept that fits a site's rows best; ``None`` if it is infinite, as without events."""
+    y, traits, family = outcome.values(frame), model_traits(outcome.model), frame.family(outcome.model)
+    if traits.has_identity_link:
+        return float((y - predictors).mean())
+    if y.min() == y.max() and (traits.is_binary or y[0] in (traits.minimum, traits.maximum)):
+        return None
+    low, high, intercept, longest = -math.inf, math.inf, -float(predictors.mean()), 2.0
+    for _ in range(_MAX_STEPS):
+        _, score, information = (float(part.sum()) for part in family.likelihood(predictors + intercept, y))
+        step = min(max(score / max(information, 1e-300), -longest), longest)
+        if abs(step) < 1e-7:
+            return intercept + step
+        low, high = (intercept, high) if score > 0 else (low, intercept)
+        intercept, longest = intercept + step if low < intercept + step < high else (low + high) / 2, 1.5 * longest
+    return intercept
+
+
+@dataclass(frozen=True)
+class _Start(Task):
+    """Finds a first intercept. From zero, counts per second or per million would take dozens of rounds."""
+
+    design: Design
+    outcome: Outcome
+
+    @override
+    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+        return {"intercept": Sum(2, about="the rows, and their number times the intercept that fits them alone")}
+
+    @override
+    def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
+        intercept = own_intercept(frame, self.outcome, self.design.offset(frame))
+        return {"intercept": [0, 0] if intercept is None else [len(frame), len(frame) * intercept]}
+
+    @override
+    def update(self, memory: Memory, totals: Memory) -> Memory:
+        rows, total = totals["intercept"]
+        return {DONE: 1, "intercept": total / max(rows, 1)}

@@ -1,0 +1,12 @@
+"""The parts of a study. An analysis joins it by being listed here."""
+
+from typing import Final
+
+from fedjob_protocol._study.flow import FlowSection
+from fedjob_protocol._study.plan import Section
+from fedjob_protocol._study.regression import RegressionSection
+
+SECTIONS: Final[tuple[type[Section], ...]] = (
+    FlowSection,
+    RegressionSection,
+)
