@@ -15,7 +15,7 @@ from fedjob._local.locations import location, written
 from fedjob._results.report import document
 from fedjob._results.report.spreadsheet import as_csv
 from fedjob._results.report.webpage import as_html
-from fedjob_protocol.algorithms import Curve, Result, Table
+from fedjob_protocol.algorithms import Curve, Result, Table, Text
 from fedjob_protocol.wire import printable
 
 
@@ -89,7 +89,7 @@ def _rows(result: Result) -> list[dict[str, Any]]:
     if isinstance(result, Curve):
         return [{"line": name, "x": x, "y": y} for name, points in result.lines.items() for x, y in points]
     if not isinstance(result, Table):
-        return [{"text": result.text}]
+        return [{"text": result.text}] if isinstance(result, Text) else []
     names = result.columns
     if len(set(names)) < len(names):  # a record has each key once
         names = tuple(f"{name} ({number})" for number, name in enumerate(names, 1))

@@ -9,6 +9,7 @@ from fedjob._results.report.characteristics import min_cell, only_totals, row_co
 from fedjob._results.report.coefficients import coefficients
 from fedjob._results.report.document import Coefficient, Metrics, Report, Row, Variable
 from fedjob._results.report.methods import caveats, methods, title
+from fedjob._results.report.paper.assembly import with_result
 from fedjob._results.report.performance import curves, overall_metrics, site_metrics
 from fedjob._results.report.protection import omissions
 from fedjob._results.report.study import Study
@@ -17,6 +18,7 @@ from fedjob_operator.api.types import Phase
 from fedjob_operator.core.clients import client_name
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_protocol._provenance import Discrepancy
+from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.algorithms._comparison import Comparison
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.fit import FitState
@@ -58,7 +60,7 @@ def report_of(study: Study) -> Report:
     if study.regression and study.preparation:
         estimates = coefficients(sites, study.preparation, final.fit, study.tensors)
     rows, table1 = _description(study)
-    return Report(
+    report = Report(
         job=study.job.metadata.name,
         title=title(study),
         finished_at=final.committed_at,
@@ -83,6 +85,8 @@ def report_of(study: Study) -> Report:
         privacy=privacy_document(study.job),
         omissions=tuple(omissions(study)) or None,
     )
+    result = next((each for each in final.results or () if isinstance(each, StudyResult)), None)
+    return with_result(report, study, result) if result else report
 
 
 def _description(study: Study) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:

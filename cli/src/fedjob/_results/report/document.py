@@ -1,12 +1,14 @@
 """The content of a report. Small cells are already hidden in it, so no format can show them."""
 
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 
 from pydantic import Field
 
 from fedjob_protocol.algorithms import Result
 from fedjob_protocol.wire import Answer, is_absent
+
+HIDDEN: Final = "hidden, as it would give a small count away"
 
 
 class Cell(Answer):
@@ -42,11 +44,13 @@ class Coefficient(Answer):
     """An estimate on the scale of the linear predictor; only Newton gives the other figures."""
 
     term: str
-    estimate: float
+    estimate: float | None = None
     standard_error: float | None = None
     low: float | None = None
     high: float | None = None
     p: float | None = None
+    reason: str | None = Field(default=None, exclude_if=is_absent)
+    """The reason why there is no estimate."""
     column: str | None = Field(default=None, exclude=True)
     """``None`` for the intercept."""
     contrast: str = Field(default="", exclude=True)

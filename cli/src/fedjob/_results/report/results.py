@@ -5,6 +5,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from fedjob._results.report.document import Report
+from fedjob._results.report.numerals import effect_text, p_text
+from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.algorithms import Curve, Result, Table
 
 MAX_PRINTED_ROWS: Final = 40
@@ -22,18 +25,34 @@ def cell_text(cell: float | str | None) -> str:
 def result_lines(results: Sequence[Result]) -> Iterator[str]:
     """Yield the results as text; of a curve, only the ends of its lines."""
     for result in results:
+        if isinstance(result, StudyResult):  # it has small counts; see `estimate_lines`
+            continue
         yield f"result: {result.title}"
         if isinstance(result, Table):
-            lines = _table_lines(result)
+            lines = _aligned([result.columns, *([*map(cell_text, row)] for row in result.rows)])
         else:
             lines = _curve_lines(result) if isinstance(result, Curve) else result.text.splitlines()
-        yield from (f"  {line}" for line in lines[:MAX_PRINTED_ROWS])
-        if len(lines) > MAX_PRINTED_ROWS:
-            yield f"  and {len(lines) - MAX_PRINTED_ROWS} more lines in the report"
+        yield from _indented(lines)
 
 
-def _table_lines(table: Table) -> list[str]:
-    rows = [[*table.columns], *([*map(cell_text, row)] for row in table.rows)]
+def estimate_lines(report: Report) -> Iterator[str]:
+    """Yield the estimates of a formula, and the warnings that belong beside them."""
+    yield f"result: {report.title}"
+    terms = [item for item in report.coefficients if item.column is not None]
+    ratio = report.ratio if terms else None
+    if rows := [(item.term, effect_text(item, ratio), p_text(item.p)) for item in terms or report.coefficients]:
+        lines = _aligned([("term", f"{ratio or 'coefficient'} (95 % CI)", "p"), *rows])
+        yield from _indented([line.replace("\N{MINUS SIGN}", "-") for line in lines])
+    yield from (f"warning: {line}" for line in report.warnings)
+
+
+def _indented(lines: Sequence[str]) -> Iterator[str]:
+    yield from (f"  {line}" for line in lines[:MAX_PRINTED_ROWS])
+    if len(lines) > MAX_PRINTED_ROWS:
+        yield f"  and {len(lines) - MAX_PRINTED_ROWS} more lines in the report"
+
+
+def _aligned(rows: Sequence[Sequence[str]]) -> list[str]:
     first, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
     return ["  ".join([row[0].ljust(first), *map(str.rjust, row[1:], widths)]).rstrip() for row in rows]
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final, TypeAlias
 
 from fedjob._results.report.document import Report, Row
-from fedjob_protocol.algorithms import Curve, Table
+from fedjob_protocol.algorithms import Curve, Table, Text
 
 Line: TypeAlias = tuple[str, str, str, str, str, str | float]
 HEADER: Final = ("section", "name", "level", "site", "measure", "value")
@@ -36,7 +36,7 @@ def _results(report: Report) -> Iterator[Line]:
             for number, (line, x, y) in enumerate(points, 1):
                 figures: dict[str, str | float] = {"line": line, "x": x, "y": y}
                 yield from (("results", result.title, str(number), "", *figure) for figure in figures.items())
-        else:
+        elif isinstance(result, Text):
             yield "results", result.title, "", "", "text", result.text
 
 

@@ -1,0 +1,51 @@
+"""Spell the keys of a study's result as the files and the manifest do."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from fedjob._results.report.characteristics import has_levels, name_of, spelling
+from fedjob._results.report.study import Study
+from fedjob_operator.core.clients import site_name
+from fedjob_protocol._study.result import Part, term_name, with_site_names
+from fedjob_protocol.tables._keys import name_key
+from fedjob_protocol.tables.columns import by_column
+from fedjob_protocol.tables.summary import NO, YES
+
+
+class Names:
+    """The names of a job's sites, columns and values."""
+
+    def __init__(self, study: Study) -> None:
+        self.columns = by_column(study.survey.sites)
+        self.site = partial(site_name, study.job)
+
+    def text(self, line: str) -> str:
+        """Return a message with the names of its sites."""
+        return with_site_names(line, self.site)
+
+    def variable(self, label: str) -> str:
+        """Return a column's name; an expression stays as it is."""
+        column = self.columns.get(name_key(label))
+        return name_of(column) if column else label
+
+    def level(self, column: str | None, key: str) -> str:
+        """Return a value of a column, of an expression, or of ``.site``."""
+        return spelling(self.columns[column], key) if column in self.columns else self.text(key)
+
+    def term(self, parts: Sequence[Part]) -> str:
+        """Return the name of a coefficient."""
+        return term_name([*map(self._spelt, parts)])
+
+    def contrast(self, part: Part) -> str:
+        """Return the comparison that a coefficient stands for."""
+        part = self._spelt(part)
+        if part.level is not None:
+            return part.level if part.reference is None else f"{part.level} vs {part.reference}"
+        if has_levels(self.columns.get(part.column or "", {})):
+            return f"{self.level(part.column, YES)} vs {self.level(part.column, NO)}"
+        return f"function {part.basis}" if part.basis else "per unit"
+
+    def _spelt(self, part: Part) -> Part:
+        keys = {"level": part.level, "reference": part.reference}
+        levels = {field: self.level(part.column, key) for field, key in keys.items() if key is not None}
+        return part.model_copy(update={"variable": self.variable(part.variable), **levels})
