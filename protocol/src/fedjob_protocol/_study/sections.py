@@ -2,11 +2,13 @@
 
 from typing import Final
 
+from fedjob_protocol._study.baseline.section import BaselineSection
 from fedjob_protocol._study.flow import FlowSection
 from fedjob_protocol._study.plan import Section
 from fedjob_protocol._study.regression import RegressionSection
 
 SECTIONS: Final[tuple[type[Section], ...]] = (
     FlowSection,
+    BaselineSection,
     RegressionSection,
 )

@@ -107,7 +107,7 @@ def _read(tensors: Tensors) -> Params:
 def _totals(
     layout: Layout, answers: Mapping[int, Params], weights: Mapping[int, int], clip_norm: float | None
 ) -> dict[str, Any]:
-    if not any(weights.values()):
+    if layout.weighted.elements and not any(weights.values()):
         raise AlgorithmError("no site of this round has examples")
     if layout.keeps_updates:
         return {UPDATE: _UpdatesInMemory(layout, answers, weights)}

@@ -1,0 +1,1 @@
+"""Table 1: the analysed rows, by the groups of ``by``."""
