@@ -11,12 +11,14 @@ from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.algorithm_results import final_results
 from fedjob._results.loading import loading_lines
 from fedjob._results.privacy import privacy_line
-from fedjob._results.report.results import result_lines
+from fedjob._results.report.assembly import read_study, report_of
+from fedjob._results.report.results import estimate_lines, result_lines
 from fedjob_operator.adapters.local import leader_folder, trainer_libraries
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.tables.summary import Outcome
 
 
@@ -34,6 +36,8 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
         return lines
     model = folder.path / leader_folder(job) / status.model.path
     results = final_results(folder, job)
+    if any(isinstance(result, StudyResult) for result in results):
+        lines += estimate_lines(report_of(read_study(folder)))
     lines += [*result_lines(results), *[f"model: {model}"] * _has_model(job), f"digest: {status.model.digest}"]
     page = f"page: {shlex.join([program_name(), 'open', str(folder.path)])}"
     return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
