@@ -1392,7 +1392,7 @@ spec:
                         categories:
                           description: 'Its values. For kubectl, put decimals, yes and no in quotes. Default: it has numbers.'
                           type: array
-                          minItems: 2
+                          minItems: 1
                           maxItems: 1000
                           items:
                             minLength: 1

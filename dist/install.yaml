@@ -1380,7 +1380,7 @@ spec:
                             minLength: 1
                             x-kubernetes-int-or-string: true
                           maxItems: 1000
-                          minItems: 2
+                          minItems: 1
                           type: array
                           x-kubernetes-list-type: atomic
                         mean:

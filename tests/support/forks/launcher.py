@@ -26,6 +26,7 @@ PRELOADED = (
     "fedjob._api.job",
     "fedjob._cli.predict",
     "fedjob._cli.run",
+    "fedjob._cli.init_tables",
     "fedjob._cli.study",
     "fedjob_client.data.reading.delimited",
     "fedjob_client.data.reading.parquet",

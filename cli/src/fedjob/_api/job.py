@@ -35,10 +35,11 @@ from fedjob._results.forecast import Forecast, forecast, tell
 from fedjob._results.partition import class_count, count_examples, draw, padded
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
-from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import num_clients
+from fedjob_operator.api.problems import Problem, field_names
+from fedjob_operator.api.resolve import num_clients, study_parameters
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
+from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms._references import traits_line
 from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.client_api import Survey
@@ -55,6 +56,14 @@ class _Shortcuts(NamedTuple):
     clients: int | None
     clients_per_round: int | str | None
     clients_per_pod: int | None
+
+
+def _table_parameters(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return parameters as a manifest has them, where a single name may stand for a list."""
+    data: dict[str, Any] = merged({}, given, DATA_SETS[TABLE])
+    for listed in data.keys() & {"positive", "ignore", "categorical", "describe"}:
+        data[listed] = data[listed] if isinstance(data[listed], list) else [data[listed]]
+    return data
 
 
 class Job:
@@ -116,10 +125,12 @@ class Job:
         cls,
         tables: StrPath | Iterable[StrPath],
         *,
+        formula: str | None = None,
         name: str = "study",
         model: str | None = None,
         clients: int | None = None,
         privacy: Mapping[str, Any] | None = None,
+        sites: Mapping[str, Mapping[str, Any]] | None = None,
         **parameters: Any,
     ) -> Self:
         """Read a table for each site, and choose a model for them, as `fedjob init --table` does.
@@ -127,14 +138,17 @@ class Job:
         If the tables do not fit together, you get a warning and the job; `survey` shows the differences.
 
         Args:
-            tables: Files or URLs of objects: CSV, xlsx or parquet.
+            tables: Files, parquet folders or URLs of objects. Each site is named after its file.
+            formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`.
             name: Name of the job.
-            model: A built-in model. Default: chosen by the label.
+            model: A built-in model. Default: chosen by the outcome.
             clients: Divide one table among this many clients.
             privacy: The field of the spec, such as `{"secure_aggregation": {}}`. With secure sums alone, its `columns`
                 default to those of the files.
-            **parameters: [Parameters of the tables](../data.md), also in snake_case: `label`, or `time` and `event`;
-                `positive`, `ignore`, `categorical` and others.
+            sites: Parameters of single tables, such as `{"south": {"recode": {"crp": {"factor": 10}}}}`.
+            **parameters: With a formula: `by`, `subset`, `describe`, `robust`, `time_grid`, `site_estimates`. To
+                predict instead: `label`, or `time` and `event`. For both: `positive`, `ignore`, `categorical` and the
+                other [parameters of tables](../data.md), also in snake_case.
         """
         if isinstance(tables, Mapping):
             raise UsageError("tables is a list of files; each site is named after its file")
@@ -143,13 +157,23 @@ class Job:
         files = [tables] if isinstance(tables, str | os.PathLike) or hasattr(tables, "to_csv") else list(tables)
         if not all(isinstance(file, str | os.PathLike) for file in files):
             raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
-        data = merged({}, parameters, DATA_SETS[TABLE])
-        for listed in data.keys() & {"positive", "ignore", "categorical"}:
-            data[listed] = data[listed] if isinstance(data[listed], list) else [data[listed]]
-        paths = [location(cast("StrPath", file)) for file in files]
-        found = draft(
-            Request(tables=paths, parameters=data, folder=Path.cwd(), model=model, clients=clients, privacy=privacy)
+        if sites is not None and not (
+            isinstance(sites, Mapping) and all(isinstance(at, Mapping) for at in sites.values())
+        ):
+            raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
+        data = _table_parameters(merged({}, {"formula": formula, **parameters}, StudyParameters))
+        study = {key: data.pop(key) for key in field_names(StudyParameters) if key in data and key != "positive"}
+        request = Request(
+            tables=[location(cast("StrPath", file)) for file in files],
+            parameters=data,
+            folder=Path.cwd(),
+            model=model,
+            clients=clients,
+            privacy=privacy,
+            study=study,
+            sites={site: _table_parameters(own) for site, own in (sites or {}).items()},
         )
+        found = draft(request)
         job, survey = cls.from_dict(found.document).replace(name=name), found.rehearsal.survey
         job.notes = (*findings(survey), *(f"note: {choice}" for choice in found.choices))
         for line in (*survey.warnings, *(f"the job would fail: {error}" for error in survey.errors)):
@@ -191,7 +215,8 @@ class Job:
         """
         job = copy.copy(self)
         job._change(overrides, _Shortcuts(name, trainer, clients, clients_per_round, clients_per_pod), spec)
-        if job.spec.data != self.spec.data or job.spec.model != self.spec.model:
+        has_other_study = study_parameters(job.spec) != study_parameters(self.spec)
+        if job.spec.data != self.spec.data or job.spec.model != self.spec.model or has_other_study:
             job.notes = ()
         return job
 
@@ -352,6 +377,8 @@ class Job:
 
     def _title(self) -> str:
         spec = self.spec
+        if study := study_parameters(spec):
+            return f"{self.name}: {study.formula.text}, {num_clients(spec)} sites"
         return (
             f"{self.name}: {spec.model.name}, {spec.strategy.name}, {num_clients(spec)} clients, {spec.rounds} rounds"
         )

@@ -1,10 +1,14 @@
 """Draft ``privacy.columns`` from tables that are all on this machine."""
 
-from typing import Any
+from typing import Any, Final
 
+from fedjob._errors import DataError
 from fedjob._manifest.rehearsal import Rehearsal
+from fedjob_protocol.tables._keys import name_key, short_answers, value_key
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows
-from fedjob_protocol.tables.summary import Kind, Outcome
+from fedjob_protocol.tables.summary import MIN_CELL, UNUSABLE, Kind, Outcome
+
+_LISTED: Final = "privacy.columns lists the columns and values of these files, since no site will tell its own"
 
 
 def declare(spec: dict[str, Any], found: Rehearsal) -> list[str]:
@@ -27,9 +31,32 @@ def declare(spec: dict[str, Any], found: Rehearsal) -> list[str]:
     for name in parameters.keys() & {"label", "time", "event"}:
         named = sites[0].summary.time if name == "time" else sites[0].summary.label
         parameters[name] = named.name if named else parameters[name]
-    return ["privacy.columns lists the columns and values of these files, since no site will tell its own", *notes]
+    return [_LISTED, *notes]
+
+
+def declare_for_formula(spec: dict[str, Any], found: Rehearsal) -> list[str]:
+    """Add each column that a study uses with all its values, and return the notes for its author."""
+    notes, declared = [_LISTED], list[dict[str, Any]]()
+    for key, column in by_column(found.survey.sites).items():
+        if (kinds := {part.kind for part in column.values()}) & UNUSABLE:
+            continue
+        name = next((part.name for part in column.values() if name_key(part.name) == key), key)
+        if Kind.CATEGORY not in kinds:
+            declared.append({"name": name})
+            continue
+        if not (rows := level_rows(column.values())):
+            raise DataError(f"column {name!r} has no value in the rows that are analysed; leave it out of the study")
+        declared.append({"name": name, "categories": _values(column)})
+        if min(rows.values()) < MIN_CELL:
+            rare = f"privacy.columns names values of {name!r} that fewer than {MIN_CELL} rows have"
+            notes.append(f"{rare}, and every site gets that list; to hide them, join them with recode")
+    spec["privacy"]["columns"] = declared
+    return notes
 
 
 def _values(column: BySite) -> list[str]:
     names = {level.key: level.name for part in reversed([*column.values()]) for level in part.levels}
-    return [names[key] for key in in_order(level_rows(column.values()))]
+    answers = short_answers({*map(value_key, names.values())})
+    # A spelling must lead back to its key, which a y without an n does not.
+    spelled = {answers.get(value_key(name), value_key(name)): name for name in names.values()}
+    return [spelled.get(key, key) for key in in_order(level_rows(column.values()))]

@@ -13,6 +13,8 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core.clients import client_indices
 from fedjob_operator.core.observed import PodRole
+from fedjob_protocol._study.result import StudyResult
+from fedjob_protocol.privacy.settings import secure_aggregation
 from fedjob_protocol.tables.fit import Fit
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import TABLE, TableSurvey
@@ -27,6 +29,8 @@ class Rehearsal(Answer):
     preparation: Preparation | None = None
     fit: Fit | None = None
     """Of Newton's method without a penalty."""
+    census: StudyResult | None = None
+    """Of a formula: its model and rows, without estimates."""
 
 
 def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path: str = "") -> Rehearsal:
@@ -55,7 +59,17 @@ def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path
         found = Rehearsal.model_validate_json(done.stdout)
     except ValidationError as error:
         raise DataError(f"unexpected output while reading the tables: {done.stdout[:200]!r}") from error
-    return found.model_copy(update={"survey": _as_in_job(job, found.survey)})
+    return with_parties(job, found.model_copy(update={"survey": _as_in_job(job, found.survey)}))
+
+
+def with_parties(job: FederatedJob, found: Rehearsal) -> Rehearsal:
+    """Add an error if a formula leaves too few sites with rows for the job's secure sums."""
+    secure, sites = secure_aggregation(job.spec.privacy), sum(site.summary.rows > 0 for site in found.survey.sites)
+    if found.census is None or secure is None or sites >= secure.min_parties:
+        return found
+    error = f"secure sums need {secure.min_parties} sites with complete rows in the subset, but there are {sites}"
+    errors = (f"{error}; widen the subset, or add sites",)
+    return found.model_copy(update={"survey": found.survey.model_copy(update={"errors": errors})})
 
 
 def _as_in_job(job: FederatedJob, survey: TableSurvey) -> TableSurvey:

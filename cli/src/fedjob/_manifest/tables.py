@@ -4,33 +4,43 @@ import os
 import re
 import unicodedata
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
+from pydantic.alias_generators import to_snake
+
 from fedjob._errors import FedjobError, ManifestError, UsageError
 from fedjob._local.locations import Location
 from fedjob._manifest.checks import check_objects
-from fedjob._manifest.declared_columns import declare
+from fedjob._manifest.declared_columns import declare, declare_for_formula
 from fedjob._manifest.fields import merged
+from fedjob._manifest.formula import census_notes, has_single_effect
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.rehearsal import Rehearsal, rehearse
+from fedjob._manifest.rehearsal import Rehearsal, rehearse, with_parties
 from fedjob._observer import option
 from fedjob_operator.api.privacy_rules import privacy_problems
-from fedjob_operator.api.resolve import client_privacy
+from fedjob_operator.api.resolve import client_privacy, study_parameters
+from fedjob_operator.api.rules import builtin_problems
+from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import as_object
-from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
+from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.parameters import STUDY
+from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.tables.columns import level_rows
 from fedjob_protocol.tables.fit import NEWTON, FitState
 from fedjob_protocol.tables.summary import TABLE, SiteSummary
 
 ROUNDS: Final = 40
+STUDY_ROUNDS: Final = 1000
+"""A study ends when it has its results, so this only has to be enough for any."""
 MAX_STEM: Final = 34
 """Characters of a file's name that its group keeps; with a number, a name has at most 40."""
+_COMPRESSED: Final = (".gz", ".bz2", ".xz", ".zst", ".zip")
 _NUMBERS: Final = "the label has more than two numbers ({} makes them yes and no)"
 _OBSTACLES: Final = {
     FitState.COLLINEAR: "are collinear",
@@ -53,6 +63,10 @@ class Request:
     """Divide the one table among this many."""
     privacy: Mapping[str, Any] | None = None
     overrides: Sequence[str] = ()
+    study: Mapping[str, Any] = field(default_factory=dict)
+    """The formula, and the parameters that only a formula has."""
+    sites: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    """Further parameters of the data set, by the name of a group."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +89,37 @@ def draft(request: Request) -> Draft:
     """
     _check(request)
     check_objects(table for table in request.tables if isinstance(table, str))
+    return _for_formula(request) if request.study else _for_label(request)
+
+
+def _for_formula(request: Request) -> Draft:
+    data = dict(request.parameters)
+    given = {**request.study, "model": request.model, "positive": data.pop("positive", None)}
+    strategy = {"name": STUDY, "parameters": {name: value for name, value in given.items() if value is not None}}
+    document = _document(replace(request, parameters=data), "none", strategy)
+    spec, choices = check_document(document).spec, []
+    study, privacy = study_parameters(spec), client_privacy(spec)
+    if study is None or (privacy and privacy.differential):
+        found = "differential privacy rules them out" if study else f"the strategy is {spec.strategy.name}"
+        raise UsageError(
+            f"a formula needs the exact sums of {STUDY}, but {found}; remove that, or use {option('--label')}"
+        )
+    if problems := [*builtin_problems(spec), *table_problems(spec)]:
+        raise ManifestError(problems)
+    is_open = "site_estimates" not in study.model_fields_set
+    if is_open and not privacy and len(request.tables) > 1 and has_single_effect(study):
+        document["spec"]["strategy"]["parameters"]["siteEstimates"] = True
+        choices.append(f"siteEstimates is set, so the report also has the effect of {study.by} at each site")
+    job = check_document(document)
+    rehearsal = rehearse(job if privacy and privacy.columns else _without_privacy(job), request.folder)
+    if privacy and not rehearsal.survey.errors:
+        choices += [] if privacy.columns else declare_for_formula(document["spec"], rehearsal)
+        _check_privacy(document)
+        rehearsal = with_parties(job, rehearsal)
+    return Draft(document, rehearsal, (*census_notes(study, rehearsal), *choices), is_private=privacy is not None)
+
+
+def _for_label(request: Request) -> Draft:
     model, reason, found = _chosen(request)
     choices = [f"the model is {model}, as {reason}; {option('--model')} sets another"] if reason else []
     strategy = _strategy(request, model)
@@ -90,13 +135,26 @@ def draft(request: Request) -> Draft:
     if privacy and not found.survey.errors:
         if not privacy.columns and not privacy.differential:  # figures from the data would escape its accounting
             choices += declare(document["spec"], found)
-        if problems := list(privacy_problems(check_document(document).spec, is_packed_later=True)):
-            raise ManifestError(problems)
+        _check_privacy(document)
+    choices.append(
+        f"this job builds a model to predict; {option('--formula')} estimates effects from all complete rows"
+    )
     return Draft(document, found, tuple(choices), is_private=privacy is not None)
+
+
+def _check_privacy(document: dict[str, Any]) -> None:
+    if problems := list(privacy_problems(check_document(document).spec, is_packed_later=True)):
+        raise ManifestError(problems)
+
+
+def _without_privacy(job: FederatedJob) -> FederatedJob:
+    """Let a rehearsal find the columns, since all files are here."""
+    return job.model_copy(update={"spec": job.spec.model_copy(update={"privacy": None})})
 
 
 def group_names(tables: Sequence[Path]) -> list[str]:
     """Return distinct names of groups: those of the files, or of their folders if all files have the same."""
+    tables = [path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path for path in tables]
     are_alike = len({path.stem for path in tables}) == 1 < len({path.parent for path in tables})
     names: list[str] = []
     for path in tables:
@@ -109,11 +167,21 @@ def group_names(tables: Sequence[Path]) -> list[str]:
 
 def _check(request: Request) -> None:
     tables, problem = request.tables, None
-    label, time, event, clients = map(option, ("--label", "--time", "--event", "--clients"))
+    formula, label, time, event, clients = map(option, ("--formula", "--label", "--time", "--event", "--clients"))
+    outcome, groups = request.parameters.keys() & {"label", "time", "event"}, group_names([*map(Path, tables)])
     if not tables:
         problem = f"name the file of each site with {option('--table')} FILE"
-    elif request.parameters.keys() & {"label", "time", "event"} not in ({"label"}, {"time", "event"}):
-        problem = f"name the outcome either with {label} COLUMN, or with {time} COLUMN and {event} COLUMN"
+    elif request.study and "formula" not in request.study:
+        flag = option(f"--{to_snake(min(request.study)).replace('_', '-')}")
+        problem = f"{flag} needs a formula; write one such as {formula} 'outcome ~ arm + age', without {label}"
+    elif request.study and outcome:
+        remedy = "name the outcome before the ~, as in outcome ~ arm or Surv(time, event) ~ arm"
+        problem = f"{option(f'--{min(outcome)}')} cannot be combined with {formula}; {remedy}"
+    elif not request.study and outcome not in ({"label"}, {"time", "event"}):
+        problem = f"give a model such as {formula} 'outcome ~ arm + age'; to predict, "
+        problem += f"name the outcome either with {label} COLUMN, or with {time} COLUMN and {event} COLUMN"
+    elif unknown := [name for name in request.sites if name not in groups]:
+        problem = f"there is no site {unknown[0]!r}; use the name that its file gives it: {shortened(groups, 20)}"
     elif request.clients and len(tables) > 1:
         problem = f"{clients} divides one table, but there are {len(tables)}; omit it to get a client for each"
     elif len({path if isinstance(path, str) else path.resolve() for path in tables}) < len(tables):
@@ -127,8 +195,7 @@ def _chosen(request: Request) -> tuple[str, str, Rehearsal]:
 
     def tried(model: str) -> Rehearsal:
         job = check_document(_document(request, model, _strategy(request, model)))
-        job = job.model_copy(update={"spec": job.spec.model_copy(update={"privacy": None})})  # all files are here
-        return rehearse(job, request.folder, fits=job.spec.strategy.name == NEWTON)
+        return rehearse(_without_privacy(job), request.folder, fits=job.spec.strategy.name == NEWTON)
 
     if request.model:
         return request.model, "", tried(request.model)
@@ -180,12 +247,19 @@ def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[st
     if request.clients:
         data |= {"path": paths[0], "partition": {"scheme": "IID"}}
         groups = [{"name": groups[0]["name"], "replicas": request.clients}]
-    spec: dict[str, Any] = {"rounds": ROUNDS, "model": {"name": model}, "strategy": strategy}
-    if strategy["name"] != NEWTON:
+    for group in groups:
+        if own := request.sites.get(group["name"]):
+            shared = {name: value for name, value in request.parameters.items() if name in own}
+            group.setdefault("data", {})["parameters"] = merged(shared, own, None)
+    rounds = STUDY_ROUNDS if request.study else ROUNDS
+    spec: dict[str, Any] = {"rounds": rounds, "model": {"name": model}, "strategy": strategy}
+    if not request.study and strategy["name"] != NEWTON:
         spec["training"] = {"epochs": 2, "batchSize": 32, "learningRate": model_traits(model).learning_rate}
-    spec |= {"data": data | {"parameters": dict(request.parameters)}, "clientGroups": groups}
-    protects_clients = "weighting" in strategy  # then they must not send metrics
-    spec["evaluation"] = {"modes": [] if protects_clients else ["Clients"]}
+    data |= {"parameters": dict(request.parameters)} if request.parameters else {}
+    spec |= {"data": data, "clientGroups": groups}
+    if not request.study:
+        protects_clients = "weighting" in strategy  # then they must not send metrics
+        spec["evaluation"] = {"modes": [] if protects_clients else ["Clients"]}
     if request.privacy is not None:
         spec["privacy"] = merged({}, request.privacy, Privacy)
     document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "study"}, "spec": spec}

@@ -21,9 +21,10 @@ from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec, LearningRate
 from fedjob_operator.api.status import LayoutEntry
 from fedjob_operator.api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings, Weighting
 from fedjob_protocol.algorithms import Traits
-from fedjob_protocol.algorithms._declared import traits_of
+from fedjob_protocol.algorithms._declared import study_of, traits_of
 from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import ModelTraits
@@ -147,6 +148,11 @@ def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     if spec.evaluation.modes and not has_data and (not traits(spec).trains or reads_table(spec, spec.client_groups[0])):
         return (EvaluationMode.CLIENTS,)
     return spec.evaluation.modes
+
+
+def study_parameters(spec: FederatedJobSpec) -> StudyParameters | None:
+    """Return the formula and its settings, if a spec without `spec_problems` has one."""
+    return study_of(spec.strategy.name, spec.strategy.parameters)
 
 
 def takes_mean(strategy: Strategy) -> bool:

@@ -1,6 +1,7 @@
 """Rules between fields that no type can express, features that are not supported, and changes that are not allowed.
 
 The CRD states those of `spec_problems` and `immutable_changes` in CEL; the tests compare both on the same manifests.
+The exception is the parameters of strategies outside `IN_SCHEMA`, which the operator checks before it creates a pod.
 """
 
 import json
@@ -51,7 +52,7 @@ def parameter_problems(path: str, given: Mapping[str, object], kind: type[BaseMo
     except ValidationError as error:
         for problem in problems_of(error, kind):
             known = f"; known are {', '.join(field_names(kind)) or 'none'}" if problem.message == UNKNOWN else ""
-            yield Problem(f"{path}.{problem.path}", problem.message + known)
+            yield Problem(f"{path}.{problem.path}" if problem.path else path, problem.message + known)
 
 
 def _named(path: str, name: str, parameters: Mapping[str, object], known: Known) -> Iterator[Problem]:

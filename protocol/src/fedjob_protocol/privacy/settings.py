@@ -68,7 +68,7 @@ class DeclaredColumn(Message):
     name: Annotated[Cell, BeforeValidator(_name_text), _WORD_OR_CODE]
     """Name in the files."""
     categories: tuple[Annotated[Cell, BeforeValidator(_value_text), _WORD_OR_CODE], ...] | None = Field(
-        default=None, min_length=2, max_length=1000
+        default=None, min_length=1, max_length=1000
     )
     """Its values. For kubectl, put decimals, yes and no in quotes. Default: it has numbers."""
     mean: Number | None = None

@@ -96,34 +96,53 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     "--table",
     "tables",
     multiple=True,
-    type=PathType(exists=True, dir_okay=False, objects=True),
-    help="Table of one site: CSV, xlsx or parquet, also at an object URL. Can be repeated.",
+    type=PathType(exists=True, objects=True),
+    help="Table of one site: a file, a parquet folder or an object URL. Can be repeated.",
+)
+@click.option("--formula", metavar="FORMULA", help="Model to estimate, as in R: 'outcome ~ arm + age + .site'.")
+@click.option("--by", metavar="COLUMN", help="Column whose groups Table 1 and the survival curves compare.")
+@click.option("--subset", metavar="CONDITION", help="Rows to analyse, such as 'age >= 18'.")
+@click.option("--describe", multiple=True, metavar="A,B", help="Further columns for Table 1.")
+@click.option("--robust", is_flag=True, default=None, help="Use robust standard errors (HC0).")
+@click.option("--time-grid", type=float, metavar="STEP", help="Round survival times up to multiples of STEP.")
+@click.option(
+    "--site-estimates/--no-site-estimates",
+    default=None,
+    help="Also estimate the effect of --by at each site.  [default: for a main effect, without secure sums]",
 )
 @click.option("--label", metavar="COLUMN", help="Column to predict; in files without a header, its number from 0.")
 @click.option("--time", metavar="COLUMN", help="Instead of --label: time until the event, or the end of follow-up.")
 @click.option("--event", metavar="COLUMN", help="With --time: whether the event happened.")
-@click.option("--positive", multiple=True, metavar="A,B", help="Labels that count as yes.")
+@click.option("--positive", multiple=True, metavar="A,B", help="Values of the outcome that count as the event.")
 @click.option("--columns", multiple=True, metavar="A,B", help="Names of all columns, for files without a header.")
 @click.option("--ignore", multiple=True, metavar="A,B", help="Columns to leave out.")
 @click.option("--categorical", multiple=True, metavar="A,B", help="Columns whose numbers are codes.")
-@click.option("--model", metavar="NAME", help="Built-in model for the tables.  [default: chosen by the label]")
+@click.option(
+    "--recode",
+    multiple=True,
+    metavar="[SITE:]COLUMN=RULES",
+    help="Rules for a column, such as 'south:crp={from: CRP_mgdl, factor: 10}'. Can be repeated.",
+)
+@click.option("--model", metavar="NAME", help="Model, such as linear or poisson.  [default: chosen by the outcome]")
+@click.option("--secure-aggregation", is_flag=True, default=None, help="Use secure sums, which reveal only totals.")
 @click.option("--clients", type=click.IntRange(1, 10_000), help="Divide one table among this many clients.")
 @OVERRIDES
 def init_command(file: Path | None, flower: Path | None, *, substitute: bool, **study: Any) -> None:
     """Write a commented manifest to FILE (default: job.yaml).
 
-    With --table, read the tables, choose a model for them, and write what was found as comments.
+    With --table, read the tables, choose a model for them, and write what was found as comments. --formula
+    estimates effects from all complete rows; --label builds a model to predict.
     """
     if substitute and flower is None:
         raise click.UsageError("--replace-aggregation needs --flower")
     overrides = study.pop("overrides") if flower else ()
-    if not any(study.values()):
+    if all(value in (None, ()) for value in study.values()):
         from fedjob._cli.init import init
 
         init(file, flower, overrides, substitute=substitute)
     elif flower is None:
-        from fedjob._cli.study import init_study
+        from fedjob._cli.init_tables import init_tables
 
-        init_study(file or Path("job.yaml"), **study)
+        init_tables(file or Path("job.yaml"), study)
     else:
         raise click.UsageError("--flower cannot be combined with the options for tables")

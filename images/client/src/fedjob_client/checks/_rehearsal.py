@@ -5,7 +5,7 @@ As a program, it reads a `Request` from standard input and prints a `Result`, or
 
 import sys
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import redirect_stdout
 from typing import Final
 
@@ -16,8 +16,15 @@ from fedjob_client.settings import Settings
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.census import Census
+from fedjob_protocol._study.flow import FlowSection
+from fedjob_protocol._study.plan import CENSUS, Plan
+from fedjob_protocol._study.result import StudyResult, with_site_names
+from fedjob_protocol._study.task import within
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.routes import __version__
+from fedjob_protocol.strategies._study import Study
 from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.sums import added
 from fedjob_protocol.tables.fit import Fit
@@ -25,7 +32,7 @@ from fedjob_protocol.tables.pooling import next_question, pool
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
 from fedjob_protocol.tables.totals import pool_totals
-from fedjob_protocol.wire import Message
+from fedjob_protocol.wire import MAX_MESSAGE, Message
 
 MAX_STEPS: Final = 40
 
@@ -44,6 +51,7 @@ class Result(Message):
     survey: TableSurvey
     preparation: Preparation | None
     fit: Fit | None = None
+    census: StudyResult | None = None
 
 
 def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Preparation | None]:
@@ -100,13 +108,40 @@ def run(request: Request) -> Result:
     """Survey the clients of a job."""
     trainers, groups = {}, [config.group for config in request.clients]
     for config in request.clients:
-        trainer = load_job(config.model_copy(update={"newton": config.newton or request.fits}), Settings()).trainer
+        name = config.group if groups.count(config.group) == 1 else config.name
+        try:
+            trainer = load_job(config.model_copy(update={"newton": config.newton or request.fits}), Settings()).trainer
+        except ClientError as error:
+            if config.algorithm is None or str(config.data.path) in str(error):
+                raise
+            raise DataError(f"{name}: {error}") from error
         if not isinstance(trainer, TableTrainer):
             raise DataError(f"{config.group} has the data set {config.data.name}; a survey needs table")
-        trainers[config.group if groups.count(config.group) == 1 else config.name] = trainer
+        trainers[name] = trainer
     survey, preparation = survey_here(trainers)
+    if preparation and preparation.design.has_formula:
+        study = Study.model_validate(request.clients[0].site_algorithm.parameters)
+        return _with_census(study, trainers, survey, preparation)
     fit = fit_here(trainers, preparation, Newton()) if request.fits and preparation else None
     return Result(survey=survey, preparation=preparation, fit=fit)
+
+
+def _with_census(
+    study: Study, trainers: Mapping[str, TableTrainer], survey: TableSurvey, preparation: Preparation
+) -> Result:
+    """Take the first round of a study, which checks the formula against all rows and fits nothing."""
+
+    def named(lines: Iterable[str]) -> tuple[str, ...]:
+        return tuple(with_site_names(line, [*trainers].__getitem__)[:MAX_MESSAGE] for line in lines)
+
+    try:
+        state = run_rounds(study, [*trainers.values()], preparation, rounds=1).state
+    except (AlgorithmError, ClientError) as error:
+        return Result(survey=survey.model_copy(update={"errors": named([str(error)])}), preparation=None)
+    census = Census(study.selection(feature.key for feature in preparation.features), preparation)
+    flow = FlowSection(Plan(census, {CENSUS: within(state.arrays, CENSUS)}))
+    survey = survey.model_copy(update={"warnings": (*survey.warnings, *named(flow.warnings()))})
+    return Result(survey=survey, preparation=preparation, census=StudyResult(version=__version__, **flow.results()))
 
 
 def main() -> None:

@@ -1,0 +1,52 @@
+"""The choices that drafting makes for a formula, and what its census has found."""
+
+from collections.abc import Iterator
+
+from fedjob._manifest.rehearsal import Rehearsal
+from fedjob._observer import option
+from fedjob_protocol._study.parameters import COX, ORDINAL, StudyParameters
+from fedjob_protocol._study.result import StudyResult
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.columns import by_column
+
+
+def has_single_effect(study: StudyParameters) -> bool:
+    """Return whether ``by`` is a main effect and in no other term, so that sites can be compared by its effect."""
+    if (by := study.selection().by) is None:
+        return False
+    terms = [term for term in study.selection(by.columns).formula.terms if any(by.columns & at.columns for at in term)]
+    return [variable.key for term in terms for variable in term] == [by.key]
+
+
+def census_notes(study: StudyParameters, found: Rehearsal) -> Iterator[str]:
+    """Yield the model, the coding of its outcome, and the flow of rows."""
+    if (census := found.census) is None:
+        return
+    outcome = census.outcome.variable
+    if study.model or census.model == COX:
+        yield f"the model is {census.model}"
+    else:
+        reason = "is an event" if census.events else "has numbers"
+        yield f"the model is {census.model}, as {outcome} {reason}; {option('--model')} sets another"
+    parts = by_column(found.survey.sites).get(census.outcome.column or "", {}).values()
+    names = {level.key: level.name for part in reversed([*parts]) for level in part.levels}
+    events, others = ([names.get(key, key) for key in keys] for keys in (census.events, census.other_levels))
+    if census.model == ORDINAL:
+        yield f"the order of {outcome} is {shortened(others, 12, ' < ')}"
+    elif events:
+        against = f", against {shortened(others, 8)}" if others else ""
+        is_guessed = not study.positive and study.selection().formula.outcome.kind == "Column"
+        remedy = f"; {option('--positive')} sets another" if is_guessed else ""
+        yield f"the event is {outcome} = {shortened(events, 8)}{against}{remedy}"
+    yield _rows(census)
+
+
+def _rows(census: StudyResult) -> str:
+    flow = census.flow
+    lost = {
+        "outside the subset": flow.offered - flow.eligible,
+        f"with a gap in {shortened([*flow.missing], 5)}": flow.eligible - flow.analysed,
+    }
+    if causes := ", and ".join(f"{rows} {cause}" for cause, rows in lost.items() if rows):
+        return f"{flow.analysed} of {flow.offered} rows are analysed; left out: {causes}"
+    return f"all {flow.analysed} rows are analysed"
