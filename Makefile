@@ -11,12 +11,13 @@ PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses $(WORKERS)
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
-SUITES := test test-slow test-contract test-install test-stores test-adapters test-compile test-references test-api test-platforms test-chart e2e test-faults e2e-faults
+SUITES := test test-slow test-contract test-install test-stores test-adapters test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
 WEED ?= $(SEAWEEDFS)/bin/weed
 TRAEFIK ?= .cache/traefik/bin/traefik
+RSCRIPT ?= .cache/r/bin/Rscript
 MAMBA ?= $(shell command -v micromamba || command -v mamba || command -v conda)
 DOCKER ?= docker
 # A registry name that cannot exist, so that a missing image is never pulled from a third party.
@@ -70,7 +71,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
+.PHONY: init fmt lint types test test-all test-install test-stores test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-chart e2e e2e-faults generate verify dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -113,6 +114,9 @@ test-compile: $(VENV)/.dev $(COMPILERS:%=%/.installed) ## Compile the GPU kernel
 
 test-references: $(VENV)/.dev .cache/references/.installed ## Compare epsilons with dp-accounting, and noise with OpenDP
 	FEDJOB_TEST_REFERENCES=.cache/references $(BIN)/python -m pytest tests/references $(ARGS)
+
+test-r: $(VENV)/.dev $(RSCRIPT) ## Compare random studies with R (needs micromamba or conda, or RSCRIPT=PATH)
+	RSCRIPT="$(abspath $(RSCRIPT))" $(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/r $(ARGS)
 
 test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or print why they are skipped
 	@if $(BIN)/python -m fedjob_client.gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
@@ -250,6 +254,11 @@ $(ADAPTERS)/.dev: requirements/adapters.txt $(PROJECTS)
 .cache/traefik/bin/traefik:
 	@test -n "$(MAMBA)" || { echo "Traefik comes from conda-forge; install micromamba, or call make with TRAEFIK=/path/to/traefik"; exit 1; }
 	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/.cache/traefik" --override-channels --channel conda-forge traefik=3.7
+
+.cache/r/bin/Rscript:
+	@test -n "$(MAMBA)" || { echo "R comes from conda-forge; install micromamba, or call make with RSCRIPT=/path/to/Rscript"; exit 1; }
+	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/.cache/r" --override-channels --channel conda-forge r-base=4 \
+	  r-haven r-jsonlite r-lme4 r-mass r-sandwich r-survival
 
 $(SEAWEEDFS)/bin/weed:
 	@test -n "$(MAMBA)" || { echo "SeaweedFS comes from conda-forge; install micromamba, or call make with WEED=/path/to/weed"; exit 1; }
