@@ -10,7 +10,7 @@ from typing import Any, cast
 
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.checks._rehearsal import survey_here
-from fedjob_client.data._offer import Offer, OfferedData
+from fedjob_client.data._offer import Offer, OfferedData, StrictTerms
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
 from fedjob_client.local._simulation import Simulation, has_ended, run_rounds
@@ -18,6 +18,7 @@ from fedjob_client.tables._rows import smallest_group
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError
 from fedjob_protocol.algorithms._averaging import as_algorithm
@@ -122,7 +123,7 @@ def _table_trainers(
         path = table if isinstance(table, str | os.PathLike) else _written(table, folder / f"site-{index}.csv")
         data = DataConfig(name=TABLE, path=os.fspath(path), parameters=dict(parameters))
         if limits is not OWN_CLIENT:
-            data = OfferedData(**dict(data), offer=_offer(parameters, limits))
+            data = OfferedData(**dict(data), offer=_offer(algorithm, parameters, limits))
         shared: dict[str, Any] = {"index": index, "name": site, "group": site, "seed": 0, "model": model, "data": data}
         config = ClientConfig(job_uid="test", job_name="test", device=Device.CPU, **shared)
         context = ClientContext(device=Device.CPU, disclosure=limits, **shared)
@@ -130,8 +131,9 @@ def _table_trainers(
     return trainers
 
 
-def _offer(parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
-    """Return the terms of a member whose policy leaves all parameters to the job."""
+def _offer(algorithm: Algorithm, parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
+    """Return the terms of a member whose policy leaves all parameters to the job. For a study, it is strict."""
+    strict = StrictTerms(allows_site_estimates=limits.allow_site_estimates is not False)
     return Offer(
         own=frozenset(),
         chosen=frozenset(parameters),
@@ -139,6 +141,7 @@ def _offer(parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
         label_place=None,
         min_cell=smallest_group(limits),
         has_custom_trainer=False,
+        strict=strict if isinstance(algorithm, StudyParameters) else None,
     )
 
 

@@ -11,6 +11,23 @@ from fedjob_protocol.errors import shortened
 from fedjob_protocol.wire import Message
 
 
+class StrictTerms(Message):
+    """The further terms of a policy with ``strict: true``."""
+
+    data: str = ""
+    """The policy's name for the file."""
+    withheld: frozenset[str] = frozenset()
+    """Keys of the columns in the policy's ``ignore``."""
+    offered: frozenset[str] | None = None
+    """Keys of the columns in its ``offer``."""
+    trainers: tuple[str, ...] = ()
+    allows_site_estimates: bool = True
+
+    def shows(self, key: str) -> bool:
+        """Return whether jobs may see a column."""
+        return key not in self.withheld and (self.offered is None or key in self.offered)
+
+
 class Offer(Message):
     """Tells the site's settings from the job's, which may be guesses about the rows."""
 
@@ -25,9 +42,13 @@ class Offer(Message):
     min_cell: int
     """Fewest rows in a class or category."""
     has_custom_trainer: bool
+    strict: StrictTerms | None = None
 
     def limited(self, wanted: Wanted) -> Wanted:
         """Return hints with which a job can neither make a row the header, nor use a column that identifies rows."""
+        if self.strict and (offered := self.strict.offered):
+            only = offered if wanted.only is None else wanted.only & offered
+            wanted = replace(wanted, only=only, groups=wanted.groups & offered)
         return replace(
             wanted,
             expected=wanted.expected & self.columns,

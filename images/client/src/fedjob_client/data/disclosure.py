@@ -16,9 +16,17 @@ class Disclosure(Message):
     min_cell: Annotated[int, Field(ge=1)] = MIN_CELL
     """Fewest rows that a value needs to be told."""
     max_parameter_ratio: Annotated[float, Field(gt=0)] = 0.33
-    """With Newton: most parameters for each training row."""
+    """With Newton or a formula: most parameters for each training row."""
     allow_small_groups: bool = False
     """Take part although a class or category has fewer than `min_cell` rows, which a job can then single out."""
+    allow_similar_rows: bool = False
+    """With ``strict``: take part although a job's rows differ from an earlier job's by fewer than `min_cell`."""
+    allow_event_times: bool = False
+    """Send sums by the exact time of each event."""
+    allow_site_estimates: bool | None = None
+    """Send an estimate from this site's rows alone; by default, unless the site demands secure sums."""
+    allow_quantiles: bool = True
+    """Count the values below thresholds that the server chooses."""
 
 
 OWN_CLIENT: Final = Disclosure(min_rows=1, max_parameter_ratio=1e9, allow_small_groups=True)

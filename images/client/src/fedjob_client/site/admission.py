@@ -1,18 +1,22 @@
 """Decide by the policy whether a site accepts a job."""
 
+from collections.abc import Iterable
 from typing import Final
 
 from pydantic.alias_generators import to_camel
 
-from fedjob_client.data._offer import Offer, OfferedData
+from fedjob_client.data._offer import Offer, OfferedData, StrictTerms
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.data.reading.keys import name_key
+from fedjob_client.data.reading.options import Cell
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.site._algorithms import check_algorithm
+from fedjob_client.site._studies import allows_site_estimates, check_study
 from fedjob_client.site.offers import (
     CSV,
     OUTCOME,
+    _reserved,
     check_csv_parameters,
     format_for,
     merged_parameters,
@@ -43,6 +47,7 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     if site.require.secure_aggregation and not secure_aggregation(wanted.privacy):
         hint = "add spec.privacy.secureAggregation; if the manifest has it, the cluster's CRD or operator is too old"
         raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
+    check_study(site, wanted)
     check_algorithm(site, wanted)
     trainer = wanted.trainer or f"{BUILT_IN}{wanted.model.name}"
     if trainer not in site.trainers and (wanted.trainer is not None or (site.is_complete and _needs_trainer(wanted))):
@@ -86,10 +91,13 @@ def _data(site: Site, wanted: ClientConfig) -> DataConfig:
     reader = format_for(site, wanted)
     if reader == CSV:
         check_csv_parameters(data.name, data.parameters)
+    if site.strict and reader in (CSV, TABLE):  # the site compares the rows of all jobs, so it reads them one way
+        for key in sorted(_offer(site, wanted).chosen & {"columns", "delimiter", "decimal", "encoding"}):
+            raise _reserved(key, data.name)
     merge = table_parameters if reader == TABLE and site.statistics is not None else merged_parameters
     parameters = merge(data.name, data.parameters, entry.model_extra or {})
     update = {"name": reader, "path": entry.path, "parameters": parameters}
-    if reader in (CSV, TABLE):
+    if reader in (CSV, TABLE) or (site.strict and reader in DATA_SETS and entry.path is not None):
         return OfferedData.model_construct(**dict(data) | update, offer=_offer(site, wanted))
     return _limited(data.model_copy(update=update))
 
@@ -109,13 +117,24 @@ def _offer(site: Site, wanted: ClientConfig) -> Offer:
         label_place=label if type(label) is int else None,
         min_cell=_min_cell(site, name),
         has_custom_trainer=wanted.trainer is not None,
+        strict=_strict_terms(site, name, own.get("ignore", ())) if site.strict else None,
+    )
+
+
+def _strict_terms(site: Site, name: str, ignored: Iterable[Cell]) -> StrictTerms:
+    return StrictTerms(
+        data=name,
+        withheld=frozenset(map(name_key, ignored)),
+        offered=frozenset(map(name_key, getattr(site.data[name], "offer", ()))) or None,
+        trainers=site.trainers,
+        allows_site_estimates=allows_site_estimates(site),
     )
 
 
 def _min_cell(site: Site, name: str) -> int:
     if name in site.require.record_privacy:  # the noise hides small groups, and a refusal would tell of them
         return 1
-    limits = site.statistics or (Disclosure() if site.require.secure_aggregation else None)
+    limits = site.statistics or (Disclosure() if site.strict or site.require.secure_aggregation else None)
     return 1 if limits is None or limits.allow_small_groups else limits.min_cell
 
 

@@ -29,6 +29,8 @@ HELD_OUT: Final = (0, 0.2)
 def declared_format(site: Site, name: str) -> str:
     """Return the data set that the policy alone gives an entry, or its own name for a trainer that reads it."""
     entry = site.data[name]
+    if site.strict and entry.name is None and getattr(entry, "offer", ()):
+        return TABLE
     reader = entry.name or FORMATS.get(PurePath(entry.path or "").suffix, name)
     is_named = name == TABLE and site.statistics is not None
     if entry.name is None and reader == CSV and (is_named or _only_of(TABLE, CSV, entry.model_extra or {})):
@@ -48,7 +50,8 @@ def format_for(site: Site, wanted: ClientConfig) -> str:
         return reader
     given = [*wanted.data.parameters, *(entry.model_extra or {})]
     if entry.name is None and entry.path is not None and reader not in DATA_SETS:
-        if entry.path.endswith("/") or Path(entry.path).is_dir():
+        is_folder = entry.path.endswith("/") or Path(entry.path).is_dir()
+        if is_folder and not (site.statistics and _has_parquet(entry.path)):
             raise RefusedError(f"data: {name} is a folder; in the site's policy, give a file or the data set's `name`")
         other = CSV if site.statistics is None or _only_of(CSV, TABLE, given) else TABLE
         reader = FORMATS.get(PurePath(entry.path).suffix.lower(), other)
@@ -60,6 +63,10 @@ def format_for(site: Site, wanted: ClientConfig) -> str:
         hint = "to allow them, add `statistics: {}` to the site's policy (--site)"
         raise RefusedError(f"statistics: the job needs statistics of the table {name}; {hint}")
     return reader
+
+
+def _has_parquet(folder: str) -> bool:
+    return Path(folder).suffix.lower() == ".parquet" or any(Path(folder).rglob("*.parquet"))
 
 
 def merged_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
@@ -91,10 +98,12 @@ def table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]
     allowed = {*ANALYSIS, *own}
     if asked.get("heldOut") in HELD_OUT:
         allowed.add("heldOut")
-    if own.keys().isdisjoint({*OUTCOME, "ignore"}):  # new names would turn these rules to other columns
+    if own.keys().isdisjoint({*OUTCOME, "ignore", "recode"}):  # new names would turn these rules to other columns
         allowed.add("columns")
     if others := sorted((asked.keys() & _fields(TABLE)) - allowed):
         raise _reserved(others[0], name)
+    if "recode" in asked:  # even the site's own: accepting them would confirm a guess at its codes
+        raise _reserved("recode", name)
     withheld, ignored = own.pop("ignore", []), asked.get("ignore", [])
     if not isinstance(withheld, list) or not isinstance(ignored, list):
         raise RefusedError(f"data: ignore of {name} must be a list of columns")

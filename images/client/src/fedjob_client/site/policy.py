@@ -5,9 +5,11 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated, Any, ClassVar, Final, Literal
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, field_validator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, StrictBool, field_validator
 
 from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading.options import Cells
+from fedjob_protocol._study.parameters import STUDY
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.builtin import TRAITS
 from fedjob_protocol.metric_names import is_loss
@@ -55,6 +57,13 @@ class SiteData(BaseModel):
     name: str | None = None
     """The built-in data set that reads it. Default: by the file's extension."""
     path: str | None = None
+
+
+class _StrictData(SiteData):
+    """A data set of a strict policy. In any other, ``offer`` may be a parameter of the site's own trainer."""
+
+    offer: Annotated[Cells, Field(min_length=1)] = ()
+    """The only columns that jobs see. Default: all that are not ignored."""
 
 
 class Limits(Message):
@@ -132,6 +141,8 @@ class Site(Message):
     statistics: Disclosure | None = None
     """Limits on the statistics of tables; ``None``: none leave the site."""
     require: Required = Required()
+    strict: StrictBool = False
+    """Accept formulas, and hold every job to the rules on small groups and similar rows."""
 
     is_complete: ClassVar[bool] = False
     """True if everything that is not listed is refused, also built-in models and data."""
@@ -156,6 +167,13 @@ class SiteFile(Site):
     """By default, those that a policy allowed before it could list any."""
 
     is_complete: ClassVar[bool] = True
+
+
+class _StrictFile(SiteFile):
+    """A policy with ``strict: true``."""
+
+    data: Mapping[str, _StrictData] = Field(default={})
+    algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", STUDY)
 
 
 NO_SITE: Final = Site()

@@ -12,7 +12,8 @@ from typing_extensions import override
 from fedjob_client.data.parameters import describe, read_parameters
 from fedjob_client.errors import SettingsError
 from fedjob_client.site.offers import declared_format
-from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile
+from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile, _StrictFile
+from fedjob_protocol._study.parameters import ORDINAL
 from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_parts, url_problem
 from fedjob_protocol.tables.summary import TABLE
@@ -51,15 +52,18 @@ def read_site(file: Path) -> Site:
         with yaml_errors(text):
             document = yaml.load(text, _Loader)  # noqa: S506 - a SafeLoader
         site = SiteFile.model_validate(document or {})
+        if site.strict:
+            site = _StrictFile.model_validate(document)
     except ValidationError as error:
         raise SettingsError(f"{file}: {describe(error, SiteFile)}") from None
     except ValueError as error:  # also PyYAML's, for a date that does not exist
         raise SettingsError(f"{file} cannot be read: {str(error).removeprefix('cannot be read: ')}") from error
     if not document:
         _log.warning("%s is empty: it offers no data and demands no privacy", file)
-    unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in MODELS]
+    models = [*MODELS, ORDINAL]
+    unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in models]
     if unknown:
-        raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(MODELS)}")
+        raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(models)}")
     return site.model_copy(update={"data": {name: _resolved(site, name, file) for name in site.data}})
 
 
@@ -90,6 +94,8 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
     """Check an entry, and make its paths absolute."""
     entry, reader = site.data[name], declared_format(site, name)
     own = entry.model_extra or {}
+    if (getattr(entry, "offer", ()) and reader != TABLE) if site.strict else ("offer" in own and reader in DATA_SETS):
+        raise SettingsError(f"{file}: data.{name}: offer needs `strict: true`, and `name: table` in this entry")
     # A custom trainer may open any other URL in testPath itself.
     for given in (entry.path, *(own[key] for key in TEST_PATHS if is_object_url(str(own.get(key))))):
         if isinstance(given, str) and (problem := url_problem(given)):

@@ -7,7 +7,6 @@ from functools import cache, cached_property
 from typing import Any
 
 import numpy as np
-from pydantic import ValidationError
 
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data.dataset import Dataset
@@ -18,6 +17,7 @@ from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ArchitectureError, ColumnError, DataError, SettingsError
 from fedjob_client.gpu import cuda_available
 from fedjob_client.models._family import family_of
+from fedjob_client.site._studies import study_in
 from fedjob_client.tables._limits import check_limits, check_parameters, objections
 from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables._small_groups import small_groups
@@ -39,9 +39,7 @@ from fedjob_protocol._study.frame import Consent
 from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.algorithms._averaging import as_algorithm
-from fedjob_protocol.algorithms._declared import study_of
 from fedjob_protocol.algorithms._loading import load
-from fedjob_protocol.algorithms._parameters import field_errors
 from fedjob_protocol.config import ClientConfig, Device, Role
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.privacy.settings import DeclaredColumn
@@ -80,7 +78,7 @@ class TableTrainer:
         self._algorithm, self.traits = algorithm, (algorithm or config).traits
         self._family = None if config.trainer else family_of(config.model)
         self._offer = offer_of(config.data)
-        self._study = algorithm if isinstance(algorithm, StudyParameters) else _study_in(config)
+        self._study = algorithm if isinstance(algorithm, StudyParameters) else study_in(config)
         if self._study and limits == OWN_CLIENT:  # as in the pooled file, a level may be rare and a site empty
             self.limits = limits.model_copy(update={"min_rows": 0, "min_cell": 1})
         self.preparation: Preparation | None = None
@@ -110,7 +108,7 @@ class TableTrainer:
         """The client's table; most model servers have none."""
         config, shared = self.config, self._context.shared_data
         if self._study:
-            site: SiteTable = StudyTable(config, self._study, Consent(min_cell=smallest_group(self.limits)), shared)
+            site: SiteTable = StudyTable(config, self._study, self._consent, shared)
             if config.privacy:  # in the order of the manifest, as the sums of all sites have to be
                 places = [name_key(column.name) for column in config.privacy.columns or ()]
                 site.features.sort(key=lambda column: places.index(column.key))
@@ -120,6 +118,17 @@ class TableTrainer:
         site = SiteTable(config.data, self.model_name, declared_kinds(config.privacy.columns), shared)
         site.features = declared_features(site, self._declared)
         return site
+
+    @property
+    def _consent(self) -> Consent:
+        if self._offer is None:
+            return Consent(min_cell=smallest_group(self.limits))
+        return Consent(
+            min_cell=smallest_group(self.limits),
+            event_times=self.limits.allow_event_times,
+            site_estimates=self._offer.strict is not None and self._offer.strict.allows_site_estimates,
+            quantiles=self.limits.allow_quantiles,
+        )
 
     @property
     def _declared(self) -> tuple[DeclaredColumn, ...]:
@@ -283,13 +292,6 @@ class TableTrainer:
     def predict(self, params: Params, inputs: Array) -> Array:
         """Predict for prepared rows."""
         return self.prepared.predict(params, inputs)
-
-
-def _study_in(config: ClientConfig) -> StudyParameters | None:
-    try:
-        return study_of(config.site_algorithm.name, config.site_algorithm.parameters)
-    except ValidationError as error:
-        raise SettingsError(field_errors(error, "strategy", "parameters")) from None
 
 
 def _groups(dataset: Dataset, preparation: Preparation) -> Iterator[tuple[str, Array]]:

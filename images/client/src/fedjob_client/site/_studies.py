@@ -1,0 +1,57 @@
+"""Decide by the policy alone whether a site accepts a formula."""
+
+from collections.abc import Collection
+
+from pydantic import ValidationError
+
+from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.site.policy import BUILT_IN, Site
+from fedjob_protocol._study.parameters import COX, StudyParameters
+from fedjob_protocol.algorithms._declared import study_of
+from fedjob_protocol.algorithms._parameters import field_errors
+from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.config import ClientConfig
+
+
+def study_in(config: ClientConfig) -> StudyParameters | None:
+    """Return the study of a job, if it is one; raise `SettingsError`."""
+    try:
+        return study_of(config.site_algorithm.name, config.site_algorithm.parameters)
+    except ValidationError as error:
+        raise SettingsError(field_errors(error, "strategy", "parameters")) from None
+
+
+def received_study(wanted: ClientConfig) -> StudyParameters | None:
+    """Return the study that a server has sent, without parsing any text; raise `ClientError`."""
+    settings = wanted.site_algorithm
+    has_text = any(isinstance(settings.parameters.get(name), str) for name in ("formula", "subset"))
+    if has_text and issubclass(STRATEGIES.get(settings.name, object), StudyParameters):
+        raise RefusedError("strict: a member takes a formula or subset only as a tree; start the job with fedjob")
+    return study_in(wanted)
+
+
+def check_study(site: Site, wanted: ClientConfig) -> None:
+    """Raise `ClientError` if a job has a formula that the policy does not allow."""
+    if (study := received_study(wanted)) is None:
+        return
+    if not site.strict:
+        where = "the site's policy" if site.is_complete else "a policy, and start the client with --site"
+        raise RefusedError(f"strict: a formula can single out a patient; to accept it, write `strict: true` in {where}")
+    if wanted.trainer is not None or wanted.model.name != "none":
+        raise RefusedError("trainers: a study has the model none, and no trainer; correct the job")
+    if wanted.privacy and wanted.privacy.differential:
+        raise RefusedError("strict: the sums of a study are exact; remove privacy.differential from the job")
+    if model := COX if study.selection().formula.time else study.model:
+        check_model(site.trainers, model)
+
+
+def check_model(trainers: Collection[str], model: str) -> None:
+    """Raise `RefusedError` if a policy lists trainers, but not the model of a study."""
+    if trainers and f"{BUILT_IN}{model}" not in trainers:
+        raise RefusedError(f"trainers: '{BUILT_IN}{model}' is not allowed here; list it in the site's policy")
+
+
+def allows_site_estimates(site: Site) -> bool:
+    """Return the consent, whose default follows from the demand for secure sums."""
+    stated = site.statistics.allow_site_estimates if site.statistics else False
+    return site.require.secure_aggregation is None if stated is None else stated
