@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pkgutil import resolve_name
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
-from pydantic import Field, field_validator
+from pydantic import BeforeValidator, Field, field_validator
 
 from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms import Traits
@@ -209,6 +209,39 @@ class LogisticDataParameters(SyntheticParameters):
 Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
 """A name or value as YAML reads it: ``no`` without quotes is a boolean."""
 Cells: TypeAlias = Annotated[tuple[Cell, ...], Field(max_length=10_000)]
+Spelt: TypeAlias = Annotated[str, Field(max_length=253), BeforeValidator(lambda cell: f"{cell}")]
+"""A key of a map, which YAML may have read as a number or a boolean."""
+
+
+class ColumnRule(Message):
+    """An entry of ``recode``. Its parts apply in this order."""
+
+    source: Cell | None = Field(default=None, alias="from")
+    """The column's name in the file, if it has another one."""
+    missing: Cells = ()
+    """Further cells that mean a gap in this column."""
+    values: dict[Spelt, Cell] = Field(default={}, max_length=10_000)
+    """The new value for each old one; others stay."""
+    codes: bool = False
+    """Read the codes of an SPSS, Stata or SAS file instead of their labels."""
+    below: Literal["Limit", "Half", "Sqrt2", "Zero", "Missing"] | None = None
+    """The value of a cell such as ``<0.5``: the limit, divided by 2 or by its root, 0, or a gap."""
+    above: Literal["Limit", "Missing"] | None = None
+    """The value of a cell such as ``>100``."""
+    factor: float = 1
+    shift: float = 0
+    """Added after the factor."""
+    dates: Literal["DMY", "MDY", "YMD", "Excel", "R", "SAS", "SPSS", "Stata", "Unix"] | None = None
+    """The order of day, month and year, or the program whose serial numbers the dates are."""
+    last_year: Annotated[int, Field(ge=1900, le=2200)] | None = None
+    """The latest year that two digits may mean."""
+
+    @field_validator("factor")
+    @classmethod
+    def _keeps_values_apart(cls, factor: float) -> float:
+        if not factor:
+            raise ValueError("must not be 0")
+        return factor
 
 
 class FileFormat(Message):
@@ -224,6 +257,8 @@ class FileFormat(Message):
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     missing_values: Cells | None = None
     """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
+    recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
+    """By the name that the job uses: how a column of this file is read."""
 
 
 TableClasses: TypeAlias = Annotated[

@@ -3,6 +3,7 @@
 from typing import Any
 
 from fedjob_protocol.config import DataOverride, DataSpec
+from fedjob_protocol.tables._keys import name_key
 
 
 def effective_data(data: DataSpec | None, override: DataOverride | None) -> DataSpec:
@@ -17,4 +18,18 @@ def effective_data(data: DataSpec | None, override: DataOverride | None) -> Data
 
 def united_parameters(data: DataSpec | None, override: DataOverride) -> dict[str, Any]:
     """Return the parameters of a table, for which an override names only those that differ."""
-    return {**(data.parameters if data and override.name is None else {}), **(override.parameters or {})}
+    shared, own = data.parameters if data and override.name is None else {}, override.parameters or {}
+    united = {**shared, **own}
+    if isinstance(first := shared.get("recode"), dict) and isinstance(second := own.get("recode"), dict):
+        united["recode"] = _united_rules(first, second)
+    return united
+
+
+def _united_rules(shared: dict[str, Any], own: dict[str, Any]) -> dict[str, Any]:
+    """Add a group's rules to the job's. Where both set the same part for a column, the group's holds."""
+    united, names = dict(shared), {name_key(name): name for name in shared}
+    for spelt, rule in own.items():
+        name = names.get(name_key(spelt), spelt)
+        earlier = shared.get(name)
+        united[name] = earlier | rule if isinstance(earlier, dict) and isinstance(rule, dict) else rule
+    return united

@@ -1,6 +1,7 @@
 """Predict for raw rows with a model of tables."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -24,8 +25,8 @@ def read_rows(given: Any, files: Mapping[str, bytes], parameters: Mapping[str, A
         DataError: They cannot be read.
     """
     # The other settings describe how a site saved its file, not this one.
-    shared = {name: parameters[name] for name in ("missingValues", "columns") if name in parameters}
-    settings, wanted = FileFormat.model_validate(shared), wanted_by(preparation)
+    shared = {name: parameters[name] for name in ("missingValues", "columns", "recode") if name in parameters}
+    settings, wanted = FileFormat.model_validate(shared), replace(wanted_by(preparation), allows_idle_rules=True)
     unnamed = settings.model_copy(update={"columns": None})
     if not files:
         if not (isinstance(given, list) and given and all(isinstance(row, dict) for row in given)):

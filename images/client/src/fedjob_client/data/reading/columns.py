@@ -8,11 +8,14 @@ from dataclasses import replace
 from typing import Final
 
 import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
-from fedjob_client.data.reading.grid import Arrow, Grid, distinct
-from fedjob_client.data.reading.keys import GAPS, key_among, name_key, short_answers, spelling, value_key
-from fedjob_client.data.reading.kinds import kind_by_form, kind_by_variety, kind_of_numbers
+from fedjob_client.data.reading._dates import read_days
+from fedjob_client.data.reading.grid import Arrow, Grid, as_numpy, distinct, is_text
+from fedjob_client.data.reading.keys import _TAGGED_GAPS, GAPS, key_among, name_key, short_answers, spelling, value_key
+from fedjob_client.data.reading.kinds import _fewest_patients, kind_by_form, kind_by_variety, kind_of_numbers
 from fedjob_client.data.reading.numerals import Numerals, are_numerals
 from fedjob_client.data.reading.options import FileFormat
 from fedjob_client.data.reading.table import Column
@@ -25,25 +28,26 @@ _MAX_SPELLINGS: Final = 10 * MAX_LEVELS
 _THREADED_ROWS: Final = 50_000
 _THREADS: Final = 2
 _WITH_UNIT: Final = re.compile(r"[-+<>]? ?[0-9][0-9.,]* ?([^0-9]{1,10})")
-_REMEDY: Final = (
-    "correct the cell, or list it in data.parameters.missingValues if it means a gap, "
-    "or list the column in categorical or ignore"
-)
 
 
 class Columns:
-    """The columns of a grid. ``remedy`` is the advice for a word among numbers."""
+    """The columns of a grid. ``remedy`` replaces the advice for a word among numbers."""
 
-    def __init__(self, grid: Grid, settings: FileFormat, notes: list[str], remedy: str = _REMEDY) -> None:
+    def __init__(self, grid: Grid, settings: FileFormat, notes: list[str], remedy: str = "") -> None:
         self._grid, self._notes, self._remedy = grid, notes, remedy
         self._numerals = Numerals(grid, settings, notes)
         self._gaps = None if settings.missing_values is None else frozenset(map(value_key, settings.missing_values))
 
     def read(self, place: int, kind: Kind | None = None) -> Column:
         """Return a column as numbers, as a category, or as the kind that it shows; raise `DataError`."""
-        name = self._grid.name(place)
-        column = Column(key=name_key(name), name=name, kind=Kind.EMPTY, values=np.broadcast_to(np.nan, self._grid.rows))
-        values = None if kind is Kind.CATEGORY else self._numerals.read(place)
+        name, facts = self._grid.name(place), self._grid.facts_of(place)
+        blank = np.broadcast_to(np.nan, self._grid.rows)
+        column = Column(key=name_key(name), name=name, kind=Kind.EMPTY, values=blank, title=spelling(facts.title))
+        if kind is None and facts.kind:
+            return replace(column, kind=facts.kind)
+        self._notes.extend(f"column {name!r} {note} (data.parameters.recode)" for note in facts.notes)
+        has_words = kind is Kind.CATEGORY or (kind is None and facts.is_labelled)
+        values = None if has_words else self._numerals.read(place)
         if values is None or np.isnan(values).all():
             return self._words(place, column, kind)
         kind = kind or kind_of_numbers(name, values, is_first=place == 0)
@@ -61,11 +65,47 @@ class Columns:
 
     def groups(self, place: int) -> Array:
         """Return a number for each row, the same for equal cells, and -1 for a gap."""
-        texts, codes = distinct(self._grid.columns[place])
-        gaps = (GAPS if self._gaps is None else self._gaps) | {""}
-        numbers: dict[str, int] = {}
-        cells = map(str.strip, texts.to_pylist())
-        return np.array([-1 if value_key(at) in gaps else numbers.setdefault(at, len(numbers)) for at in cells])[codes]
+        cells, gaps = self._grid.columns[place], GAPS | _TAGGED_GAPS if self._gaps is None else self._gaps
+        texts = pc.utf8_trim_whitespace(cells) if is_text(cells) else cells.cast(pa.string())
+        is_gap = pc.is_in(pc.utf8_lower(texts), pa.array(["", *gaps, *([] if is_text(cells) else ["nan"])]))
+        texts = pc.if_else(is_gap, None, texts)
+        if pc.any(pc.ends_with(texts, ".0")).as_py():
+            texts = pc.replace_substring_regex(texts, r"^(-?\d+)\.0$", r"\1")
+            texts = pc.if_else(pc.is_in(texts, pa.array(["", *gaps])), None, texts)
+        if pc.all(pc.ascii_is_decimal(texts)).as_py():  # as in R, 007 is 7 among numbers
+            texts = pc.ascii_ltrim(texts, "0")
+        texts = texts.combine_chunks() if isinstance(texts, pa.ChunkedArray) else texts
+        return as_numpy(pc.dictionary_encode(texts).indices.fill_null(-1)).astype(np.int64)
+
+    def patients(self, place: int) -> Array | None:
+        """Return `groups` of a column if it seems to identify patients."""
+        grid = self._grid
+        fewest = _fewest_patients(grid.name(place)) or _fewest_patients(grid.facts_of(place).former_name)
+        if fewest is None:
+            return None
+        codes = self.groups(place)
+        different, sample = codes.max() + 1, distinct(grid.columns[place][:MAX_LEVELS])[0].to_pylist()
+        # A few words that repeat, such as the subjects of a school, are a category.
+        are_codes = 2 * sum(any(map(str.isdigit, text)) for text in sample) > len(sample) or 10 * different > grid.rows
+        return codes if different >= fewest and are_codes else None
+
+    def days(self, place: int) -> Array | None:
+        """Return dates as days since 1970, or ``None`` for months or times of the day; raise `DataError`."""
+        grid = self._grid
+        if self._gaps and is_text(cells := grid.columns[place]):  # a code such as 1900-01-01 is a valid date
+            grid = grid.changed(place, pc.if_else(pc.is_in(pc.utf8_lower(cells), pa.array([*self._gaps])), "", cells))
+        return read_days(grid, place, self._numerals.is_gap, self._notes)
+
+    def _no_number(self, row: int, place: int) -> DataError:
+        grid, cell = self._grid, str(self._grid.columns[place][row].as_py()).strip()[:40]
+        if re.match(r"[<≤]=? *[-+.,]*\d", cell):
+            rule = f"{grid.advice(place, 'below: Half')} for half the limit (or Limit, Sqrt2, Zero, Missing)"
+        elif re.match(r"[>≥]=? *[-+.,]*\d", cell):
+            rule = f"{grid.advice(place, 'above: Limit')} for the limit (or Missing)"
+        else:
+            rule = f"{grid.advice(place, f'values: {{{cell!r}: NUMBER}}')}, or {{missing: [{cell!r}]}} for a gap"
+        remedy = self._remedy or f"{rule}; or list it in missingValues, or the column in categorical or ignore"
+        return grid.refusal(row, place, f"is not a number; {remedy}")
 
     def _words(self, place: int, column: Column, kind: Kind | None) -> Column:
         texts, codes = distinct(self._grid.columns[place])
@@ -83,8 +123,9 @@ class Columns:
             sample = [text for text, key in zip(spellings, keys, strict=True) if key][:MAX_LEVELS]
             variety = (sample, len(levels) + unseen, int(counts.sum()))
             kind = kind or kind_by_form(column.name, *variety)
-            if kind is Kind.NUMBER or (kind is None and _are_measurements(texts, counts, sample)):
-                raise self._grid.refusal(self._first_word(texts, codes), place, f"is not a number; {self._remedy}")
+            is_open = kind is None and not self._grid.facts_of(place).is_labelled
+            if kind is Kind.NUMBER or (is_open and _are_measurements(texts, counts, sample)):
+                raise self._no_number(self._first_word(texts, codes), place)
             kind = kind or kind_by_variety(*variety)
         if kind is not Kind.CATEGORY:
             return replace(column, kind=kind)
@@ -108,9 +149,11 @@ class Columns:
                 if (values := self._numerals.read(place)) is not None:
                     numbers = values[np.unique(codes, return_index=True)[1][: len(keys)]].tolist()
                     keys = [key if np.isnan(at) else value_key(at) for key, at in zip(keys, numbers, strict=True)]
-        gaps = self._gaps
+        gaps = frozenset() if self._grid.facts_of(place).is_converted else self._gaps
         if gaps is None:
             gaps = GAPS - {"-", "--"} if {"+", "++"} & set(keys) else GAPS
+            if (others := set(keys) - gaps - _TAGGED_GAPS - {""}) and not any(key[0] == "." for key in others):
+                gaps |= _TAGGED_GAPS  # unless they are among their like, as the endings of files are
         if kind is Kind.NUMBER:
             gaps |= set(filter(self._numerals.is_gap, filter(None, keys)))
         if not gaps.isdisjoint(keys):

@@ -118,6 +118,8 @@ def _guess_delimiter(content: bytes, header: int) -> str:
             # A title may have commas too, so cells that are all numbers count most.
             scores[delimiter] = (numbers == len(cells), regular, numbers / len(cells))
     best = max(scores, key=scores.__getitem__, default=",")
+    if best == ":":  # times of the day have colons, but the names above them have none
+        best = max(scores, key=lambda delimiter: (scores[delimiter][1], delimiter == ":"))
     if best == ",":  # decimal commas are as regular as the delimiter between them
         return next((other for other in "\t;|" if other in scores and _rivals(scores[other], scores[best])), best)
     return best

@@ -1,11 +1,13 @@
 """Tell the format of a file from its content."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pyarrow as pa
 
 from fedjob_client.data.reading.delimited import read_delimited
 from fedjob_client.data.reading.grid import Grid, tidied
+from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.limits import MAX_FILE_BYTES, check_limit, upload_limit
 from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.data.reading.parquet import read_parquet
@@ -20,6 +22,8 @@ def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes:
     form = settings
     if settings.columns and not wanted.trusts_names:  # unlike names, numbers never mark a row as the header
         form = settings.model_copy(update={"columns": tuple(range(len(settings.columns)))})
+    sources = {name_key(rule.source) for rule in settings.recode.values() if isinstance(rule.source, str)}
+    wanted = replace(wanted, expected=wanted.expected | {key for key in sources if not key.isdecimal()})
     try:
         content = _content(source) if isinstance(source, Path) else source
         most = MAX_FILE_BYTES if isinstance(source, Path) else min(MAX_FILE_BYTES, upload_limit(len(content)))

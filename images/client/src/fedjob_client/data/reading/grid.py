@@ -1,8 +1,8 @@
 """The cells of a file below its header, before they are interpreted."""
 
 import re
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, TypeAlias
 
 import numpy as np
@@ -12,12 +12,36 @@ import pyarrow.compute as pc
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading.keys import folded, name_key, spelling
 from fedjob_client.data.reading.limits import MAX_CELL_BYTES, MAX_ROWS, check_limit
-from fedjob_client.data.reading.options import FileFormat
+from fedjob_client.data.reading.options import ColumnRule, FileFormat
 from fedjob_client.errors import DataError
+from fedjob_protocol.tables.summary import Kind
 
 Arrow: TypeAlias = Any
 """An array of pyarrow, which ships no types."""
 _TOTAL: Final = re.compile(r"((grand )?totals?|sum|summe|gesamt|mean|average|mittelwert):?")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Facts:
+    """What the file and ``recode`` say about a column besides its cells."""
+
+    title: str = ""
+    notes: tuple[str, ...] = ()
+    """Told after the column's name, if it is read."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """Value labels by the key of their code."""
+    is_labelled: bool = False
+    """True once the cells are these labels."""
+    rule: ColumnRule = field(default_factory=ColumnRule)
+    rule_name: str = ""
+    former_name: str = ""
+    kind: Kind | None = None
+    """Set if it has dates, identifiers or free text, whatever it looks like after its rule."""
+    is_converted: bool = False
+    """True if its numbers are computed, so that none is a code for a gap."""
+
+
+_NO_FACTS: Final = _Facts()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +58,7 @@ class Grid:
     """True if the file looks as if it was saved where decimal commas are usual."""
     names_in_file: Sequence[str] | None = None
     """The names before ``columns`` was applied."""
+    facts: Mapping[int, _Facts] = field(default_factory=dict)
 
     @property
     def rows(self) -> int:
@@ -43,6 +68,21 @@ class Grid:
     def name(self, place: int) -> str:
         """Return the name of a column, or else its number."""
         return str(place) if self.names is None else spelling(self.names[place]) or f"Unnamed: {place}"
+
+    def facts_of(self, place: int) -> _Facts:
+        """Return what is known about a column besides its cells."""
+        return self.facts.get(place, _NO_FACTS)
+
+    def changed(self, place: int, cells: Arrow = None, **facts: Any) -> "Grid":
+        """Return the grid with other cells or facts in one column."""
+        columns = self.columns if cells is None else [*self.columns[:place], cells, *self.columns[place + 1 :]]
+        return replace(self, columns=columns, facts={**self.facts, place: replace(self.facts_of(place), **facts)})
+
+    def advice(self, place: int, rule: str) -> str:
+        """Return the advice to give a column a rule."""
+        name = self.facts_of(place).rule_name or self.name(place)
+        name = name if name.isidentifier() and len(name) > 2 else repr(name)  # YAML has other meanings for y and no
+        return f"set data.parameters.recode: {{{name}: {{{rule}}}}}"
 
     def refusal(self, row: int, place: int, problem: str) -> DataError:
         """Return an error about one cell."""
@@ -86,7 +126,8 @@ def tidied(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
         end = max(used[-1] + 1, min(len(given or ()), len(grid.columns)))
         used = list(range(0 if end == len(given or ()) else used[0], end))
     grid = replace(grid, names=names and [names[at] for at in used], columns=[grid.columns[at] for at in used])
-    grid = replace(grid, names_in_file=grid.names)
+    facts = {place: grid.facts[at] for place, at in enumerate(used) if at in grid.facts}
+    grid = replace(grid, names_in_file=grid.names, facts=facts)
     if given is not None and names is not None and settings.header is None:
         notes.append("the file has a header, which is used instead of data.parameters.columns (data.parameters.header)")
     elif given is not None:

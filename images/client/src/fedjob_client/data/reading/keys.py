@@ -1,5 +1,6 @@
 """Names and values without the differences of letter case, blanks and spelling. Must not import NumPy."""
 
+from string import ascii_lowercase
 from typing import Final
 
 from fedjob_protocol.tables._keys import folded, key_among, name_key, short_answers, spelling, value_key
@@ -10,5 +11,7 @@ GAPS: Final = frozenset(
     {"?", "-", "--", "\N{EN DASH}", "\N{EM DASH}", ".", "na", "n/a", "n.a.", "<na>", "nan", "-nan", "null", "\\n"}
     | {"missing", "k.a.", "#n/a", "#na", "#nv", "#null!", "#div/0!", "#value!", "#num!", "#ref!"}
 )
-GAPS_AMONG_NUMBERS: Final = frozenset({"none", "unknown", "unk", "nd", "n.d.", "not available"})
+_TAGGED_GAPS: Final = frozenset(f".{letter}" for letter in f"{ascii_lowercase}_")
+"""As Stata and SAS write them."""
+GAPS_AMONG_NUMBERS: Final = frozenset({"none", "unknown", "unk", "nd", "n.d.", "not available"}) | _TAGGED_GAPS
 """Among words these are answers."""

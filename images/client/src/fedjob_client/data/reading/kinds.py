@@ -17,6 +17,14 @@ _IDENTIFIER: Final = re.compile(
     rf"(.* )?(id|uuid|guid|mrn|ssn|identifier|pseudonym|{_THING} ?(id|no|nr|num|number|nummer|code|key))|id .*"
 )
 _MAYBE_IDENTIFIER: Final = re.compile(rf"{_THING}|no|nr|pid|idx|key|row ?names?|unnamed 0|(.* |sur)?name|e ?mail|")
+_PERSON: Final = "(pat|pt|patient|patienten|u?subj|subject|participant|person|proband|individual|respondent)"
+_NUMBERED: Final = " ?(id|identifier|no|nr|num|number|nummer|code|key)"
+_PATIENT: Final = re.compile(rf"id|mrn|ssn|pseudonym|(.* )?({_PERSON}|record){_NUMBERED}|id {_PERSON}")
+_MAYBE_PATIENT: Final = re.compile(rf"{_PERSON}|pid|(seq|study|case|fall|id){_NUMBERED}")
+_OCCASION: Final = re.compile(
+    r"((first|last) )?(visit|admission|admitted|discharged?|enroll?(ed|ment)|randomi[sz](ed|ation)|start|end|entry|exit"
+    r"|onset|diagnos(is|ed)|surgery|death|died|contact|seen|follow ?up|aufnahme|entlassung)( ?(\d+|on|at|dt|day))?"
+)
 _COUNTER: Final = re.compile(r"index|number|obs|seq|0")
 _REMARKS: Final = re.compile(r"(.* )?(remarks?|comments?|notes?|free ?text|bemerkung(en)?|kommentar)|unnamed [1-9]\d*")
 _DATED: Final = re.compile(r"(.* )?(date|\w*datum|dob|birthdate|timestamp)|date of .*")
@@ -25,7 +33,7 @@ _TIME: Final = r"([01]?\d|2[0-4]):[0-5]\d(:\d\d([.,]\d+)?)? ?([ap]m)? ?(z|utc|[-
 _DATE: Final = re.compile(
     rf"([a-z]+,? )?(\d{{4}}[-/.]\d\d?[-/.]\d\d?|\d\d?[-/.] ?\d\d?[-/.] ?(\d\d){{1,2}}|(19|20)\d\d[-/](0\d|1[0-2])"
     rf"|\d\d?/(19|20)\d\d|\d\d?[-./ ]*{_MONTH}[-/ ,]*\d{{2,4}}|{_MONTH}[- ](\d\d?[a-z]*,? )?\d{{2,4}})"
-    rf"(,?[ t]{_TIME})?|{_TIME}",
+    rf"(,?[ t:]{_TIME})?|{_TIME}",
     re.IGNORECASE,
 )
 
@@ -35,15 +43,26 @@ def _words(name: str) -> str:
     return " ".join(re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name))).casefold()
 
 
+def _fewest_patients(name: str) -> int | None:
+    """Return the different values with which a column of this name identifies patients, however often they repeat."""
+    words = _words(name)
+    return 2 if _PATIENT.fullmatch(words) else 10 if _MAYBE_PATIENT.fullmatch(words) else None
+
+
 def kind_of_numbers(name: str, values: Array, *, is_first: bool) -> Kind:
     """Judge a column of numbers, of which some are not NaN."""
     words = _words(name)
     is_named, may_be = _IDENTIFIER.fullmatch(words), _MAYBE_IDENTIFIER.fullmatch(words)
     if _DATED.fullmatch(words) and np.nanmin(values) > 10_000:  # 20240131, or days or seconds since an epoch
         return Kind.DATE
-    if (is_named or may_be) and not ((filled := values[~np.isnan(values)]) % 1).any():
+    if _OCCASION.fullmatch(words) and np.nanmin(values) > 30_000 and np.nanmax(values) < 55_000:  # days in Excel
+        return Kind.DATE
+    fewest = _fewest_patients(name)
+    if (is_named or may_be or fewest) and not ((filled := values[~np.isnan(values)]) % 1).any():
         different = len(np.unique(filled))
         if different == len(filled) or (is_named and different > min(20, len(filled) / 4)):
+            return Kind.IDENTIFIER
+        if fewest and different >= max(fewest, 5):
             return Kind.IDENTIFIER
     may_count = len(values) >= 10 if _COUNTER.fullmatch(words) else is_first and len(values) >= 200
     return Kind.IDENTIFIER if may_count and (np.diff(values) == 1).all() else Kind.NUMBER

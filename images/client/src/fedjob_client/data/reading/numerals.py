@@ -74,7 +74,8 @@ class Numerals:
             if "inf" not in self._gaps:
                 raise self._grid.refusal(int(infinite.argmax()), place, "is not finite; correct or empty the cell")
             values = np.where(infinite, np.nan, values)
-        return np.where(np.isin(values, self._codes), np.nan, values) if self._codes else values
+        has_codes = self._codes and not self._grid.facts_of(place).is_converted
+        return np.where(np.isin(values, self._codes), np.nan, values) if has_codes else values
 
     def is_gap(self, text: str) -> bool:
         """Return whether a text among numbers stands for a gap."""

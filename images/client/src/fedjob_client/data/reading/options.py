@@ -3,13 +3,48 @@
 from dataclasses import dataclass
 from typing import Annotated, Literal, TypeAlias
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field, field_validator
 
 from fedjob_protocol.wire import Message
 
 Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
 """A name or value as YAML reads it: ``no`` without quotes is a boolean."""
 Cells: TypeAlias = Annotated[tuple[Cell, ...], Field(max_length=10_000)]
+
+
+Spelt: TypeAlias = Annotated[str, Field(max_length=253), BeforeValidator(lambda cell: f"{cell}")]
+"""A key of a map, which YAML may have read as a number or a boolean."""
+
+
+class ColumnRule(Message):
+    """An entry of ``recode``. Its parts apply in this order."""
+
+    source: Cell | None = Field(default=None, alias="from")
+    """The column's name in the file, if it has another one."""
+    missing: Cells = ()
+    """Further cells that mean a gap in this column."""
+    values: dict[Spelt, Cell] = Field(default={}, max_length=10_000)
+    """The new value for each old one; others stay."""
+    codes: bool = False
+    """Read the codes of an SPSS, Stata or SAS file instead of their labels."""
+    below: Literal["Limit", "Half", "Sqrt2", "Zero", "Missing"] | None = None
+    """The value of a cell such as ``<0.5``: the limit, divided by 2 or by its root, 0, or a gap."""
+    above: Literal["Limit", "Missing"] | None = None
+    """The value of a cell such as ``>100``."""
+    factor: float = 1
+    shift: float = 0
+    """Added after the factor."""
+    dates: Literal["DMY", "MDY", "YMD", "Excel", "R", "SAS", "SPSS", "Stata", "Unix"] | None = None
+    """The order of day, month and year, or the program whose serial numbers the dates are."""
+    last_year: Annotated[int, Field(ge=1900, le=2200)] | None = None
+    """The latest year that two digits may mean."""
+
+    @field_validator("factor")
+    @classmethod
+    def _keeps_values_apart(cls, factor: float) -> float:
+        if not factor:
+            raise ValueError("must not be 0")
+        return factor
 
 
 class FileFormat(Message):
@@ -25,6 +60,8 @@ class FileFormat(Message):
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     missing_values: Cells | None = None
     """All cells that mean a gap, besides empty ones. Default: the usual spellings."""
+    recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
+    """By the name that the job uses: how a column of this file is read."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +85,8 @@ class Wanted:
     """False if `FileFormat.columns` is not from the file's owner. It then decides neither header nor kinds."""
     allows_short_rows: bool = False
     """True if rows of a text file may end early, because the caller refuses empty cells in the columns that it uses."""
+    allows_idle_rules: bool = False
+    """True if `FileFormat.recode` was written for another file, which may have further columns."""
 
     def includes(self, key: str) -> bool:
         """Return whether a column is read."""

@@ -3,6 +3,7 @@
 import importlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,6 +13,7 @@ from fedjob_client.data.reading.limits import check_limit
 from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.data.reading.table import Table
 from fedjob_client.errors import DataError
+from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.summary import MAX_COLUMNS, MAX_NOTES, UNUSABLE, Kind
 
 if TYPE_CHECKING:
@@ -52,17 +54,13 @@ def naming(source: str) -> Iterator[None]:
 
 def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
     from fedjob_client.data.reading._identifying import refuse_identifying  # noqa: PLC0415
+    from fedjob_client.data.reading._recoding import recoded  # noqa: PLC0415
     from fedjob_client.data.reading.columns import Columns  # noqa: PLC0415
 
+    grid = recoded(grid, settings, wanted, notes)
     keys = tuple(name_key(grid.name(place)) for place in range(len(grid.columns)))
-    places: dict[str, int] = {}
-    for place, key in enumerate(keys):
-        if wanted.includes(key) and places.setdefault(key, place) != place:
-            raise DataError(
-                f"the header{f' in line {grid.header}' if grid.header else ''} has the name {grid.name(place)!r} "
-                f"twice, in columns {places[key] + 1} and {place + 1}; rename one, or list it in data.parameters.ignore"
-            )
-    check_limit(len(places), MAX_COLUMNS, "columns", "list some in data.parameters.ignore, or use the data set csv")
+    used = _places(grid, keys, wanted)
+    places = {key: place for key, place in used.items() if wanted.includes(key)}
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
     check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
     check(place for key, place in places.items() if key in kinds)
@@ -71,6 +69,17 @@ def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, note
     columns = dict(zip(places, read, strict=True))
     if not wanted.trusts_names:
         check(places[key] for key, column in columns.items() if key not in kinds and column.kind not in UNUSABLE)
+    for key, place in places.items():
+        if key in wanted.dates and columns[key].kind is Kind.DATE:
+            columns[key] = replace(columns[key], days=cells.days(place))
+    if labelled := [
+        grid.name(at)[:30] for key, at in places.items() if grid.facts_of(at).is_labelled and columns[key].levels
+    ]:
+        notes.append(
+            f"value labels are read as words, in the order of the alphabet: {shortened(labelled, 5)} "
+            "(data.parameters.reference; for the codes, recode: {NAME: {codes: true}})"
+        )
+    patients = {key: cells.patients(place) for place, key in enumerate(keys) if key not in wanted.ignored}
     return Table(
         source=source,
         rows=grid.rows,
@@ -79,5 +88,20 @@ def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, note
         has_header=grid.header is not None,
         notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
         line_of=grid.line_of,
-        groups={key: cells.groups(place) for place, key in enumerate(keys) if key in wanted.groups - wanted.ignored},
+        groups={key: cells.groups(place) for key, place in used.items() if key in wanted.groups},
+        identifiers={key: codes for key, codes in patients.items() if codes is not None},
     )
+
+
+def _places(grid: "Grid", keys: Sequence[str], wanted: Wanted) -> dict[str, int]:
+    """Return the position of each column that is read or that groups the rows."""
+    places: dict[str, int] = {}
+    grouping = wanted.groups - wanted.ignored
+    for place, key in enumerate(keys):
+        if (wanted.includes(key) or key in grouping) and places.setdefault(key, place) != place:
+            raise DataError(
+                f"the header{f' in line {grid.header}' if grid.header else ''} has the name {grid.name(place)!r} "
+                f"twice, in columns {places[key] + 1} and {place + 1}; rename one, or list it in data.parameters.ignore"
+            )
+    check_limit(len(places), MAX_COLUMNS, "columns", "list some in data.parameters.ignore, or use the data set csv")
+    return places

@@ -26,6 +26,8 @@ class Column:
     """True for the numbers 1 and 0 if the file has them as yes and no."""
     days: Array | None = None
     """For dates that `Wanted.dates` names: days since 1970 as float64, with NaN for gaps."""
+    title: str = ""
+    """The variable label or the unit that the file states."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,3 +48,5 @@ class Table:
     """Returns the line of a row in the file, from 1; may read the file again."""
     groups: Mapping[str, Array] = field(default_factory=dict)
     """For `Wanted.groups`: a number for each row, the same for equal cells, and -1 for a gap."""
+    identifiers: Mapping[str, Array] = field(default_factory=dict)
+    """The same for columns that seem to identify patients; also outside of `Wanted.only`, but not ignored ones."""
