@@ -1,0 +1,1 @@
+"""Times to an event: Cox's model, its test of proportional hazards, and Kaplan-Meier curves."""

@@ -1,0 +1,62 @@
+"""What the survival analyses need to know of the rows, without any sum by time."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_protocol._study.frame import Frame
+from fedjob_protocol._study.plan import Plan
+from fedjob_protocol._study.survival.consent import has_small_group
+from fedjob_protocol._study.survival.times import NEARLY_TIED, Times, exact_times
+from fedjob_protocol._study.task import DONE, Memory, Task
+from fedjob_protocol.algorithms import Sum
+
+FOLLOW_UP: Final = "follow-up"
+_MEANS: Final = {"time": "the sum of the times", "offset": "the sum of the offsets"}
+_FLAGS: Final = {
+    "recurs": "whether a patient is at risk again after an event",
+    "loses-events": "whether a row with an event lies within one step of the grid",
+    "small-group": "whether a group is too small for a survival curve",
+}
+
+
+@dataclass(frozen=True)
+class FollowUp(Task):
+    """Its memory has the means, and whether any site has raised each flag."""
+
+    plan: Plan
+
+    @override
+    def ask(self, memory: Memory) -> Mapping[str, Sum]:
+        return {name: Sum(about=about) for name, about in (_MEANS | _FLAGS).items()}
+
+    @override
+    def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
+        plan, cluster, by = self.plan, self.plan.formula.cluster, self.plan.selection.by
+        times = exact_times(frame, plan.outcome.values(frame))
+        return {
+            "time": times.stop.sum(),
+            "offset": plan.standardisation.design.offset(frame).sum(),
+            "recurs": float(
+                bool(plan.formula.start and cluster and cluster.columns) and _recurs(times, frame.clusters)
+            ),
+            "loses-events": float((times.rounded(plan.parameters.time_grid).has_event != times.has_event).any()),
+            "small-group": float(by is not None and has_small_group(frame, frame.values[by.key].data)),
+        }
+
+    @override
+    def update(self, memory: Memory, totals: Memory) -> Memory:
+        means = {name: totals[name] / self.plan.rows for name in _MEANS}
+        return {DONE: 1, **means, **{name: np.sign(totals[name]) for name in _FLAGS}}
+
+
+def _recurs(times: Times, clusters: Any) -> bool:
+    """A cluster whose rows overlap is a family or a ward, and no patient."""
+    order = np.lexsort((times.start, clusters))
+    earlier, later = order[:-1], order[1:]
+    is_same = clusters[earlier] == clusters[later]
+    overlaps = is_same & (times.start[later] < times.stop[earlier] * (1 - NEARLY_TIED))
+    return bool(np.setdiff1d(clusters[later[is_same & times.has_event[earlier]]], clusters[later[overlaps]]).size)
