@@ -4,13 +4,14 @@ from fedjob_protocol._study.glm import GlmModel
 from fedjob_protocol._study.model import Model
 from fedjob_protocol._study.parameters import COX, ORDINAL
 from fedjob_protocol._study.plan import Plan
+from fedjob_protocol._study.survival.cox import CoxModel
 from fedjob_protocol.algorithms import AlgorithmError
 
 
 def model_of(plan: Plan) -> Model:
     """Return the one that fits a study's formula."""
     if plan.outcome.model == COX:
-        raise AlgorithmError("Surv() is not supported in a formula; use data.parameters.time and event")
+        return CoxModel(plan)
 
     if plan.outcome.model == ORDINAL or plan.formula.has_random_intercept:
         raise AlgorithmError("ordinal and mixed models are not supported; use linear or logistic with .site")
