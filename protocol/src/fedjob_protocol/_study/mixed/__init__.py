@@ -1,0 +1,1 @@
+"""Models with a random intercept for each site, as R's package lme4 fits them."""

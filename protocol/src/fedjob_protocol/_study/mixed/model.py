@@ -1,0 +1,65 @@
+"""The regressions with ``(1 | .site)``."""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from typing_extensions import override
+
+from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._study.design import Design
+from fedjob_protocol._study.fit import Estimates, Estimator
+from fedjob_protocol._study.glm import GlmModel
+from fedjob_protocol._study.mixed.linear import RestrictedFit
+from fedjob_protocol._study.mixed.logistic import MarginalFit, MarginalLikelihood
+from fedjob_protocol._study.mixed.scatter import SCATTER, Scatter
+from fedjob_protocol._study.model import Model
+from fedjob_protocol._study.plan import DESIGN
+from fedjob_protocol._study.task import Task
+from fedjob_protocol.errors import shortened
+
+FEW_SITES: Final = 30
+"""Below this, Student's t with the sites' degrees of freedom is clearly wider than the normal distribution."""
+
+
+class _MixedModel(Model):
+    @override
+    def preparations(self) -> Mapping[str, Task]:
+        plan = self.plan
+        if len(plan.sites) < 2:
+            raise FormulaError("(1 | .site) needs rows from at least two sites, but only one has any; remove it")
+        return {**GlmModel(plan).preparations(), **({SCATTER: Scatter(plan)} if plan.is_done(DESIGN) else {})}
+
+    @override
+    def warnings(self, estimates: Estimates) -> Iterable[str]:
+        plan, varies = self.plan, self.plan.memory(SCATTER)["varies"]
+        if estimates.site_deviation == 0:
+            yield "the variance between sites is estimated as 0 (a singular fit), so (1 | .site) changes no estimate"
+        if len(plan.sites) == 2:
+            yield "two sites tell little about the variance between sites; prefer .site to (1 | .site)"
+        constant = [
+            column.name
+            for at, column in enumerate(plan.design.columns)
+            if column.factors and not varies[at] and at not in estimates.reasons
+        ]
+        if constant and len(plan.sites) < FEW_SITES:
+            problem = f"only whole sites differ in {shortened(constant, 4)}"
+            yield f"{problem}; with fewer than {FEW_SITES} sites, the interval of such a term is likely too narrow"
+
+
+class LinearMixedModel(_MixedModel):
+    """As ``lmer``. Restricted likelihoods of different columns cannot be compared."""
+
+    has_comparable_deviances = False
+
+    @override
+    def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
+        return RestrictedFit(design, self.plan.outcome, self.plan.rows)
+
+
+class LogisticMixedModel(_MixedModel):
+    """As ``glmer`` with ``nAGQ = 25``."""
+
+    @override
+    def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
+        plan = self.plan
+        return MarginalFit(MarginalLikelihood(design, plan.outcome), plan.rows, GlmModel(plan).estimator(design))
