@@ -3550,7 +3550,8 @@ spec:
                 - jobUid
                 type: object
               warnings:
-                description: Warnings about the result, one of each kind.
+                description: 'Warnings about the result: one of each kind, and those
+                  of a study.'
                 items:
                   description: A way in which the result differs from what the manifest
                     suggests.
@@ -3565,7 +3566,7 @@ spec:
                         StateNotStorable, StateLost, DataChanged, CodeChanged, CodeDiffers,
                         WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored,
                         UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-                        UpdateNotDelivered or EvaluationNotDelivered.
+                        UpdateNotDelivered, EvaluationNotDelivered or Study.
                       maxLength: 1024
                       type: string
                     round:

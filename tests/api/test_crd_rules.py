@@ -6,7 +6,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from fedjob_operator.api.rules import spec_problems
-from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.algorithms._declared import IN_SCHEMA
 from tests.unit.controller.api_samples import document, job
 
 DRY_RUN = "/apis/fedjob.dev/v1alpha1/namespaces/default/federatedjobs?dryRun=All&fieldValidation=Strict"
@@ -66,7 +66,7 @@ evaluations = optional(
     data=overrides,
 )
 strategies = optional(
-    name=st.sampled_from([*STRATEGIES, "GeometricMedian"]),
+    name=st.sampled_from([*IN_SCHEMA, "GeometricMedian"]),
     parameters=optional(
         mu=st.sampled_from([0, 0.5, -1]),
         serverLearningRate=st.sampled_from([0, 0.5]),

@@ -2555,7 +2555,7 @@ spec:
                   - digest
                 x-kubernetes-list-type: atomic
               warnings:
-                description: Warnings about the result, one of each kind.
+                description: 'Warnings about the result: one of each kind, and those of a study.'
                 type: array
                 maxItems: 32
                 items:
@@ -2566,7 +2566,7 @@ spec:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
                         StateNotKept, StateNotStorable, StateLost, DataChanged, CodeChanged, CodeDiffers, WeightNotLimited,
                         ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-                        UpdateNotDelivered or EvaluationNotDelivered.
+                        UpdateNotDelivered, EvaluationNotDelivered or Study.
                       type: string
                       maxLength: 1024
                     round:

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self, Unpack, cast
 
+from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
 from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, plan_of
@@ -161,8 +162,9 @@ class Job:
             isinstance(sites, Mapping) and all(isinstance(at, Mapping) for at in sites.values())
         ):
             raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
-        data = _table_parameters(merged({}, {"formula": formula, **parameters}, StudyParameters))
-        study = {key: data.pop(key) for key in field_names(StudyParameters) if key in data and key != "positive"}
+        data = _table_parameters({"formula": formula, **parameters})
+        of_study = {*field_names(StudyParameters)} - {"positive"}
+        study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
         request = Request(
             tables=[location(cast("StrPath", file)) for file in files],
             parameters=data,

@@ -16,7 +16,7 @@ from fedjob._errors import UsageError
 from fedjob._local.locations import location, written
 from fedjob._observer import option
 from fedjob._results.card import card_inputs, model_card
-from fedjob._results.models import as_tensors, choose_round, read_model, restored, write_model
+from fedjob._results.models import as_tensors, check_has_model, choose_round, read_model, restored, write_model
 from fedjob._results.source import Source
 from fedjob_protocol.tensors import decode, sha256_of
 
@@ -33,6 +33,7 @@ class Model(Mapping[str, NDArray[Any]]):
 
     def __init__(self, source: Source, which: str) -> None:
         self._job = source.load()
+        check_has_model(source, self._job)
         if which == "best" and self._job.status.volume and not self._job.status.best:  # its objective may be unknown
             which = str(max((record.round for record in source.rounds(self._job) if record.best), default=which))
         self.round = choose_round(self._job, which)

@@ -39,6 +39,7 @@ from fedjob._results.report.assembly import read_study, report_of
 from fedjob._results.source import Source, passive, source_of
 from fedjob._results.tracking import trackers_of
 from fedjob._results.verification import Verification, verification
+from fedjob_operator.api.resolve import rounds_text
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import dump
@@ -297,7 +298,7 @@ class Run:
         except FedjobError as error:
             return f"<Run {self._source.target}: {error.message}>"
         state, rounds = describe_source(self._source, job).state, max(job.status.rounds.committed, 0)
-        return f"<Run {self._source.target}: {state}, {rounds}/{job.spec.rounds} rounds>"
+        return f"<Run {self._source.target}: {state}, {rounds_text(job.spec, rounds)} rounds>"
 
     def _repr_html_(self) -> str | None:
         if self._shown_in is not None and self._shown_in == running_cell():  # its live output is just above

@@ -5,7 +5,7 @@ from pathlib import Path
 from fedjob._api.run import Run
 from fedjob._cli.output import answer, wants_json
 from fedjob._local.locations import Location
-from fedjob._results.models import choose_round, read_model
+from fedjob._results.models import check_has_model, choose_round, read_model
 from fedjob._results.source import Source
 from fedjob._results.verification import verification
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
@@ -18,6 +18,7 @@ def show_model(source: Source) -> None:
         FedjobError: If there is no model, or its digest is wrong.
     """
     job = source.load()
+    check_has_model(source, job)
     number = choose_round(job, "final")
     assert job.status.model is not None
     digest = job.status.model.digest

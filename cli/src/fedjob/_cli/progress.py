@@ -19,6 +19,7 @@ from fedjob._results.progress import (
     seconds_left,
     slow_round,
 )
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -27,6 +28,8 @@ from fedjob_protocol.wire import printable
 
 NARROW: Final = 100
 """On terminals with fewer columns, the live line has rounds and metrics only."""
+STUDY_PERIOD: Final = 10
+"""A study has many rounds without metrics, so one line stands for this many."""
 
 
 class Display:
@@ -69,7 +72,7 @@ class Display:
             self._print(line)
         if not self._is_live:
             for row in committed_rows(job, before):
-                if row.number > 0:
+                if row.number > 0 and (row.number % STUDY_PERIOD == 0 or not has_formula(job.spec)):
                     say(round_line(job, row))
             return
         status = job.status
@@ -78,7 +81,7 @@ class Display:
             self._task,
             description=str(status.phase) if status.phase is not Phase.RUNNING else "round",
             completed=max(status.rounds.committed, 0),
-            total=job.spec.rounds,
+            total=None if has_formula(job.spec) else job.spec.rounds,
             metrics="  ".join([*metrics, *budget_parts(job)]),
             clients=f"{status.clients.ready}/{status.clients.desired} clients",
             left="" if (left := seconds_left(job)) is None else f"{timedelta(seconds=round(left))} left",

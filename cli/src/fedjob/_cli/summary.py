@@ -13,12 +13,13 @@ from fedjob._results.loading import loading_lines
 from fedjob._results.privacy import privacy_line
 from fedjob._results.report.assembly import read_study, report_of
 from fedjob._results.report.results import estimate_lines, result_lines
+from fedjob._results.source import Source
 from fedjob_operator.adapters.local import leader_folder, trainer_libraries
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_protocol._models import model_traits
-from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.tables.summary import Outcome
 
 
@@ -32,15 +33,23 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     lines += [f"warning: {warning}" for warning in warnings[:MAX_WARNINGS]]
     if has_failed or len(warnings) > MAX_WARNINGS:
         lines.append(f"logs: {folder.path / 'logs'}")
+    if has_formula(job.spec):
+        if has_failed or status.model is None:
+            return lines
+        report = shlex.join([program_name(), "report", str(folder.path)])
+        return [*lines, *study_lines(folder), f"digest: {status.model.digest}", "next:", f"  {report}"]
     if status.model is None or status.model.path is None or (has_failed and status.rounds.committed <= 0):
         return lines
     model = folder.path / leader_folder(job) / status.model.path
     results = final_results(folder, job)
-    if any(isinstance(result, StudyResult) for result in results):
-        lines += estimate_lines(report_of(read_study(folder)))
     lines += [*result_lines(results), *[f"model: {model}"] * _has_model(job), f"digest: {status.model.digest}"]
     page = f"page: {shlex.join([program_name(), 'open', str(folder.path)])}"
     return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
+
+
+def study_lines(source: Source) -> list[str]:
+    """Return the estimates of a complete study. Its warnings were printed when they reached the status."""
+    return [line for line in estimate_lines(report_of(read_study(source))) if not line.startswith("warning: ")]
 
 
 def _has_model(job: FederatedJob) -> bool:

@@ -4,10 +4,12 @@ from contextlib import closing
 
 from fedjob._cli.output import answer, say
 from fedjob._cli.progress import Display
+from fedjob._cli.summary import study_lines
 from fedjob._cluster.client import Cluster
-from fedjob._errors import EXIT_FAILED, JobStoppedError
+from fedjob._errors import EXIT_FAILED, FedjobError, JobStoppedError
 from fedjob._results.privacy import privacy_line
-from fedjob._results.source import source_of
+from fedjob._results.source import Source, source_of
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase
 from fedjob_operator.core.conditions import TERMINAL
@@ -34,4 +36,15 @@ def watch(target: str, cluster: Cluster | None) -> int:
     say(f"{job.status.phase}: {job.status.message}")
     if privacy := privacy_line(job):
         say(f"privacy: {privacy}")
+    if job.status.phase is Phase.COMPLETE and has_formula(job.spec):
+        _show_estimates(source)
     return 0 if job.status.phase is Phase.COMPLETE else EXIT_FAILED
+
+
+def _show_estimates(source: Source) -> None:
+    try:
+        lines = study_lines(source)
+    except FedjobError as error:  # a user who may watch a job need not be allowed to read its results
+        lines = [f"note: the estimates cannot be read: {error.message}"]
+    for line in (*lines, "next:", f"  fedjob report {source.target}"):
+        say(line)

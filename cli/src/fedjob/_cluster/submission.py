@@ -19,6 +19,7 @@ from fedjob._manifest.traits import probed
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator.adapters.kube.documents import JOBS
 from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_operator.api.types import Document, Phase, as_object, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -189,7 +190,7 @@ def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
             raise UsageError(f"only failed jobs are resumed with changes, but {name} is {job.status.phase}")
         return source.set_suspended(is_suspended=False)
     point = resume_point(job.status)
-    if point is None:
+    if point is None or has_formula(job.spec):
         raise ResultError(f"job {name} has no model to continue from; correct its manifest and submit it again")
     checkpoint, number = point
     document = continuation(job, checkpoint, source.cluster.job_names())

@@ -16,7 +16,7 @@ from fedjob._results.privacy import privacy_line
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
-from fedjob_operator.api.resolve import group_size
+from fedjob_operator.api.resolve import group_size, has_formula
 from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -97,10 +97,10 @@ def description(
     elif slow := slow_round(status, now):
         cause = f"{cause}; {slow}"
         remedy = remedy or _slow_remedy(job, target, now)
-    elif not remedy:
+    elif not remedy and not (status.phase is Phase.COMPLETE and has_formula(job.spec)):
         remedy = _NEXT.get(status.phase, "").replace("NAME", target)
     if status.survey and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
-        remedy = f"Write the report: `fedjob report {target}`. {remedy}"
+        remedy = f"Write the report: `fedjob report {target}`. {remedy}".strip()
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):
         remedy = f"{remedy} Continue: `{continuation}`.".strip()
     tables = status.survey or status.columns
@@ -285,7 +285,10 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),
         ("hosts", hosts(job)),
         ("GPUs", summary.gpus),
-        ("model", f"round {status.model.round}, {status.model.digest}" if status.model else ""),
+        (
+            "digest" if has_formula(job.spec) else "model",
+            f"round {status.model.round}, {status.model.digest}" if status.model else "",
+        ),
         *(("warning", warning) for warning in found.warnings),
         *(("log", line) for line in found.log),
     ]

@@ -9,11 +9,21 @@ import numpy as np
 from fedjob._errors import ResultError, UsageError
 from fedjob._observer import option
 from fedjob._results.source import Source
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.state_dict import as_type, unpacked
 from fedjob_protocol.tensors import Header, read_header, sha256_of
+
+
+def check_has_model(source: Source, job: FederatedJob) -> None:
+    """Raise `UsageError` for a study, whose checkpoints only record the progress of its sums."""
+    if has_formula(job.spec):
+        raise UsageError(
+            f"job {job.metadata.name} estimates a formula, and has no model to save or apply; its coefficients are in "
+            f"`fedjob report {source.target} -o json`. To predict, draft a job with {option('--label')}"
+        )
 
 
 def choose_round(job: FederatedJob, which: str) -> int:

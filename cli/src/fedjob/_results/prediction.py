@@ -15,7 +15,7 @@ from fedjob._local.http import call
 from fedjob._local.processes import start_predictor
 from fedjob._observer import observer, option, warn
 from fedjob._results.inputs import Inputs
-from fedjob._results.models import choose_round
+from fedjob._results.models import check_has_model, choose_round
 from fedjob._results.source import Source
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import server_config
@@ -37,6 +37,7 @@ def prediction(source: Source, inputs: Inputs, *, which: str | None, code: Code 
         code: The job's own trainer. It is never read from the job, because it is executed here.
     """
     job = source.load()
+    check_has_model(source, job)
     if isinstance(source, ClusterJob):
         if inputs.inputs is None and not inputs.images:
             raise UsageError(f"use {option('--inputs')} or {option('--image')}; only local runs have held-out examples")

@@ -7,6 +7,7 @@ from itertools import groupby
 from typing import Final
 
 from fedjob._results.privacy import epsilon_text
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.status import FederatedJobStatus, RecentRound
 from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -30,7 +31,7 @@ SLOW_WITHOUT_HISTORY: Final = 30.0
 def round_line(job: FederatedJob, row: RecentRound) -> str:
     """Format a committed round."""
     total = job.spec.rounds
-    parts = [f"round {row.number:>{len(str(total))}}/{total}"]
+    parts = [f"round {row.number:>{len(str(total))}}/{total}" if not has_formula(job.spec) else f"round {row.number}"]
     parts += [f"{metric.name} {rounded(metric.value)}" for metric in row.metrics]
     if row.number == job.status.rounds.committed:  # the status knows only the newest figure
         parts += budget_parts(job)
@@ -144,7 +145,7 @@ def seconds_left(job: FederatedJob) -> float | None:
     """Estimate the time until the last round from the time between the last commits."""
     status = job.status
     times = [row.committed_at for row in status.recent_rounds if row.committed_at]
-    if status.phase is not Phase.RUNNING or len(times) < 2:
+    if status.phase is not Phase.RUNNING or len(times) < 2 or has_formula(job.spec):
         return None
     return (times[-1] - times[0]).total_seconds() / (len(times) - 1) * (job.spec.rounds - status.rounds.committed)
 

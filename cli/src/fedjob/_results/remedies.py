@@ -6,6 +6,7 @@ One reason can have several repairs, which only the words of Kubernetes tell apa
 import re
 from typing import Final
 
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.types import as_object, entries
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._transfers import REMEDIES
@@ -142,6 +143,7 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         ),
     },
 }
+_OF_FORMULAS: Final = (Reason.STRATEGY_FAILED, Reason.DATA_ERROR)
 _NO_FILE: Final = re.compile(r"(?:^| )([^\s:]+): there is no such file")
 _NEVER_SERVED: Final = re.compile(r"Crashed: |(?::| is) starting")
 
@@ -161,6 +163,8 @@ def remedy_for(job: FederatedJob, reason: str | None, message: str, target: str)
     matches = ((re.search(pattern, message), text) for pattern, text in _SPECIFIC.get(cause, {}).items())
     specific = (text.format(*found.groups(), target=target) for found, text in matches if found)
     remedy = next(specific, cause.remedy.replace("NAME", target))
+    if has_formula(job.spec) and cause in _OF_FORMULAS:
+        remedy = "Correct the formula, its settings or the tables as the message says, and start a new job."
     is_on_cluster = status.images is not None or cause is Reason.INVALID_POD_TEMPLATE
     if not remedy or not is_on_cluster:
         return remedy

@@ -150,6 +150,16 @@ def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     return spec.evaluation.modes
 
 
+def has_formula(spec: FederatedJobSpec) -> bool:
+    """Return whether a job is a study, without parsing its formula."""
+    return issubclass(STRATEGIES.get(spec.strategy.name, object), StudyParameters)
+
+
+def rounds_text(spec: FederatedJobSpec, count: int, total: int | None = None) -> str:
+    """Return a count such as ``3/20``. The limit of a study says nothing about its progress, so it is left out."""
+    return str(count) if has_formula(spec) else f"{count}/{total or spec.rounds}"
+
+
 def study_parameters(spec: FederatedJobSpec) -> StudyParameters | None:
     """Return the formula and its settings, if a spec without `spec_problems` has one."""
     return study_of(spec.strategy.name, spec.strategy.parameters)

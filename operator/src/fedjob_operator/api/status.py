@@ -156,7 +156,7 @@ class JobWarning(Answer):
     StateNotKept, StateNotStorable, StateLost,
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-    UpdateNotDelivered or EvaluationNotDelivered."""
+    UpdateNotDelivered, EvaluationNotDelivered or Study."""
     round: RoundNumber
     """The first round with it."""
     message: Text
@@ -507,7 +507,7 @@ class FederatedJobStatus(Answer):
     recent_rounds: tuple[RecentRound, ...] = Field(default=(), max_length=MAX_RECENT_ROUNDS)
     """The last 10 committed rounds, oldest first. The aggregator's round log has all."""
     warnings: tuple[JobWarning, ...] | None = Field(default=None, max_length=MAX_WARNINGS)
-    """Warnings about the result, one of each kind."""
+    """Warnings about the result: one of each kind, and those of a study."""
     best: BestModel | None = None
     """The best model by the objective."""
     last_improvement: BestModel | None = None

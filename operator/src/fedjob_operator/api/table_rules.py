@@ -6,10 +6,12 @@ from fedjob_operator.api._trait_rules import TRAINING_RULES, broken_rules, decla
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import (
     built_in_model,
+    has_formula,
     reads_table,
     traits,
 )
 from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_protocol._study.table_parameters import contradictions
 from fedjob_protocol.tables.summary import Outcome
 
 
@@ -21,6 +23,11 @@ def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             message = f"{spec.model.name} needs the data set table; set spec.data.name to table"
             yield Problem(f"spec.clientGroups[{index}].data", message)
     yield from list(declaration_problems(spec)) or broken_rules(spec, TRAINING_RULES)
+    if has_formula(spec):
+        groups = {f"spec.clientGroups[{index}]": group.data for index, group in enumerate(spec.client_groups)}
+        for path, data in {"spec": spec.data, **groups}.items():
+            found = contradictions(data.parameters or {}) if data else ()
+            yield from (Problem(f"{path}.data.parameters.{name}", text) for name, text in found)
     if built_in_model(spec).outcome is Outcome.NONE:
         given = {
             "spec.model.initFrom": spec.model.init_from,

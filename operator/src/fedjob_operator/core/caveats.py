@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob_operator.api.resolve import takes_mean, traits
+from fedjob_operator.api.resolve import has_formula, takes_mean, traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator.api.types import ObjectiveMode
@@ -11,6 +11,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._client_state import state_warnings
 from fedjob_operator.core._doubts import DISCREPANCIES, doubts
 from fedjob_operator.core._on_demand_warnings import on_demand_warnings
+from fedjob_operator.core._study import STUDY_WARNING, study_warnings
 from fedjob_operator.core._transfers import given_up, with_remedy
 from fedjob_operator.core.clients import client_title
 from fedjob_protocol.aggregator_api import Notice, RoundRecord, Verdict
@@ -32,14 +33,15 @@ MESSAGES: Final[Mapping[Notice, str]] = {
 
 
 def with_warnings(job: FederatedJob, known: Sequence[JobWarning], record: RoundRecord) -> tuple[JobWarning, ...]:
-    """Add the warnings about a round. Each kind is listed once, and the status has room for all kinds."""
-    warnings = {warning.reason: warning for warning in known}
+    """Add the warnings about a round. Each kind is listed once, and those of a study take the room that is left."""
+    warnings = {warning.reason: warning for warning in known if warning.reason != STUDY_WARNING}
     for reason, message in _warnings(job, record):
         first = warnings.get(reason)
         if first is None or reason in DISCREPANCIES:
             number = first.round if first else record.round
             warnings[reason] = JobWarning(reason=reason, round=number, message=message[:MAX_MESSAGE])
-    return tuple(warnings.values())[:MAX_WARNINGS]
+    kinds = [*warnings.values()][:MAX_WARNINGS]
+    return *kinds, *study_warnings(job, record, MAX_WARNINGS - len(kinds))
 
 
 def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
@@ -56,7 +58,8 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
         limit = max((item.weight or 0 for item in record.client_evaluations), default=0)
         if limit and (text := _limited(job, held_out, limit)):
             yield "MetricWeightLimited", f"in the mean of the metrics, {text}"
-    if record.round and (empty := [item.client for item in record.contributors if not item.examples]):
+    empty = [item.client for item in record.contributors if not item.examples]
+    if record.round and empty and not has_formula(job.spec):  # a study names such sites itself
         yield "NoExamples", f"no training examples at {named(empty)}, so the weight is 0; check the data and batchSize"
     if transfers := given_up(job, record.failed):
         yield "UpdateNotDelivered", f"round {record.round} lacks the update of {transfers}"

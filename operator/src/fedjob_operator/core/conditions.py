@@ -4,7 +4,7 @@ from datetime import datetime
 from types import MappingProxyType
 from typing import Final
 
-from fedjob_operator.api.resolve import has_on_demand_pods, min_clients, min_reports, num_clients, traits
+from fedjob_operator.api.resolve import has_on_demand_pods, min_clients, min_reports, num_clients, rounds_text, traits
 from fedjob_operator.api.status import AggregatorStatus, Condition, FederatedJobStatus, Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -123,7 +123,7 @@ def describe(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatu
     condition = _decisive_condition(status, phase)
     gpus = status.gpus
     summary = Summary(
-        rounds=f"{max(status.rounds.committed, 0)}/{status.rounds.total or job.spec.rounds}",
+        rounds=rounds_text(job.spec, max(status.rounds.committed, 0), status.rounds.total),
         clients=f"{status.clients.ready}/{status.clients.desired}",
         metric=_metric_text(job, status),
         gpus=f"{gpus.held}/{gpus.requested}" if gpus and gpus.requested else "",

@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
-from fedjob_operator.api.resolve import has_on_demand_pods, min_clients, traits
+from fedjob_operator.api.resolve import has_formula, has_on_demand_pods, min_clients, traits
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -316,12 +316,15 @@ def _raised(context: Context) -> tuple[Reason, str] | None:
     """
     spec, pods = context.spec, context.pods
     needs_all = spec.min_clients is None and spec.round_policy.min_reports is None
-    if not context.platform.fails_at_once or context.status.rounds.committed > 0 or not needs_all:
+    is_final = has_formula(spec) or (context.platform.fails_at_once and needs_all)
+    if not is_final or context.status.rounds.committed > 0:
         return None
     own = {index: pod for index, pod in sorted(pods.clients.items()) if pod.relay is None}
     for index, pod in own.items():
         if pod.exit and pod.exit.reason in RAISED:
             return pod.exit.reason, f"{_client(context, index)}: {pod.exit.message}"
+    if has_formula(spec):  # `study_failure` judges its rounds
+        return None
     _, view = context.last_answers()
     if context.seen.direction and not (view and view.state is RoundState.ABANDONED):
         return None  # the round may do without the clients that failed

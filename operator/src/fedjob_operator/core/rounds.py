@@ -14,6 +14,7 @@ from fedjob_operator.api.resolve import (
     built_in_parameter,
     client_privacy,
     clients_per_round,
+    has_formula,
     has_on_demand_pods,
     is_secure,
     learning_rate,
@@ -29,6 +30,7 @@ from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core import budget
+from fedjob_operator.core._study import study_failure
 from fedjob_operator.core._transfers import given_up
 from fedjob_operator.core.actions import OpenRound, ReportFailure, SendSeeds, StartTask, WatchRound, task_key
 from fedjob_operator.core.adoption import adopted, missing_objective
@@ -251,6 +253,8 @@ def _survey(context: Context, current: CurrentRound) -> Step | None:
 
 
 def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step:
+    if has_formula(context.spec) and (cause := study_failure(context.job, view.failed)):
+        return failed(context, context.status, *cause)
     named = [failure for failure in view.failed if failure.reason != Reason.TRANSFER_FAILED]
     lost = next((failure for failure in named if failure.reason == Reason.STRATEGY_FAILED), None)
     if lost and is_secure(context.spec):  # its sum has been read

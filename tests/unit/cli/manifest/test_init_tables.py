@@ -7,17 +7,39 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
+from fedjob._manifest.formula import has_single_effect
 from fedjob._manifest.tables import group_names
 from fedjob._manifest.writing import manifest_text
 from fedjob_operator.api.types import Label
+from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.yaml_files import read_documents
 from tests.integration.steering import invoke
+
+NOISE = " ".join(
+    f"--set spec.privacy.differential.{each}" for each in ("unit=Record", "noiseMultiplier=1", "maxEpsilon=3")
+)
 
 
 def test_groups_are_named_after_their_files_or_folders():
     files = ["St. Görans (2).xlsx", "2024.csv", "北京.csv", "a.csv", "A.xlsx"]
     assert group_names([*map(Path, files)]) == ["st-gorans-2", "site-2024", "site", "a", "a-2"]
     assert group_names([Path("north/data.csv"), Path("south/data.csv")]) == ["north", "south"]
+    assert group_names([*map(Path, ["a.csv.gz", "b.parquet/", "c/"])]) == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize(
+    ("terms", "expected"),
+    [
+        ("Arm + age", True),
+        (".", True),
+        (". - arm", False),
+        ("arm * age", False),
+        ("arm + I(arm^2)", False),
+        ("age", False),
+    ],
+)
+def test_sites_are_compared_by_a_plain_main_effect_only(terms, expected):
+    assert has_single_effect(StudyParameters(formula=f"y ~ {terms}", by="arm")) is expected
 
 
 @given(st.lists(st.text() | st.text("a2-", max_size=60), max_size=5))
@@ -38,6 +60,17 @@ def test_text_stays_text_in_values_and_comments(texts):
     [
         ("--label y", "--table FILE"),
         ("--table a.csv", "--label COLUMN"),
+        ("--table a.csv --formula y~x --label y", "--label cannot be combined with --formula"),
+        ("--table a.csv --label y --by x", "--by needs a formula"),
+        ("--table a.csv --time-grid 0", "--time-grid needs a formula"),
+        ("--table a.csv --formula y~x+", "spec.strategy.parameters.formula: "),
+        ("--table a.csv --formula y~x --model cox", "spec.strategy.parameters: the model cox"),
+        ("--table a.csv --formula y~x --set spec.data.parameters.heldOut=0.1", "heldOut: a formula"),
+        (f"--table a.csv --formula y~x {NOISE}", "differential privacy rules them out"),
+        ("--table a.csv --formula y~x --recode x", "lacks a column or its rules"),
+        ("--table a.csv --formula y~x --recode x={", "write it as"),
+        ("--table a.csv --formula y~x --recode x={} --recode x={}", "twice"),
+        ("--table a.csv --formula y~x --recode c:x={}", "there is no site 'c'"),
         ("--table a.csv --time t", "--event COLUMN"),
         ("--table a.csv --table ./a.csv --label y", "twice"),
         ("--table a.csv --table b.csv --label y --clients 3", "divides one table"),

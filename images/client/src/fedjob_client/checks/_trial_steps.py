@@ -36,6 +36,7 @@ from fedjob_client.local.training import (
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.randomness import privacy_source
 from fedjob_client.settings import Settings
+from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
 from fedjob_protocol.aggregator_api import StrategySettings
@@ -164,6 +165,11 @@ def _own_trainer(job: Loaded) -> object:
 
 
 def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
+    if isinstance(job.trainer, TableTrainer) and isinstance(site := job.trainer.site, StudyTable):
+        # The census of one site would refuse what the others make up for, such as a lack of events.
+        rows = f"{len(site.frame)} of {site.frame.offered} rows"
+        print(f"formula: this client would analyse {rows}; `fedjob survey` checks it against all sites")
+        return {"name": job.config.site_algorithm.name, "results": [], "rows": len(site.frame)}
     outcome = first_round(job.config, job.trainer, preparation, training)
     titles = ", ".join(outcome["results"]) or "none"
     print(f"algorithm: {outcome['name']} took round 1 with this client alone; results: {titles}")
