@@ -1,6 +1,6 @@
 """A site's table as a formula reads it. Survey and analyses then see the same rows, and only the columns in use."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache
@@ -37,7 +37,12 @@ class StudyTable(SiteTable):
     """Reads a client's file, and builds its model frame. Raises `ClientError`."""
 
     def __init__(
-        self, config: ClientConfig, study: StudyParameters, consent: Consent, shared: SharedData | None
+        self,
+        config: ClientConfig,
+        study: StudyParameters,
+        consent: Consent,
+        shared: SharedData | None,
+        screen: Callable[[Table, Selection, Mapping[str, Values]], None] | None = None,
     ) -> None:
         self._study = study
         declared = declared_kinds(config.privacy.columns) if config.privacy else None
@@ -47,6 +52,8 @@ class StudyTable(SiteTable):
             selection = study.selection(key for key, each in table.columns.items() if each.kind not in UNUSABLE)
             columns = {key: _values(table, key, rows) for key in sorted(selection.read)}
             groups = {key: _groups(table, key, rows) for key in sorted(selection.grouping)}
+            if screen:  # first, since an error of the frame could answer a guess at a value
+                screen(table, selection, columns)
             self.frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
         self.train = replace(self.train, numbers=rows[self.frame.rows])
         self.features = [*_surveyed(table, selection)]
