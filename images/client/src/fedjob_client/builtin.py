@@ -11,6 +11,7 @@ import numpy as np
 
 from fedjob_client._sgd import StepSize, needs_sgd
 from fedjob_client.cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
+from fedjob_client.data._sparse import is_sparse
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import DataError, SettingsError, TrainerError
@@ -220,7 +221,7 @@ class BuiltinTrainer:
         if not np.isfinite(probabilities).all():
             self.evaluation_sums = None
             return {}
-        if probabilities.shape[1] == 2 and len(test) >= self._min_cell:
+        if probabilities.shape[1] == 2 and (self._preparation or len(test) >= self._min_cell):  # tables check it
             self.evaluation_sums = {**(self.evaluation_sums or {}), **class_sums(probabilities, test.y, self._min_cell)}
         return class_metrics(probabilities, test.y, self._min_cell if self._preparation else 1)
 
@@ -268,11 +269,13 @@ class BuiltinTrainer:
     def _full_gradient(self) -> Gram | FusedGradient:
         """A faster way to compute the gradient of a regression over all examples."""
         make = Gram if type(self._model) is LinearRegression else FusedGradient
-        return make(self._train.x, self._train.y)
+        return make(np.asarray(self._train.x), self._train.y)
 
     def _gradient(self, config: TrainConfig) -> Gradient:
         """Return the fastest way to compute the gradient."""
         x, y = self._train.x, self._train.y
+        if config.batch_size >= len(y):  # sums over blocks of sparse rows would round differently
+            x = np.asarray(x)
         model = self._model_for(len(y) * config.epochs)
         if self._preparation and self._preparation.class_weights:
             return weighted_gradient(model, x, y, self._preparation.class_weights)
@@ -311,7 +314,10 @@ class BuiltinTrainer:
     def _fitting(self, split: Split) -> Split:
         """Convert examples to the model's shape and type, and check the labels."""
         shape = split.image if self._model.takes_images and split.image is not None else (math.prod(split.x.shape[1:]),)
-        x = np.ascontiguousarray(split.x.reshape(len(split.x), *shape), dtype=self._model.dtype)
+        if is_sparse(split.x):
+            x = split.x.astype(self._model.dtype)
+        else:
+            x = np.ascontiguousarray(split.x.reshape(len(split.x), *shape), dtype=self._model.dtype)
         if not self._model.is_classifier:
             return Split(x=x, y=split.y.astype(np.float64))
         classes = known_classes(self.dataset.num_classes if split.y.dtype.kind == "i" else None)

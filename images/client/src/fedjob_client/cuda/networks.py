@@ -48,7 +48,7 @@ class GpuNetwork:
         self._model, self._device = model, torch.device(device)
         self._most = len(train)
         """Examples whose gradient is computed at once; halved when memory runs out."""
-        x, y = torch.from_numpy(train.x), torch.from_numpy(train.y)
+        x, y = torch.from_numpy(train.x[:]), torch.from_numpy(train.y)
         try:
             with named("copying the examples to the GPU"):
                 x, y = x.to(self._device), y.to(self._device)

@@ -20,7 +20,10 @@ def derivatives(train: Split, at: Array, preparation: Preparation) -> Params:
     """Return loss, score and information of the rows at some coefficients."""
     families: list[Family] = [CoxRegression(), LinearRegression(), LogisticRegression()]
     (family,) = (each for each in families if each.traits.outcome is preparation.design.outcome)
-    return {"rows": np.array(float(len(train))), **family.derivatives(train.x, train.y, at, preparation.class_weights)}
+    return {
+        "rows": np.array(float(len(train))),
+        **family.derivatives(np.asarray(train.x), train.y, at, preparation.class_weights),
+    }
 
 
 def check_disclosure(

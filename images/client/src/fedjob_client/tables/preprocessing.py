@@ -1,9 +1,11 @@
 """Turn rows into examples, as a model's preparation says."""
 
 from collections.abc import Iterator
+from typing import Final, cast
 
 import numpy as np
 
+from fedjob_client.data._sparse import SparseRows
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.data.reading.keys import key_among
 from fedjob_client.data.reading.options import Wanted
@@ -15,6 +17,10 @@ from fedjob_client.tables.site_table import Rows
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol.tables.summary import Kind, Outcome
+
+_SPARSE_RATIO: Final = 4
+"""Inputs for each column, from which a matrix of more than `_SPARSE_CELLS` is kept sparse."""
+_SPARSE_CELLS: Final = 1 << 17
 
 
 def needed(preparation: Preparation) -> list[Feature]:
@@ -32,22 +38,41 @@ def wanted_by(preparation: Preparation) -> Wanted:
 
 def inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
     """Return the inputs of some rows in float64; raise `ColumnError` if a column is missing or of another kind."""
-    x, at = np.zeros((len(rows), len(preparation.terms))), 0
+    return _inputs(table, rows, preparation, np.float64)
+
+
+def _inputs(
+    table: Table, rows: Array, preparation: Preparation, dtype: type[np.floating], *, may_be_sparse: bool = False
+) -> Array:
+    entries, width = _entries(table, rows, preparation), len(preparation.terms)
+    if may_be_sparse and width > _SPARSE_RATIO * len(needed(preparation)) and len(rows) * width > _SPARSE_CELLS:
+        positions, values = (np.empty((len(rows), len(needed(preparation))), kind) for kind in (np.int32, dtype))
+        for at, entry in enumerate(entries):
+            positions[:, at], values[:, at] = entry
+        return cast("Array", SparseRows(positions, values, width))
+    x = np.zeros((len(rows), width), dtype)
+    for position, value in entries:
+        x[slice(None) if isinstance(position, int) else np.arange(len(rows)), position] = value
+    return x
+
+
+def _entries(table: Table, rows: Array, preparation: Preparation) -> Iterator[tuple[int | Array, Array]]:
+    """Yield for each column the one input of each row that may differ from 0: its position and its value."""
+    at = 0
     for feature in needed(preparation):
         column = column_of(table, feature.key, "that the model needs")
         if feature.levels is not None:
             codes = _positions(as_category(column), feature)[rows]
-            coded = np.flatnonzero(codes)
-            x[coded, at + codes[coded] - 1] = 1
             if len(feature.levels) == 2:
-                x[:, at] = (x[:, at] - feature.mean) / feature.scale
+                yield at, (codes - feature.mean) / feature.scale
+            else:
+                yield at + np.maximum(codes - 1, 0), codes > 0
             at += len(feature.levels) - 1
         elif column.kind in (Kind.NUMBER, Kind.EMPTY):
-            x[:, at] = np.nan_to_num((column.values[rows] - feature.mean) / feature.scale, copy=False)
+            yield at, np.nan_to_num((column.values[rows] - feature.mean) / feature.scale, copy=False)
             at += 1
         else:
             raise ColumnError(f"column {feature.key!r} has no numbers, unlike at the other sites; code it alike")
-    return x
 
 
 def _positions(column: Column, feature: Feature) -> Array:
@@ -78,8 +103,11 @@ def substitutions(table: Table, preparation: Preparation, *, fills: bool = True)
             yield f"column {column.name!r}: the model does not know {shortened(new, 5)}, and uses {instead}"
 
 
-def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating]) -> Split:
-    """Return the examples of some rows; raise `ColumnError` if a label is not one of the model's."""
+def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating], *, may_be_sparse: bool = False) -> Split:
+    """Return the examples of some rows; raise `ColumnError` if a label is not one of the model's.
+
+    Only the built-in trainer takes sparse inputs.
+    """
     design, y = preparation.design, rows.outcome.values[rows.numbers]
     if design.outcome in (Outcome.VALUES, Outcome.NONE):
         y = (y - preparation.mean) / preparation.scale
@@ -89,7 +117,7 @@ def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating]) -> 
         rows.refuse(rows.label, y < 0, f"is not among the model's labels ({shortened(preparation.classes, 8)})")
     if design.time is not None:
         y = survival_labels(rows.table.columns[design.time].values[rows.numbers], y == 1)
-    x = inputs(rows.table, rows.numbers, preparation).astype(dtype, copy=False)
+    x = _inputs(rows.table, rows.numbers, preparation, dtype, may_be_sparse=may_be_sparse)
     return Split(x=x, y=y, names=tuple(term.name for term in preparation.terms))
 
 

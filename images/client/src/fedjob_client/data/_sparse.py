@@ -1,0 +1,56 @@
+"""A matrix of indicators that becomes dense one batch at a time, so that a training gives the bits of the dense one."""
+
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array
+
+BLOCK_ROWS: Final = 1024
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class SparseRows:
+    """Each row has one entry for each number or category, in ascending columns. Indexing rows gives an array."""
+
+    positions: Array
+    """``(rows, entries)``: their columns."""
+    values: Array
+    width: int
+    ndim = 2
+
+    @property
+    def shape(self) -> tuple[int, int]:
+        return len(self), self.width
+
+    @property
+    def size(self) -> int:
+        return len(self) * self.width
+
+    def __len__(self) -> int:
+        return len(self.values)
+
+    def astype(self, dtype: Any) -> "SparseRows":
+        return replace(self, values=self.values.astype(dtype, copy=False))
+
+    def __getitem__(self, rows: slice | Array | tuple[slice, slice]) -> Any:
+        if isinstance(rows, tuple):  # whole categories, which stay sparse
+            begin, end, _ = rows[1].indices(self.width)
+            entries = rows[0], slice(*np.searchsorted(self.positions[0], [begin, end]))
+            return SparseRows(self.positions[entries] - begin, self.values[entries], end - begin)
+        values = self.values[rows]
+        x = np.zeros((len(values), self.width), values.dtype)
+        np.put_along_axis(x, self.positions[rows], values, axis=1)
+        return x
+
+    def __matmul__(self, other: Array) -> Array:
+        return np.concatenate([self[at : at + BLOCK_ROWS] @ other for at in range(0, len(self), BLOCK_ROWS)])
+
+    def __array__(self, dtype: Any = None, *, copy: bool | None = None) -> Array:
+        return np.asarray(self[:], dtype)
+
+
+def is_sparse(x: object) -> bool:
+    """Return whether inputs that are declared as an array are `SparseRows`."""
+    return isinstance(x, SparseRows)
