@@ -1759,6 +1759,10 @@ spec:
                         maximum: 1000000
                         minimum: 0
                         type: number
+                      omitInestimable:
+                        description: Give collinear and separating columns no estimate,
+                          instead of failing (Newton).
+                        type: boolean
                       ridge:
                         description: 'Penalty: this times half the sum of the squared
                           coefficients of the standardised inputs (Newton).'
@@ -1935,6 +1939,13 @@ spec:
                   message: is required for this strategy
                   reason: FieldValueRequired
                   rule: has(self.parameters.mu) || !(self.name in ['FedProx'])
+                - fieldPath: .parameters.omitInestimable
+                  message: is not a parameter of this strategy
+                  reason: FieldValueForbidden
+                  rule: '!has(self.parameters.omitInestimable) || !(self.name in [''FedAdagrad'',
+                    ''FedAdam'', ''FedAvg'', ''FedAvgM'', ''FedNova'', ''FedProx'',
+                    ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Scaffold'',
+                    ''TrimmedMean''])'
                 - fieldPath: .parameters.ridge
                   message: is not a parameter of this strategy
                   reason: FieldValueForbidden

@@ -544,6 +544,9 @@ spec:
                         type: number
                         minimum: 0
                         maximum: 1000000000000.0
+                      omitInestimable:
+                        description: Give collinear and separating columns no estimate, instead of failing (Newton).
+                        type: boolean
                       trimFraction:
                         description: Share of the values to leave out at each end; one half leaves the median (TrimmedMean).
                         type: number
@@ -669,6 +672,12 @@ spec:
                   message: is required for this strategy
                   reason: FieldValueRequired
                   fieldPath: .parameters.mu
+                - rule: '!has(self.parameters.omitInestimable) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'',
+                    ''FedAvgM'', ''FedNova'', ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Scaffold'',
+                    ''TrimmedMean''])'
+                  message: is not a parameter of this strategy
+                  reason: FieldValueForbidden
+                  fieldPath: .parameters.omitInestimable
                 - rule: '!has(self.parameters.ridge) || !(self.name in [''FedAdagrad'', ''FedAdam'', ''FedAvg'', ''FedAvgM'',
                     ''FedNova'', ''FedProx'', ''FedYogi'', ''Krum'', ''Median'', ''MultiKrum'', ''Scaffold'', ''TrimmedMean''])'
                   message: is not a parameter of this strategy

@@ -504,6 +504,8 @@ class RoundRecord(Answer):
     """In round 0, if the trainer describes its tensors."""
     fit: Fit | None = Field(default=None, exclude_if=is_absent)
     """If the algorithm fits a regression."""
+    confounded: tuple[Line, ...] | None = Field(default=None, exclude_if=is_absent)
+    """In round 1 of Newton, if it could be checked: how an intercept for each site would change the estimates."""
     conclusion: ShortText | None = Field(default=None, exclude_if=is_absent)
     """The algorithm's message, if it completes the job with this round."""
     results: tuple[Result, ...] | None = Field(default=None, exclude_if=is_absent)

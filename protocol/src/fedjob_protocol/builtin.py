@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pkgutil import resolve_name
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
-from pydantic import BeforeValidator, Field, field_validator
+from pydantic import BeforeValidator, Field, Strict, field_validator
 
 from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms import Traits
@@ -75,6 +75,8 @@ class NewtonParameters(Message):
 
     ridge: Annotated[Number, Field(ge=0, le=1e12)] = 0.0
     """Penalty: this times half the sum of the squared coefficients of the standardised inputs (Newton)."""
+    omit_inestimable: Annotated[bool, Strict()] = False
+    """Give collinear and separating columns no estimate, instead of failing (Newton)."""
 
 
 class ScaffoldParameters(Message):

@@ -437,12 +437,12 @@ class Reason(StrEnum):
     COLLINEAR_COLUMNS = (
         "CollinearColumns",
         "Some columns follow from one another, so Newton cannot tell their effects apart.",
-        "Start a new job with one of them in `data.parameters.ignore`, or with `strategy.parameters.ridge`.",
+        "Start a new job with one of them in `data.parameters.ignore`, or with `strategy.parameters.omitInestimable`.",
     )
     SEPARATION = (
         "Separation",
         "Some columns predict the outcome of some rows perfectly, so Newton's estimates have no limit.",
-        "Start a new job with them in `data.parameters.ignore`, or with `strategy.parameters.ridge`.",
+        "Start a new job with them in `data.parameters.ignore`, or with `strategy.parameters.omitInestimable`.",
     )
     PRIVACY_BUDGET_TOO_SMALL = (
         "PrivacyBudgetTooSmall",

@@ -10,7 +10,10 @@ from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tables.fit import Fit, FitState
 
-_REMEDY: Final = "list columns in data.parameters.ignore, or set strategy.parameters.ridge, such as to 1"
+_REMEDY: Final = (
+    "list columns in data.parameters.ignore, or set strategy.parameters.omitInestimable to true to estimate the "
+    "others, or strategy.parameters.ridge to shrink all"
+)
 
 
 def concluded(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
@@ -39,7 +42,8 @@ def with_fit(context: Context, status: FederatedJobStatus, fit: Fit) -> Federate
             reason, message = Reason.SEPARATION, f"{found} (separation): {fit.message}; {_REMEDY}"
         case FitState.MOVING if steps >= context.spec.rounds:
             found = f"no convergence within {steps} steps; still moving: {fit.message}"
-            reason, message = Reason.NOT_CONVERGED, f"{found}; raise spec.rounds to 40; if they separate, {_REMEDY}"
+            more = max(40, 2 * steps)
+            reason, message = Reason.NOT_CONVERGED, f"{found}; raise spec.rounds to {more}; if they separate, {_REMEDY}"
         case FitState.MOVING:
             return status
     return finish(status, failed=reason is not Reason.CONVERGED, reason=reason, message=message, now=context.now)

@@ -3,8 +3,10 @@
 from enum import StrEnum
 from typing import Final
 
+from pydantic import Field
+
 from fedjob_protocol.tables.summary import Key
-from fedjob_protocol.wire import Answer, ShortText
+from fedjob_protocol.wire import Answer, ShortText, is_absent
 
 NEWTON: Final = "Newton"
 MAX_PARAMETERS: Final = 500
@@ -29,6 +31,15 @@ class Estimate(Answer):
     standard_error: float
 
 
+class Inestimable(Answer):
+    """A coefficient that the rows do not determine."""
+
+    column: Key | None
+    """``None`` for the intercept."""
+    level: Key | None = None
+    reason: ShortText
+
+
 class Fit(Answer):
     """Result of a step."""
 
@@ -39,3 +50,7 @@ class Fit(Answer):
     """Once it has converged."""
     degrees_of_freedom: int | None = None
     """Of Student's t for a family with a dispersion; other estimates are taken as normal."""
+    inestimable: tuple[Inestimable, ...] | None = Field(default=None, exclude_if=is_absent)
+    """With a penalty, `estimates` also has the values that it has given them."""
+    doubt: ShortText | None = Field(default=None, exclude_if=is_absent)
+    """A reason not to trust the estimates or their errors."""
