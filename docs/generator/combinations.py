@@ -124,6 +124,8 @@ def _job(strategy: dict[str, Any], features: tuple[str, ...]) -> FederatedJob:
         spec["model"] = {"name": "none"}
     for name in features:
         spec = merged(spec, FEATURES[name], None) | {"data": FEATURES[name].get("data", spec["data"])}
+    if "formula" in strategy.get("parameters", {}):  # it names the outcome
+        spec["data"] = {"name": spec["data"]["name"]}
     if "privacy" in spec and spec["data"]["name"] == "table":
         spec["privacy"]["columns"] = [{"name": "age", "mean": 50, "scale": 10}]
     spec["clientGroups"] = [spec.pop("group")]
