@@ -33,14 +33,14 @@ def save(folder, **frames):
         frame.to_csv(folder / f"{name}.csv", index=False)
 
 
-def test_collinear_columns_get_a_ridge_and_paths_start_at_the_manifest(tmp_path):
+def test_collinear_columns_get_no_penalty_and_paths_start_at_the_manifest(tmp_path):
     binary(0).assign(Grams=lambda frame: frame["Weight"] * 1000).to_csv(tmp_path / "a.csv", index=False, header=False)
     (tmp_path / "jobs").mkdir()
     done = invoke("init", "jobs/j.yaml", "--table", "a.csv", "--label", "2", "--clients", "3", cwd=tmp_path)
     for text in (done.stdout, (tmp_path / "jobs/j.yaml").read_text()):
         assert set(re.findall(r"\d", re.search(r"are collinear: (.*?)\. ", text)[1])) == {"0", "3"}
     spec = load_manifest(tmp_path / "jobs/j.yaml").spec
-    assert (spec.model.name, spec.strategy.parameters) == ("logistic", {"ridge": 1})
+    assert (spec.model.name, spec.strategy.parameters) == ("logistic", {"omitInestimable": True})
     assert (spec.data.path, spec.client_groups[0].replicas) == ("../a.csv", 3)
 
 

@@ -28,7 +28,8 @@ from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import as_object
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._models import model_traits
-from fedjob_protocol._study.parameters import STUDY
+from fedjob_protocol._study.fit import MAX_STEPS
+from fedjob_protocol._study.parameters import ORDINAL, STUDY
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.tables.columns import level_rows
@@ -124,12 +125,12 @@ def _for_label(request: Request) -> Draft:
     choices = [f"the model is {model}, as {reason}; {option('--model')} sets another"] if reason else []
     strategy = _strategy(request, model)
     if obstacle := found.fit and _OBSTACLES.get(found.fit.state):
-        strategy["parameters"] = {"ridge": 1}
+        strategy["parameters"] = {"omitInestimable": True}
     document = _document(request, model, strategy)
     if found.fit and obstacle and document["spec"].get("strategy") == strategy:
         choices.append(
-            f"ridge: 1 is set, as these columns {obstacle}: {found.fit.message}. The penalty shrinks the estimates; "
-            f"for exact ones, leave out such columns with {option('--ignore')}"
+            f"omitInestimable is set, as these columns {obstacle}: {found.fit.message}. Terms that cannot be estimated "
+            f"get no number; to choose among them, leave some out with {option('--ignore')}"
         )
     privacy = client_privacy(check_document(document).spec)
     if privacy and not found.survey.errors:
@@ -180,6 +181,8 @@ def _check(request: Request) -> None:
     elif not request.study and outcome not in ({"label"}, {"time", "event"}):
         problem = f"give a model such as {formula} 'outcome ~ arm + age'; to predict, "
         problem += f"name the outcome either with {label} COLUMN, or with {time} COLUMN and {event} COLUMN"
+    elif not request.study and request.model == ORDINAL:
+        problem = f"the model ordinal needs a formula; write one such as {formula} 'grade ~ arm + age', without {label}"
     elif unknown := [name for name in request.sites if name not in groups]:
         problem = f"there is no site {unknown[0]!r}; use the name that its file gives it: {shortened(groups, 20)}"
     elif request.clients and len(tables) > 1:
@@ -251,7 +254,7 @@ def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[st
         if own := request.sites.get(group["name"]):
             shared = {name: value for name, value in request.parameters.items() if name in own}
             group.setdefault("data", {})["parameters"] = merged(shared, own, None)
-    rounds = STUDY_ROUNDS if request.study else ROUNDS
+    rounds = STUDY_ROUNDS if request.study else MAX_STEPS if "parameters" in strategy else ROUNDS
     spec: dict[str, Any] = {"rounds": rounds, "model": {"name": model}, "strategy": strategy}
     if not request.study and strategy["name"] != NEWTON:
         spec["training"] = {"epochs": 2, "batchSize": 32, "learningRate": model_traits(model).learning_rate}

@@ -29,6 +29,7 @@ from fedjob_aggregator.rounds.views import make_record
 from fedjob_aggregator.storage._provenance_history import ProvenanceHistory
 from fedjob_aggregator.storage._state_history import StateHistory
 from fedjob_aggregator.storage.checkpoints import CheckpointStore, inheritable
+from fedjob_protocol._confounding import confounded
 from fedjob_protocol._provenance import Discrepancy
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError
@@ -38,6 +39,7 @@ from fedjob_protocol.description import description_of
 from fedjob_protocol.errors import ErrorCode, Refusal, shortened
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.routes import __version__
+from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.strategies.strategy import Strategy
 
 FINGERPRINT: Final = {
@@ -235,7 +237,9 @@ class Writer:
         checkpoint = self._step.finish(totals)
         is_only_masked = seeds is not None and not (spec.privacy and spec.privacy.differential)
         negative = negative_variances(self._store.possible_variances, self._step.state, totals, checkpoint.model)
+        first = self._store.log.record(0) if attempt.round == 1 and type(self._step.algorithm) is Newton else None
         return checkpoint, {
+            "confounded": confounded(first.survey, self._step.state, totals.values) if first and first.survey else None,
             "is_zero_total": is_only_masked and is_zero_total(totals),
             "negative_variances": negative or None,
             "discrepancies": discrepancies or None,

@@ -153,7 +153,7 @@ class JobWarning(Answer):
 
     reason: Text
     """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-    StateNotKept, StateNotStorable, StateLost,
+    StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
     UpdateNotDelivered, EvaluationNotDelivered or Study."""

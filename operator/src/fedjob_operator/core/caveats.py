@@ -11,6 +11,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._client_state import state_warnings
 from fedjob_operator.core._doubts import DISCREPANCIES, doubts
 from fedjob_operator.core._on_demand_warnings import on_demand_warnings
+from fedjob_operator.core._regression import regression_warnings
 from fedjob_operator.core._study import STUDY_WARNING, study_warnings
 from fedjob_operator.core._transfers import given_up, with_remedy
 from fedjob_operator.core.clients import client_title
@@ -68,6 +69,7 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     yield from doubts(job, record)
     yield from state_warnings(job, record)
     yield from on_demand_warnings(job, record)
+    yield from regression_warnings(record)
     for notice, message in MESSAGES.items():
         clients = [item.client for item in record.contributors if notice in (item.notices or ())]
         if clients and (notice is not Notice.ROUNDED or takes_mean(job.spec.strategy)):

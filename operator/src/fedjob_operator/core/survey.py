@@ -13,6 +13,7 @@ from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, min_
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
 from fedjob_operator.core._collector import Collected, Collector
+from fedjob_operator.core._regression import excess_parameters
 from fedjob_operator.core._transfers import with_remedy
 from fedjob_operator.core.clients import has_external, site_name
 from fedjob_operator.core.conditions import departed_members, failed, missing_clients, progressing
@@ -72,6 +73,8 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
     status = status.model_copy(update={"survey": result})
     if preparation is None:
         return failed(context, status, Reason.TABLE_MISMATCH, shortened(survey.errors, 4, ". "))
+    if excess := excess_parameters(context.spec, preparation):
+        return failed(context, status, Reason.TABLE_MISMATCH, excess)
     if len(text) > MAX_SURVEY_BYTES:
         message = f"the summaries have {len(text)} bytes, more than {MAX_SURVEY_BYTES}; use fewer columns or clients"
         return failed(context, status, Reason.TABLE_MISMATCH, message)

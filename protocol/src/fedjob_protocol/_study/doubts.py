@@ -6,7 +6,7 @@ from typing import Final
 from fedjob_protocol._models import model_traits
 from fedjob_protocol._study.parameters import COX
 from fedjob_protocol._study.plan import Plan
-from fedjob_protocol._study.result import Coefficient, Regression, term_name
+from fedjob_protocol._study.result import Coefficient, Effect, Regression, term_name
 from fedjob_protocol.errors import shortened
 
 FEW_CLUSTERS: Final = 30
@@ -48,11 +48,18 @@ def _confounding(plan: Plan, regression: Regression) -> Iterator[str]:
 
 def _change(coefficient: Coefficient) -> str | None:
     pooled, within = coefficient.adjusted, coefficient.within_sites
-    if within is None or within.estimate is None or pooled.estimate is None:
-        return None
-    pooled_error, own_error = pooled.standard_error or 0.0, within.standard_error or 0.0
-    # Hausman's test: a variable that mostly differs between sites changes by chance alone.
-    by_chance = 2 * max(own_error**2 - pooled_error**2, 0.0) ** 0.5
-    if abs(within.estimate - pooled.estimate) <= max(LARGE_CHANGE * abs(pooled.estimate), pooled_error, by_chance):
+    if within is None or not changes_much(pooled, within):
         return None
     return f"{term_name(coefficient.parts)} is {within.estimate:.3g} instead of {pooled.estimate:.3g}"
+
+
+def changes_much(pooled: Effect, within: Effect) -> bool:
+    """Return whether an estimate within sites differs much from the one that leaves out the site."""
+    if within.estimate is None or pooled.estimate is None:
+        return False
+    pooled_error, own_error = pooled.standard_error or 0.0, within.standard_error or 0.0
+    # Hausman's test: a variable that mostly differs between sites changes by chance alone. So does every variable of a
+    # randomised trial if the sites explain much of the outcome, which makes the error within them the smaller one.
+    by_chance = (2 if own_error > pooled_error else 3.5) * abs(own_error**2 - pooled_error**2) ** 0.5
+    limit: float = max(LARGE_CHANGE * abs(pooled.estimate), pooled_error, by_chance)
+    return abs(within.estimate - pooled.estimate) > limit

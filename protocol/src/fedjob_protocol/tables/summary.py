@@ -86,6 +86,8 @@ class ColumnSummary(Answer):
     """The values that enough rows have; of numbers only if all are 0 or 1."""
     has_rare: bool = False
     """True if there are values besides `levels`."""
+    rare_rows: dict[Key, Count] | None = Field(default=None, max_length=10 * MAX_LEVELS, exclude_if=is_absent)
+    """The rows of those that are yes, no, or common at another site, for the totals of a report. No member tells it."""
     has_unknown: bool = False
     """True if some of those are not in `Question.known` either."""
     leak: Leak | None = None

@@ -94,7 +94,7 @@ class PreparedRows:
     def examples(self) -> tuple[Array, Array]:
         if self._dataset is None or self._design.outcome is Outcome.NONE:
             raise AlgorithmError("site.table.examples needs a model; use design_matrix() and outcome")
-        x, y = self._dataset.train.x.view(), self._dataset.train.y.view()
+        x, y = np.asarray(self._dataset.train.x).view(), self._dataset.train.y.view()
         x.flags.writeable = y.flags.writeable = False
         return x, y
 

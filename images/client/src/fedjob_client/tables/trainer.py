@@ -19,6 +19,7 @@ from fedjob_client.gpu import cuda_available
 from fedjob_client.models._family import family_of
 from fedjob_client.site._studies import study_in
 from fedjob_client.tables._limits import check_limits, check_parameters, objections
+from fedjob_client.tables._rare_counts import with_rare_counts
 from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables._small_groups import small_groups
 from fedjob_client.tables._study_table import StudyTable
@@ -152,8 +153,15 @@ class TableTrainer:
             check_rows(summary.rows, self.limits)
             return summary
         if self._answered is None or self._answered[0] != question:
-            self._answered = question, summarise(self.site, question, self.limits)
+            summary = summarise(self.site, question, self.limits)
+            if self._is_own and not self.config.privacy:
+                summary = with_rare_counts(summary, self.site, question)
+            self._answered = question, summary
         return self._answered[1]
+
+    @property
+    def _is_own(self) -> bool:
+        return self.limits == OWN_CLIENT and not self._context.is_member
 
     @property
     def is_totalled(self) -> bool:
@@ -179,8 +187,10 @@ class TableTrainer:
         dtype = np.float32 if has_classes and self.traits.trains else np.float64
         rows = cache(lambda: self._fitting(preparation).used(feature.key for feature in preparation.features))
         dataset = Dataset(
-            train=lambda: examples(rows()[0], preparation, dtype),
-            test=lambda: examples(rows()[self.site.holds_out], preparation, dtype),
+            train=lambda: examples(rows()[0], preparation, dtype, may_be_sparse=not self.config.trainer),
+            test=lambda: examples(
+                rows()[self.site.holds_out], preparation, dtype, may_be_sparse=not self.config.trainer
+            ),
             count_classes=lambda: len(preparation.classes) if has_classes else None,
         )
         if self.config.role is Role.TRAINER and self._study is None:
@@ -285,8 +295,10 @@ class TableTrainer:
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Evaluate on the prepared rows; a site with too few of them tells nothing."""
         assert self.dataset is not None
-        if self.config.role is Role.TRAINER and len(self.dataset.test) < self.limits.min_cell:
-            raise ColumnError(f"fewer than {self.limits.min_cell} rows are held out, so their metrics stay here")
+        # Metrics that lack a few rows would give them away beside a report's totals. Those of a training steer it.
+        tells_all = self._is_own and not self.traits.trains
+        if self.config.role is Role.TRAINER and not tells_all and len(self.dataset.test) < self.limits.min_cell:
+            raise ColumnError(f"fewer than {self.limits.min_cell} rows to evaluate, so their metrics stay here")
         return self.prepared.evaluate(params, config)
 
     def predict(self, params: Params, inputs: Array) -> Array:
