@@ -252,8 +252,7 @@ def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[st
         groups = [{"name": groups[0]["name"], "replicas": request.clients}]
     for group in groups:
         if own := request.sites.get(group["name"]):
-            shared = {name: value for name, value in request.parameters.items() if name in own}
-            group.setdefault("data", {})["parameters"] = merged(shared, own, None)
+            group.setdefault("data", {})["parameters"] = dict(own)
     rounds = STUDY_ROUNDS if request.study else MAX_STEPS if "parameters" in strategy else ROUNDS
     spec: dict[str, Any] = {"rounds": rounds, "model": {"name": model}, "strategy": strategy}
     if not request.study and strategy["name"] != NEWTON:
