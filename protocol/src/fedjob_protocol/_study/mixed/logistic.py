@@ -26,7 +26,7 @@ from fedjob_protocol.strategies.strategy import Floats
 POINTS: Final = 25
 LARGEST_DEVIATION: Final = 10.0
 """Odds ratios above 20,000 between typical sites. Out there, the error of the quadrature creates false maxima."""
-_SEPARATED: Final = "the sites and the terms together predict the outcome almost perfectly (separation)"
+_SEPARATED: Final = "the terms and the sites predict the outcome almost perfectly (separation)"
 _SCAN: Final = 12
 _MAX_VALUES: Final = 1_000_000
 _POOLED: Final = "pooled"
@@ -109,7 +109,7 @@ class MarginalFit(Estimator):
         """As in ``glmer``, the errors come from the information of all parameters, including the deviation."""
         fit, size = self._newton.estimates(memory), len(self.likelihood.design)
         deviation = abs(float(fit.values[size]))
-        is_unbounded = deviation > LARGEST_DEVIATION or size in fit.reasons
+        is_unbounded = deviation > LARGEST_DEVIATION or size in fit.reasons or fit.deviance < 1e-3
         return replace(
             fit,
             names=fit.names[:size],

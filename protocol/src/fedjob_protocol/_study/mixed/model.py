@@ -19,6 +19,7 @@ from fedjob_protocol.errors import shortened
 
 FEW_SITES: Final = 30
 """Below this, Student's t with the sites' degrees of freedom is clearly wider than the normal distribution."""
+EXTREME_DEVIATION: Final = 4.0
 
 
 class _MixedModel(Model):
@@ -63,3 +64,9 @@ class LogisticMixedModel(_MixedModel):
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
         plan = self.plan
         return MarginalFit(MarginalLikelihood(design, plan.outcome), plan.rows, GlmModel(plan).estimator(design))
+
+    @override
+    def warnings(self, estimates: Estimates) -> Iterable[str]:
+        yield from super().warnings(estimates)
+        if (estimates.site_deviation or 0) > EXTREME_DEVIATION:
+            yield "the odds differ extremely between sites, so the quadrature may be inexact; check the outcome's codes"
