@@ -4,6 +4,7 @@ from typing import Final
 
 from fedjob_protocol._study.baseline.section import BaselineSection
 from fedjob_protocol._study.flow import FlowSection
+from fedjob_protocol._study.heterogeneity import HeterogeneitySection
 from fedjob_protocol._study.plan import Section
 from fedjob_protocol._study.regression import RegressionSection
 from fedjob_protocol._study.survival.section import SurvivalSection
@@ -13,4 +14,5 @@ SECTIONS: Final[tuple[type[Section], ...]] = (
     BaselineSection,
     RegressionSection,
     SurvivalSection,
+    HeterogeneitySection,
 )
