@@ -11,6 +11,7 @@ from fedjob_protocol.errors import shortened
 
 FEW_CLUSTERS: Final = 30
 """Cameron and Miller, Journal of Human Resources 50, 2015, section 6, put the limit between 20 and 50."""
+PERFECT: Final = 1e-20
 OVERDISPERSED: Final = 1.5
 LARGE_CHANGE: Final = 0.2
 """The share by which an estimate changes much, if the change is also more than its standard error."""
@@ -23,7 +24,10 @@ def doubts(plan: Plan, regression: Regression) -> Iterator[str]:
         if each.adjusted.reason:
             by_reason.setdefault(each.adjusted.reason, []).append(term_name(each.parts))
     yield from (f"there is no estimate of {shortened(names, 6)}: {reason}" for reason, names in by_reason.items())
-    yield from _confounding(plan, regression)
+    if plan.outcome.model == "linear" and 0 <= regression.deviance < PERFECT * (regression.null_deviance or 0):
+        yield "the terms give the outcome exactly, so errors and p values are rounding noise; check the formula"
+    else:
+        yield from _confounding(plan, regression)
     if regression.clusters and regression.clusters < FEW_CLUSTERS:
         yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are likely too narrow"
     if model_traits(plan.outcome.model).minimum == 0 and regression.errors == "Model":

@@ -93,6 +93,8 @@ class Estimates:
     covariance: Floats
     reasons: Mapping[int, str] = field(default_factory=dict)
     """Why a parameter has no estimate, by its position."""
+    absorbs: Sequence[float] = ()
+    """For each parameter, the number of aliased ones whose effects it includes."""
     deviance: float
     rank: int
     has_converged: bool = True
@@ -204,6 +206,7 @@ class NewtonFit(Estimator):
             values=to_units @ memory.get("estimate", memory["at"]),
             covariance=to_units @ covariance @ to_units.T,
             reasons=reasons | aliasing_reasons(names, directions, memory["causes"]),
+            absorbs=memory["causes"].sum(axis=0).tolist(),
             deviance=deviance,
             rank=rank,
             has_converged="covariance" in memory,

@@ -1,6 +1,5 @@
 """Linear, logistic and Poisson models, and any other built-in family with independent rows."""
 
-import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -14,12 +13,12 @@ from fedjob_protocol._study.fit import Estimator, Likelihood, NewtonFit
 from fedjob_protocol._study.frame import Frame
 from fedjob_protocol._study.model import Model
 from fedjob_protocol._study.outcome import Outcome
+from fedjob_protocol._study.roots import root_of_score
 from fedjob_protocol._study.task import DONE, Memory, Task
 from fedjob_protocol.algorithms import Sum
 from fedjob_protocol.strategies.strategy import Floats
 
 START: Final = "start"
-_MAX_STEPS: Final = 200
 
 
 class GlmModel(Model):
@@ -94,15 +93,12 @@ def own_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float |
         return float((y - predictors).mean())
     if y.min() == y.max() and (traits.is_binary or y[0] in (traits.minimum, traits.maximum)):
         return None
-    low, high, intercept, longest = -math.inf, math.inf, -float(predictors.mean()), 2.0
-    for _ in range(_MAX_STEPS):
-        _, score, information = (float(part.sum()) for part in family.likelihood(predictors + intercept, y))
-        step = min(max(score / max(information, 1e-300), -longest), longest)
-        if abs(step) < 1e-7:
-            return intercept + step
-        low, high = (intercept, high) if score > 0 else (low, intercept)
-        intercept, longest = intercept + step if low < intercept + step < high else (low + high) / 2, 1.5 * longest
-    return intercept
+
+    def derivatives(intercept: float) -> tuple[float, float]:
+        _, scores, weights = family.likelihood(predictors + intercept, y)
+        return scores.sum(), weights.sum()
+
+    return root_of_score(derivatives, -float(predictors.mean()))
 
 
 @dataclass(frozen=True)

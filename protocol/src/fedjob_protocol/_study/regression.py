@@ -118,6 +118,13 @@ class RegressionSection(Section):
     def _effect(self, fit: str, column: Column) -> Effect:
         return self._estimates[fit].effect(self._fits[fit][0].columns.index(column))
 
+    def _within_sites(self, at: int, column: Column) -> Effect:
+        """If a reference occurs only at sites of its own, another level takes its place, which is no confounding."""
+        within, own = self._estimates[WITHIN_SITES], self._fits[WITHIN_SITES][0].columns.index(column)
+        if within.absorbs[own] > self._estimates[MAIN].absorbs[at]:
+            return Effect(reason="within sites, it cannot be told apart from other columns (collinear)")
+        return within.effect(own)
+
     @cached_property
     def _regression(self) -> Regression:
         main, columns, null = self._estimates[MAIN], self.plan.design.columns, self._estimates.get(self._name([]))
@@ -130,7 +137,7 @@ class RegressionSection(Section):
                 parts=column.parts,
                 adjusted=main.effect(at),
                 crude=self._effect(self._name([column.term]), column) if column.term in self._crude else None,
-                within_sites=self._effect(WITHIN_SITES, column) if column.term and WITHIN_SITES in self._fits else None,
+                within_sites=self._within_sites(at, column) if column.term and WITHIN_SITES in self._fits else None,
             )
             for at, column in enumerate(columns)
         )
