@@ -2573,9 +2573,9 @@ spec:
                   properties:
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
-                        StateNotKept, StateNotStorable, StateLost, DataChanged, CodeChanged, CodeDiffers, WeightNotLimited,
-                        ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-                        UpdateNotDelivered, EvaluationNotDelivered or Study.
+                        StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit, DataChanged, CodeChanged,
+                        CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
+                        UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered, EvaluationNotDelivered or Study.
                       type: string
                       maxLength: 1024
                     round:

@@ -25,6 +25,7 @@ from tests.unit.tables.test_statistics import result_of
 COLUMNS = [{"name": "Mass"}, {"name": "dose"}, {"name": "smokes"}, {"name": "arm", "categories": [*"abcd"]}]
 LABELS = {"logistic": {"label": "ill", "positive": [1]}, "linear": {"label": "Mass"}, "none": {}}
 KINDS = "its unit|is constant|most rows|spell them|few or no|label away|in common|rare at every|too rare to be told"
+KINDS += "|the codes|are filled"
 MISTAKES = {
     "pounds": lambda table: {"Mass": table["Mass"] * 2.2},
     "unit of a wide column": lambda table: {"dose": table["dose"] * 2.54},

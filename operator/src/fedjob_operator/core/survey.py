@@ -144,7 +144,8 @@ def _with_findings(survey: TableSurvey, purpose: Purpose, findings: Findings) ->
     if len(warnings) > MAX_NOTES:
         warnings = (*warnings[: MAX_NOTES - 1], f"and {len(warnings) - MAX_NOTES + 1} more")
     checks = (*(survey.checks or ()), purpose.value)
-    return survey.model_copy(update={"warnings": warnings, "errors": errors, "checks": checks})
+    notes = (*survey.notes, *joined(*findings.notes))
+    return survey.model_copy(update={"notes": notes, "warnings": warnings, "errors": errors, "checks": checks})
 
 
 def _present(context: Context) -> set[int]:

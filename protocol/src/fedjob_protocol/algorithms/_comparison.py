@@ -12,7 +12,8 @@ from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError,
 from fedjob_protocol.algorithms._statistic import EXAMPLES, SCHEMA, Inquiry, StatisticSite, SurveyCheck
 from fedjob_protocol.algorithms._survey import shared_schema
 from fedjob_protocol.privacy.secure_api import Purpose
-from fedjob_protocol.tables._flags import PooledColumn, flag_layout, flagged, pooled_columns, site_flags
+from fedjob_protocol.tables._flags import flag_layout, flagged, pooled_columns, site_flags
+from fedjob_protocol.tables._rules import PooledColumn
 from fedjob_protocol.tables.mismatches import Findings
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import MAX_COLUMNS, Basis, Question, SiteSummary, TableSurvey
@@ -58,11 +59,17 @@ class Comparison(SurveyCheck[PooledFigures]):
     def contribute(self, state: ComparisonState, site: StatisticSite) -> Mapping[str, Any]:
         (blank, sums), summary = site.summary_sums(), site.summary(Question())
         declared = total_summary(blank, defaultdict(int, sums))  # with the manifest's spelling, as in the totals
-        own = summary.model_copy(update={"outcome": declared.outcome, "columns": declared.columns})
-        flags = site_flags(own, state.question.columns)
+        outcome, *columns = (
+            part.model_copy(update={"signs": told.signs, "coding": told.coding})
+            for part, told in zip(
+                (declared.outcome, *declared.columns), (summary.outcome, *summary.columns), strict=True
+            )
+        )
+        own = summary.model_copy(update={"outcome": outcome, "columns": tuple(columns)})
+        flags, warnings = site_flags(own, state.question.columns)
         if not own.is_partition:
-            site.tell_owner(self.title, [line for line in flags.values() if line])
-        return {EXAMPLES: own.rows, SCHEMA: blank, **dict.fromkeys(flags, 1)}
+            site.tell_owner(self.title, warnings)
+        return {EXAMPLES: own.rows, SCHEMA: blank, **flags}
 
     @override
     def agreed(self, state: ComparisonState) -> tuple[object, ...]:

@@ -7,135 +7,173 @@ no totals make a function here fail: a failure is not masked.
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from hashlib import sha256
-from typing import Annotated, Final, NamedTuple
-
-from pydantic import Field
+from typing import Final
 
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.sums import LARGEST
-from fedjob_protocol.tables import _rules
-from fedjob_protocol.tables._rules import SOME_SITE
+from fedjob_protocol.tables import _rules, _warnings
+from fedjob_protocol.tables._events import MISCOUNTED, miscounted
+from fedjob_protocol.tables._keys import near_names
+from fedjob_protocol.tables._rules import CODINGS, PooledColumn, Sample
+from fedjob_protocol.tables._warnings import SOME_SITE
 from fedjob_protocol.tables.columns import level_rows, spread
 from fedjob_protocol.tables.mismatches import Findings
-from fedjob_protocol.tables.summary import MAX_LEVELS, ColumnSummary, Count, Key, Kind, Outcome, SiteSummary
+from fedjob_protocol.tables.summary import MIN_CELL, ColumnSummary, Kind, Outcome, Sign, SiteSummary
 
 THIS_SITE: Final = "this site"
-COLUMN_FLAGS: Final = ("sparse", "constant", "spelling", "far", "nearly_far")
+COLUMN_FLAGS: Final = ("sparse", "constant", "varies", "meant", Sign.FILLED, Sign.MISSING_CODE)
+NUMBER_FLAGS: Final = (*COLUMN_FLAGS, "far", "nearly_far", "coding", Sign.PER_UNIT)
+CATEGORY_FLAGS: Final = (*COLUMN_FLAGS, "spelling", "lacks", "complete")
 NEARLY_FAR: Final = 0.7
 """Sites with the same mistake pull the totals towards each other. So two sites at this share of a limit count too."""
-LABEL_BUCKETS: Final = 256
-"""The manifest need not list the labels that count as no, so they are counted by one byte of their hash."""
+BUCKETS: Final = 256
+"""Labels that count as no, and names in ``ignore``, may differ by site. They are counted by one byte of their hash."""
+_CODING_BITS: Final = 20
+"""The counts of all `CODINGS` share one entry, so that the flags take no more room than the survey's sums."""
 _ROUNDING: Final = 1e-9
-
-
-class PooledColumn(NamedTuple):
-    """A column over all sites."""
-
-    counted: Count
-    mean: Annotated[float, Field(ge=-LARGEST, le=LARGEST)]
-    deviation: Annotated[float, Field(ge=0, le=LARGEST)]
-    rows: Annotated[dict[Key, Count], Field(max_length=MAX_LEVELS)]
-    """By value of a category."""
 
 
 def pooled_columns(total: SiteSummary) -> tuple[PooledColumn, ...]:
     """Return the outcome, then the other columns."""
     return tuple(
-        PooledColumn(part.counted, *spread([part]), dict(level_rows([part])) if part.kind is Kind.CATEGORY else {})
+        PooledColumn(
+            part.counted,
+            *spread([part]),
+            dict(level_rows([part])) if part.kind is Kind.CATEGORY else {},
+            _rules.has_many_gaps(part.missing, total.rows),
+        )
         for part in (total.outcome, *total.columns)
     )
 
 
+def _flags_of(part: ColumnSummary) -> tuple[str, ...]:
+    return CATEGORY_FLAGS if part.kind is Kind.CATEGORY else NUMBER_FLAGS
+
+
+def _bucket(key: str) -> int:
+    return sha256(key.encode()).digest()[0]
+
+
 def flag_layout(blank: SiteSummary) -> list[str]:
     """Return the names of all flags. Those of a column begin with its position, which is 0 for the outcome."""
-    names = ["own_file", *(f"absent/{level.key}" for level in blank.outcome.levels)]
-    names += [f"{at}/{flag}" for at in range(len(blank.columns) + 1) for flag in COLUMN_FLAGS]
+    names = ["own_file", "repeated", "time_code", *(f"absent/{level.key}" for level in blank.outcome.levels)]
+    names += [f"unmatched/{bucket}" for bucket in range(BUCKETS)]
+    names += [f"{at}/{flag}" for at, part in enumerate((blank.outcome, *blank.columns)) for flag in _flags_of(part)]
     if blank.design.positive is not None and blank.design.classes is None:
-        names += ["negative", *(f"negative/{bucket}" for bucket in range(LABEL_BUCKETS))]
+        names += [*MISCOUNTED, "no_events", "negative", *(f"negative/{bucket}" for bucket in range(BUCKETS))]
     return names
 
 
-def site_flags(own: SiteSummary, pooled: Sequence[PooledColumn]) -> dict[str, str | None]:
-    """Return the flags that a site raises, each with the warning for its owner, if it is one."""
-    flags: dict[str, str | None] = {} if own.is_partition else {"own_file": None}
-    for key in _rules.negative_labels(own.label, own.design):
-        flags |= dict.fromkeys(["negative", f"negative/{sha256(key.encode()).digest()[0]}"])
-    for key in sorted(pooled[0].rows.keys() - {at.key for at in own.outcome.levels if at.rows >= own.min_cell}):
-        flags[f"absent/{key}"] = _rules.absent_warning(THIS_SITE, repr(own.outcome.name), [key])
-    if own.design.outcome is Outcome.VALUES:
-        flags |= {f"0/{flag}": line for flag, line in _distance(own.outcome, pooled[0])}
-    for at, (part, total) in enumerate(zip(own.columns, pooled[1:], strict=True), 1):
-        flags |= {f"{at}/{flag}": line for flag, line in _column_flags(own, part, total)}
-    return flags
+def site_flags(own: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[dict[str, int], list[str]]:
+    """Return the entries that a site adds to the sum, and the warnings for its owner."""
+    raised = dict(_table_flags(own, pooled[0]))
+    entries, lines = dict.fromkeys(raised, 1), [line for line in raised.values() if line]
+    meant = {near for key in own.unmatched or () for near in near_names(key, (part.key for part in own.columns))}
+    for at, (part, total) in enumerate(zip((own.outcome, *own.columns), pooled, strict=True)):
+        if not at and own.design.outcome is not Outcome.VALUES:
+            continue
+        name, distance = repr(part.name), dict(_distance(part, total))
+        flags = dict.fromkeys([*_rules.column_flags(own, part, total), *distance, *["meant"] * (part.key in meant)], 1)
+        if part.coding in CODINGS:
+            flags["coding"] = 1 << _CODING_BITS * CODINGS.index(part.coding)
+        entries |= {f"{at}/{flag}": flags[flag] for flag in _flags_of(part) if flag in flags}
+        here = dict.fromkeys([*flags, "varies"], THIS_SITE)
+        lines += [*_warnings.own_faults(name, own.design, here), *distance.values()]
+        lines += _warnings.differences(name, _values(total, THIS_SITE), here, 0)
+    return entries, lines
 
 
-def _column_flags(own: SiteSummary, part: ColumnSummary, total: PooledColumn) -> Iterator[tuple[str, str]]:
-    name = repr(part.name)
-    if _rules.is_sparse(part, own.rows):
-        yield "sparse", _rules.sparse_warning(THIS_SITE, name, own.design)
-    if part.kind is Kind.CATEGORY:
-        is_constant = len(total.rows) > 1 and _rules.has_one_level(part)
-        if _rules.shares_no_level(part, total.rows):
-            yield "spelling", _spelling_warning(THIS_SITE, name, total)
-    else:
-        is_constant = total.deviation > 0 and _rules.has_one_number(part)
-        yield from _distance(part, total)
-    if is_constant:
-        yield "constant", _rules.constant_warning(THIS_SITE, name)
+def _table_flags(own: SiteSummary, outcome: PooledColumn) -> Iterator[tuple[str, str | None]]:
+    label, negative = repr(own.outcome.name), _rules.negative_labels(own.label, own.design)
+    facts = {
+        "own_file": not own.is_partition,
+        "negative": negative,
+        **dict.fromkeys(miscounted(own.design.positive or (), negative), True),
+        "no_events": _rules.may_miss_events(own),
+    }
+    yield from ((flag, None) for flag, holds in facts.items() if holds)
+    yield from ((f"negative/{_bucket(key)}", None) for key in negative)
+    yield from ((f"unmatched/{_bucket(key)}", f"there is no column {key!r} to ignore") for key in own.unmatched or ())
+    for key in sorted(_rules.lacking(own, own.outcome, outcome.rows)):
+        yield f"absent/{key}", _warnings.absent(THIS_SITE, label, [key])
+    if own.repeated:
+        yield "repeated", _warnings.repeated(THIS_SITE, [*map(repr, own.repeated)], own.design)
+    if own.time and _rules.has_sign(own.time, Sign.MISSING_CODE):
+        yield "time_code", _warnings.missing_code(THIS_SITE, repr(own.time.name))
 
 
 def _distance(part: ColumnSummary, total: PooledColumn) -> Iterator[tuple[str, str]]:
-    own, others = spread([part]), _without(part, total)
-    is_yes_or_no = math.isclose(total.deviation**2, total.mean * (1 - total.mean), rel_tol=_ROUNDING)
-    if own[1] and others and not is_yes_or_no and _rules.is_far(own, others, NEARLY_FAR):
+    own, others = Sample(part.counted, *spread([part])), _without(part, total)
+    is_time = _rules.has_sign(part, Sign.TIME)
+    if not own.deviation or not others or _rules.has_two_codes(total):
+        return
+    if _rules.is_far(own, others, NEARLY_FAR, is_time=is_time):
         line = (
-            f"{THIS_SITE}: column {part.name!r} has mean {own[0]:.4g} and standard deviation {own[1]:.3g}, "
-            f"the other sites together {others[0]:.4g} and {others[1]:.3g}; {_rules.CHECK_UNIT}"
+            f"{THIS_SITE}: column {part.name!r} has mean {own.mean:.4g} and standard deviation {own.deviation:.3g}, "
+            f"the other sites together {others.mean:.4g} and {others.deviation:.3g}; {_warnings.CHECK_UNIT}"
         )
-        yield "far" if _rules.is_far(own, others) else "nearly_far", line
+        yield "far" if _rules.is_far(own, others, is_time=is_time) else "nearly_far", line
 
 
-def _without(part: ColumnSummary, total: PooledColumn) -> tuple[float, float] | None:
-    """Return mean and standard deviation of the other sites; ``None`` unless their numbers vary."""
+def _without(part: ColumnSummary, total: PooledColumn) -> Sample | None:
+    """Return the numbers of the other sites; ``None`` unless they vary."""
     (mean, deviation), count = spread([part]), total.counted - part.counted
     if count <= 0:
         return None
     offset, squares = mean - total.mean, total.counted * total.deviation**2
     left = squares - part.counted * (deviation**2 + offset**2 * total.counted / count)
     width = math.sqrt(left / count) if left > _ROUNDING * squares else 0.0
-    return (total.mean - offset * part.counted / count, width) if width else None
+    return Sample(count, total.mean - offset * part.counted / count, width) if width else None
 
 
-def _spelling_warning(site: str, name: str, total: PooledColumn) -> str:
-    values = shortened([key[:30] for key in total.rows], 8)
-    return f"column {name} has {values}, of which {site} shares none with the others; {_rules.SPELL_ALIKE}"
+def _values(total: PooledColumn, site: str) -> str:
+    common = shortened([key[:30] for key, rows in total.rows.items() if rows >= MIN_CELL], 8)
+    return f"{common}, of which {site} uses other ones than the rest"
 
 
 def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[str, int], sites: int) -> Findings:
     """Return the findings, given the number of sites that have raised each flag."""
-    findings, label = Findings(), repr(blank.label.name)
-    are_apart = counts["own_file"] > 0  # the parts of one file differ by design
-    if are_apart:
-        having = counts.get("negative")
-        if having and all(counts[f"negative/{bucket}"] < having for bucket in range(LABEL_BUCKETS)):
-            findings.errors.append(f"the label {label} is coded differently: {_rules.NO_COMMON_NEGATIVE}")
-        if absent := [level.name for level in blank.outcome.levels if 0 < counts[f"absent/{level.key}"] < sites]:
-            findings.warnings.append(_rules.absent_warning(SOME_SITE, label, absent))
+    findings, design = _label_findings(blank, counts), blank.design
+    by_column, meant = {}, []
     for at, (part, total) in enumerate(zip((blank.outcome, *blank.columns), pooled, strict=True)):
-        raised, name = {flag: counts[f"{at}/{flag}"] for flag in COLUMN_FLAGS}, repr(part.name)
-        if raised["sparse"]:
-            findings.warnings.append(_rules.sparse_warning(SOME_SITE, name, blank.design))
-        findings.warnings += _differences(name, total, raised) if are_apart else ()
+        raised, name = {flag: count for flag in _flags_of(part) if (count := counts[f"{at}/{flag}"])}, repr(part.name)
+        by_column[name] = raised
+        meant += [name] * (raised.get("meant") == sites)
+        findings.warnings += _warnings.own_faults(name, design, dict.fromkeys(raised, SOME_SITE))
+        if counts["own_file"]:  # the parts of one file differ by design
+            findings.warnings += _differences(name, total, raised)
+    findings.warnings += _warnings.filled(by_column)
+    findings.notes += _warnings.per_unit(by_column, design)
+    if blank.time and counts["time_code"]:
+        findings.warnings.append(_warnings.missing_code(SOME_SITE, repr(blank.time.name)))
+    if counts["repeated"]:
+        findings.warnings.append(_warnings.repeated(SOME_SITE, (), design))
+    if any(counts[f"unmatched/{bucket}"] == sites for bucket in range(BUCKETS)):
+        findings.warnings.append(_warnings.unmatched("a name", meant))
+    return findings
+
+
+def _label_findings(blank: SiteSummary, counts: Mapping[str, int]) -> Findings:
+    findings, label = Findings(), repr(blank.label.name)
+    findings.warnings += [text.format(blank.label.name) for kind, text in MISCOUNTED.items() if counts.get(kind)]
+    if not counts["own_file"]:
+        return findings
+    if having := counts.get("negative"):
+        by_label = {counts[f"negative/{bucket}"] for bucket in range(BUCKETS)}
+        if max(by_label) < having:
+            findings.errors.append(f"the label {label} is coded differently: {_warnings.NO_COMMON_NEGATIVE}")
+        elif any(0 < count <= counts["no_events"] for count in by_label):
+            findings.warnings.append(_warnings.missed_events(SOME_SITE, label))
+    if absent := [level.name for level in blank.outcome.levels if counts[f"absent/{level.key}"]]:
+        findings.warnings.append(_warnings.absent(SOME_SITE, label, absent))
     return findings
 
 
 def _differences(name: str, total: PooledColumn, raised: Mapping[str, int]) -> Iterator[str]:
-    if raised["spelling"]:
-        yield _spelling_warning(SOME_SITE, name, total)
-    if raised["far"] or raised["nearly_far"] > 1:
-        yield (
-            f"{SOME_SITE}: column {name} has a mean or standard deviation far from that of the others, as its own "
-            f"log shows; {_rules.CHECK_UNIT}"
-        )
-    if raised["constant"]:
-        yield _rules.constant_warning(SOME_SITE, name)
+    packed = raised.get("coding", 0)
+    codings = [coding for at, coding in enumerate(CODINGS) if (packed >> _CODING_BITS * at) % (1 << _CODING_BITS)]
+    if line := _warnings.other_codes(name, dict.fromkeys(codings, "one or more sites")):
+        yield line
+    elif Sign.MISSING_CODE not in raised and ("far" in raised or raised.get("nearly_far", 0) > 1):
+        yield _warnings.far(SOME_SITE, name)
+    sites = dict.fromkeys(raised, SOME_SITE)
+    yield from _warnings.differences(name, _values(total, SOME_SITE), sites, raised.get("lacks", 0))

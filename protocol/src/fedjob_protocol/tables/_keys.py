@@ -1,10 +1,11 @@
 """Names and values without the differences of letter case, blanks and spelling."""
 
+import difflib
 import hashlib
 import math
 import re
 import unicodedata
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from fedjob_protocol.tables.summary import MAX_KEY, NO, YES
@@ -45,6 +46,13 @@ def name_key(cell: str | float) -> str:
         return "y" if cell else "no"
     key = folded(str(cell))
     return whole[1] if (whole := _WHOLE.fullmatch(key)) else key
+
+
+def near_names(key: str, keys: Iterable[str]) -> list[str]:
+    """Return the key that a misspelt one may stand for, if there is one."""
+    keys = list(keys)
+    swapped = [other for other in keys if sorted(other) == sorted(key)]
+    return difflib.get_close_matches(key, keys, n=1, cutoff=0.75) or swapped[:1]
 
 
 def value_key(cell: str | float) -> str:

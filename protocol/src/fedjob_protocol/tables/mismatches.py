@@ -3,7 +3,7 @@
 It is an error if the model would be wrong, and a warning if the sites' patients may simply differ.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from statistics import median
 from typing import Final
@@ -12,7 +12,11 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables import _rules
+from fedjob_protocol.tables import _rules, _warnings
+from fedjob_protocol.tables._events import event_doubts
+from fedjob_protocol.tables._keys import near_names
+from fedjob_protocol.tables._rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
+from fedjob_protocol.tables._warnings import RECODE, leave_out
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol.tables.summary import (
     MIN_CELL,
@@ -24,13 +28,13 @@ from fedjob_protocol.tables.summary import (
     Kind,
     Leak,
     Outcome,
+    Sign,
     SurveyedSite,
 )
 
 FAR_MEAN: Final = _rules.FAR_MEAN
 FAR_SPREAD: Final = _rules.FAR_SPREAD
 OTHER_UNIT: Final = _rules.OTHER_UNIT
-_IGNORE: Final = _rules.IGNORE
 _WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text", Kind.EMPTY: "no values"}
 _SETTINGS: Final = {
     "drops_missing": "missing",
@@ -61,25 +65,27 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
             found.warnings.append(f"{holding}: the analysis lacks the rows that heldOut or testPath holds out")
         found.errors += _unmatched_positive(sites, design)
     elif design.outcome is Outcome.VALUES:
-        found.warnings += _far_numbers(labels) if are_apart else ()
+        found.warnings += _flag_warnings(labels, design, _flags(sites, labels), are_apart=are_apart)
     elif problem := _label_problem(sites, labels, model, are_apart=are_apart):
         found.errors.append(f"the label {_name(labels)} has {_values(labels)}: {problem}")
-    elif are_apart:
-        found.warnings += _absent_classes(sites)
-    columns = by_column(sites)
-    for key, level in design.reference.items():
-        known = level_rows(part for part in columns.get(key, {}).values() if part.kind is Kind.CATEGORY)
-        if level not in known:
-            remedy = f"use one of {shortened(in_order(known), 8)}" if known else "name a categorical column"
-            found.errors.append(f"data.parameters.reference: {level!r} is no common value of {key!r}; {remedy}")
+    else:
+        found.warnings += _event_doubts(labels, design, model)
+        found.warnings += _absent_classes(sites) if are_apart else ()
+    columns, flags = by_column(sites), {}
+    found.errors += _unknown_references(sites, columns)
     for column in columns.values():
-        if is_left_out(column):
+        if error := _dot_error(column, design):
+            found.errors.append(f"column {_name(column)} {error}")
+        elif is_left_out(column):
             found.notes.append(_left_out(column))
         elif error := _column_error(sites, column, design):
             found.errors.append(f"column {_name(column)} {error}")
         else:
+            flags[_name(column)] = raised = _flags(sites, column)
             found.warnings += _column_warnings(sites, column)
-            found.warnings += _differences(column) if are_apart else ()
+            found.warnings += _flag_warnings(column, design, raised, are_apart=are_apart)
+    found.warnings += [*_warnings.filled(flags), *_table_warnings(sites, columns)]
+    found.notes += _warnings.per_unit(flags, design)
     return found
 
 
@@ -99,9 +105,10 @@ def _grouped(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     return [(text, shortened(having, 5)) for text, having in names.items()]
 
 
-def _values(column: BySite) -> str:
+def _values(column: BySite, least: int = 1) -> str:
     def listed(part: ColumnSummary) -> str:
-        return shortened([*(level.name[:30] for level in part.levels), *["rare values"] * part.has_rare], 8)
+        common = [level.name[:30] for level in part.levels if level.rows >= least]
+        return shortened([*common, *["rare values"] * (part.has_rare or len(common) < len(part.levels))], 8)
 
     groups = _grouped((listed(part) or "no values", name) for name, part in column.items())
     return shortened([f"{text} at {names}" for text, names in groups], 4, "; ")
@@ -127,19 +134,44 @@ def other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:
             yield f"the sites differ in {name}: {listed}; use the same in the job and in every site's policy"
 
 
+def _unknown_references(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]) -> Iterator[str]:
+    design = sites[0].summary.design
+    if design.has_formula and not any(site.summary.rows for site in sites):
+        return  # the census says why there are no rows
+    for key, level in design.reference.items():
+        known = level_rows(part for part in columns.get(key, {}).values() if part.kind is Kind.CATEGORY)
+        if level not in known:
+            remedy = "write factor() of it in the formula" if design.has_formula else "name a categorical column"
+            if key not in columns and (near := near_names(key, columns)):
+                remedy = f"did you mean {near[0]!r}?"
+            remedy = f"use one of {shortened(in_order(known), 8)}" if known else remedy
+            yield f"data.parameters.reference: {level!r} is no common value of {key!r}; {remedy}"
+
+
+def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]) -> Iterator[str]:
+    times = {site.name: site.summary.time for site in sites if site.summary.time}
+    if coded := _sites(times, lambda part: _rules.has_sign(part, Sign.MISSING_CODE)):
+        yield _warnings.missing_code(coded, _name(times))
+    if repeating := {site.name: site.summary.repeated for site in sites if site.summary.repeated}:
+        names = sorted({repr(key) for keys in repeating.values() for key in keys})
+        yield _warnings.repeated(shortened([*repeating], 5), names, sites[0].summary.design)
+    for key in sorted(set.intersection(*({*(site.summary.unmatched or ())} for site in sites))):
+        yield _warnings.unmatched(repr(key), [_name(columns[near]) for near in near_names(key, columns)])
+
+
 # The label
 
 
 def _label_problem(sites: Sequence[SurveyedSite], labels: BySite, model: str | None, *, are_apart: bool) -> str | None:
     design, told = sites[0].summary.design, set(level_rows(labels.values()))
-    name_them = _rules.NAME_LABELS
+    name_them = _warnings.NAME_LABELS
     if design.positive is not None:
         outcomes = [site.summary.outcome for site in sites]
         if len(level_rows(outcomes)) < 2 and not any(part.has_rare for part in outcomes):
             return f"all rows count as the same class with positive {list(design.positive)}; correct that list"
         others = [_rules.negative_labels(part, design) for part in labels.values()]
         if are_apart and any(others) and not set.intersection(*filter(None, others)):
-            return _rules.NO_COMMON_NEGATIVE
+            return _warnings.NO_COMMON_NEGATIVE
         return _weight_problem(design, {NO, YES})
     if design.outcome is Outcome.SURVIVAL:
         return None if told <= {NO, YES} else "list the values that mean an event in data.parameters.positive"
@@ -169,12 +201,27 @@ def _weight_problem(design: Design, classes: set[str]) -> str | None:
     return f"classWeights names {unknown[0]!r}; use the classes {shortened(in_order(classes), 8)}" if unknown else None
 
 
+def _event_doubts(labels: BySite, design: Design, model: str | None) -> Iterator[str]:
+    name, told = next(iter(labels.values())).name, in_order(level_rows(labels.values()))
+    if design.positive is not None:
+        others = [key for key in told if key not in design.positive]
+        yield from event_doubts(name, design.positive, others, is_stated=True)
+    elif design.outcome is Outcome.SURVIVAL or model_traits(model).is_binary:
+        classes = design.classes or told
+        yield from event_doubts(name, classes[1:], classes[:1], is_stated=False)
+
+
 def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     outcomes = {site.name: site.summary.outcome for site in sites}
     names = {level.key: level.name for part in outcomes.values() for level in part.levels}
-    for site, part in outcomes.items():
-        if absent := [names[key] for key in in_order(names.keys() - {level.key for level in part.levels})]:
-            yield _rules.absent_warning(site, _name(outcomes), absent)
+    pooled = level_rows(outcomes.values())
+    doubtful = {site.name: site.summary.label for site in sites if _rules.may_miss_events(site.summary)}
+    elsewhere = level_rows(site.summary.label for site in sites if site.name not in doubtful)
+    if having := _sites(doubtful, lambda part: any(level.key not in elsewhere for level in part.levels)):
+        yield _warnings.missed_events(having, _name(outcomes))
+    for site in sites:
+        if absent := in_order(_rules.lacking(site.summary, site.summary.outcome, pooled)):
+            yield _warnings.absent(site.name, _name(outcomes), [names[key] for key in absent])
 
 
 # The other columns
@@ -188,68 +235,98 @@ def _left_out(column: BySite) -> str:
     return f"column {_name(column)} is left out: it has {_WORDS[kind]} at {where}{hint}"
 
 
+def _dot_error(column: BySite, design: Design) -> str | None:
+    """Describe a column that the dot stands for at only some sites. These have already dropped rows for its gaps."""
+    unused = {at: part for at, part in column.items() if part.kind in UNUSABLE or _rules.has_sign(part, Sign.UNUSED)}
+    if not design.has_formula or len(unused) in (0, len(column)):
+        return None
+    kind = next(iter(unused.values())).kind
+    found = f"has {_WORDS.get(kind, 'no values')} at {_sites(unused, lambda part: part.kind is kind)}"
+    other = "" if kind is Kind.EMPTY else ", or list it in data.parameters.categorical or numeric"
+    return f"{found}, so the dot cannot stand for it; {leave_out(design)}{other}"
+
+
 def _column_error(sites: Sequence[SurveyedSite], column: BySite, design: Design) -> str | None:
     if absent := [site.name for site in sites if site.name not in column]:
-        return (
-            f"of {_sites(column, bool)} is missing at {shortened(absent, 5)}; name it alike in all files, or {_IGNORE}"
-        )
+        remedy = f"give its name there as from in {RECODE}, or {leave_out(design)}"
+        return f"of {_sites(column, bool)} is missing at {shortened(absent, 5)}; {remedy}"
     words = _sites(column, lambda part: part.kind is Kind.CATEGORY)
     known = level_rows(part for part in column.values() if part.kind is Kind.CATEGORY)
     # Yes and no are numbers at a site that has no third answer.
-    numbers = _sites(column, lambda part: part.kind is Kind.NUMBER and not any(at.key in known for at in part.levels))
+    used = {site.name: column[site.name] for site in sites if site.summary.rows}
+    numbers = _sites(used, lambda part: part.kind is Kind.NUMBER and not any(at.key in known for at in part.levels))
     if words and numbers:
-        return f"has words at {words} and numbers at {numbers}; code it alike, or list it in categorical or in ignore"
+        remedy = f"code it alike with {RECODE}, list it in categorical, or {leave_out(design)}"
+        return f"has words at {words} and numbers at {numbers}; {remedy}"
     if design.drops_missing and (empty := _sites(column, lambda part: part.kind is Kind.EMPTY)):
-        return f"is empty at {empty}, so missing: Drop would leave no row there; use Fill, or {_IGNORE}"
+        return f"is empty at {empty}, so missing: Drop would leave no row there; use Fill, or {leave_out(design)}"
     if {part.leak for part in column.values()} - {None} == {Leak.REPEATS}:
-        return f"gives the label away: it repeats it at {_sites(column, lambda part: part.leak)}; {_IGNORE}"
+        return f"gives the label away: it repeats it at {_sites(column, lambda part: part.leak)}; {leave_out(design)}"
     return None
 
 
 def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[str]:
-    name, fills = _name(column), sites[0].summary.design.outcome is not Outcome.NONE
+    name, design = _name(column), sites[0].summary.design
     if telling := _sites(column, lambda part: part.leak in (Leak.SEPARATES, Leak.REPEATS)):
-        yield f"{telling}: column {name} gives the label away; if it is not known before the outcome, {_IGNORE}"
-    if sparse := [site.name for site in sites if _rules.is_sparse(column[site.name], site.summary.rows)]:
-        yield _rules.sparse_warning(shortened(sparse, 5), name, sites[0].summary.design)
-    if (
-        fills
-        and any(part.missing for part in column.values())
-        and (masked := _sites(column, lambda part: part.is_masked))
-    ):
+        remedy = f"if it is not known before the outcome, {leave_out(design)}"
+        yield f"{telling}: column {name} gives the label away; {remedy}"
+    gaps, rows = sum(part.missing for part in column.values()), sum(site.summary.rows for site in sites)
+    fills = design.outcome is not Outcome.NONE and _rules.has_many_gaps(gaps, rows)
+    if fills and (masked := _sites(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)):
         yield f"{masked}: column {name} has numbers that are too rare to be told; the mean that fills gaps lacks them"
     if rare := _sites(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
         yield f"{rare}: column {name} has values that are rare at every site; together they are one category"
 
 
-def _differences(column: BySite) -> Iterator[str]:
-    parts, name = list(column.values()), _name(column)
-    if any(part.kind is Kind.CATEGORY for part in parts):
-        counts = level_rows(parts)
-        flat = len(counts) > 1 and _sites(column, _rules.has_one_level)
-        told = {site: part for site, part in column.items() if part.levels}
-        if any(_rules.shares_no_level(part, counts) for part in parts):
-            yield f"column {name} has {_values(told)}; {_rules.SPELL_ALIKE}"
-    else:
-        varies = spread(parts)[1] > 0
-        flat = varies and _sites(column, _rules.has_one_number)
-        yield from _far_numbers(column)
-    if flat:
-        yield _rules.constant_warning(flat, name)
+def _pooled(column: BySite) -> PooledColumn:
+    parts = column.values()
+    levels = level_rows(parts) if any(part.kind is Kind.CATEGORY for part in parts) else {}
+    return PooledColumn(sum(part.counted for part in parts), *spread(parts), dict(levels))
 
 
-def _far_numbers(column: BySite) -> Iterator[str]:
-    """Compare each site with the median site, which one wrong site does not move; two sites with each other."""
-    figures = {site: found for site, part in column.items() if (found := spread([part]))[1] > 0}
-    if len(figures) < 2 or all(part.levels for part in column.values()):
+def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]]:
+    """Return the names of the sites by flag."""
+    gaps, rows = sum(part.missing for part in column.values()), sum(site.summary.rows for site in sites)
+    total = _pooled(column)._replace(has_many_gaps=_rules.has_many_gaps(gaps, rows))
+    flags: dict[str, list[str]] = {}
+    for site in sites:
+        for flag in _rules.column_flags(site.summary, column[site.name], total):
+            flags.setdefault(flag, []).append(site.name)
+    return flags
+
+
+def _flag_warnings(column: BySite, design: Design, flags: Mapping[str, list[str]], *, are_apart: bool) -> Iterator[str]:
+    name, sites = _name(column), {flag: shortened(names, 5) for flag, names in flags.items()}
+    yield from _warnings.own_faults(name, design, sites)
+    if not are_apart:
         return
-    first, *later = figures
-    are_two = len(figures) == 2
-    usual, width = figures[first] if are_two else map(median, zip(*figures.values(), strict=True))
-    for site in later if are_two else figures:
-        mean, deviation = figures[site]
-        if _rules.is_far((mean, deviation), (usual, width)):
+    codings = {coding: [site for site, part in column.items() if part.coding == coding] for coding in CODINGS}
+    if line := _warnings.other_codes(name, {coding: shortened(names, 5) for coding, names in codings.items() if names}):
+        yield line
+    elif Sign.MISSING_CODE not in flags:  # such a code moves mean and spread
+        yield from _far_numbers(column, design)
+    values = _values({site: part for site, part in column.items() if part.levels}, MIN_CELL)
+    yield from _warnings.differences(name, values, sites, len(flags.get("lacks", ())))
+
+
+def _far_numbers(column: BySite, design: Design) -> Iterator[str]:
+    """Compare each site with the median site, which one wrong site does not move; two sites with each other."""
+    samples = {site: Sample(part.counted, *spread([part])) for site, part in column.items()}
+    samples = {site: each for site, each in samples.items() if each.deviation and each.rows >= MIN_CELL}
+    if len(samples) < 2 or _rules.has_two_codes(_pooled(column)):
+        return
+    large = {site: each for site, each in samples.items() if each.rows >= ENOUGH_ROWS}
+    other, usual = next(iter((large or samples).items()))
+    if len(large or samples) > 2:
+        rows, means, deviations = zip(*(large or samples).values(), strict=True)
+        other, usual = "the median site", Sample(int(median(rows) * len(rows) / 2), median(means), median(deviations))
+    for site, own in samples.items():
+        if not _rules.is_far(own, usual, is_time=_rules.has_sign(column[site], Sign.TIME)):
+            continue
+        if design.has_formula or site not in large:  # in a study, the sums include numbers that few rows have
+            yield _warnings.far(site, _name(column))
+        else:
             yield (
-                f"{site}: column {_name(column)} has mean {mean:.4g} and standard deviation {deviation:.3g}, "
-                f"{first if are_two else 'the median site'} {usual:.4g} and {width:.3g}; {_rules.CHECK_UNIT}"
+                f"{site}: column {_name(column)} has mean {own.mean:.4g} and standard deviation {own.deviation:.3g}, "
+                f"{other} {usual.mean:.4g} and {usual.deviation:.3g}; {_warnings.CHECK_UNIT}"
             )

@@ -59,6 +59,21 @@ class Leak(StrEnum):
     REPEATS = "Repeats"
 
 
+class Sign(StrEnum):
+    """A flag that a site raises for a column."""
+
+    MISSING_CODE = "MissingCode"
+    """Enough rows have a number such as 999, far from all others."""
+    PER_UNIT = "PerUnit"
+    """It has a few small whole numbers, and a regression gives it one slope."""
+    FILLED = "Filled"
+    """Its gaps are filled for a regression."""
+    TIME = "Time"
+    """The model uses it as the time of follow-up, or in an offset."""
+    UNUSED = "Unused"
+    """It is empty, so the dot of the formula leaves it out at this site."""
+
+
 class Level(Answer):
     """A value of a category or label."""
 
@@ -92,6 +107,12 @@ class ColumnSummary(Answer):
     """True if some of those are not in `Question.known` either."""
     leak: Leak | None = None
     """``None`` if the site has too few rows to tell."""
+    title: Key | None = Field(default=None, exclude_if=is_absent)
+    """The variable label or unit that the file has for it."""
+    signs: tuple[Key, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
+    """Values of `Sign`. Those of a newer program are ignored."""
+    coding: tuple[int, int] | None = Field(default=None, exclude_if=is_absent)
+    """The first and last of a few codes that it seems to have, such as 1 and 2."""
 
 
 class Design(Answer):
@@ -137,6 +158,10 @@ class SiteSummary(Answer):
     columns: Annotated[tuple[ColumnSummary, ...], Field(max_length=MAX_COLUMNS)]
     notes: Annotated[tuple[ShortText, ...], Field(max_length=MAX_NOTES)] = ()
     """The reader's guesses about the file. They quote no cell."""
+    repeated: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
+    """Columns of identifiers by which enough patients have several rows that the model takes as independent."""
+    unmatched: tuple[Key, ...] | None = Field(default=None, max_length=MAX_NOTES, exclude_if=is_absent)
+    """The names in ``ignore`` that the file lacks."""
     provenance: Provenance | None = Field(default=None, exclude_if=is_absent)
     """In a site's answer. The pooled survey has it apart from the figures."""
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables._rules import SOME_SITE
+from fedjob_protocol.tables._warnings import SOME_SITE
 from fedjob_protocol.tables.pooling import pool
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import (

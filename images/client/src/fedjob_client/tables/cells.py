@@ -10,13 +10,18 @@ from fedjob_client.data.reading.keys import value_key
 from fedjob_client.data.reading.table import Column, Table
 from fedjob_client.errors import ColumnError
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables._keys import near_names
 from fedjob_protocol.tables.summary import NO, YES, Kind
 
 
 def column_of(table: Table, key: str, purpose: str) -> Column:
-    """Return a column; raise `ColumnError` if the table lacks it."""
+    """Return a column; raise `ColumnError` if the table lacks it. Only the site learns its other names."""
     if key not in table.columns:
-        remedy = "correct the name" if table.has_header else "name the columns in data.parameters.columns"
+        remedy = "correct the name, or give this file's name for it as from in data.parameters.recode"
+        if near := near_names(key, table.keys):
+            remedy = f"if you mean {near[0]!r}, {remedy}"
+        elif not table.has_header:
+            remedy = "name the columns in data.parameters.columns"
         remedy = "remove it from data.parameters.ignore" if key in table.keys else remedy
         problem = f"has no column {key!r} {purpose}"
         raise ColumnError(

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Final
 
 import numpy as np
 
@@ -25,6 +26,8 @@ from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import NO, YES, Design, Kind, Outcome
+
+_RECODE: Final = "correct it with data.parameters.recode"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,6 +126,20 @@ class SiteTable:
         return replace(train, numbers=first), replace(test, numbers=second), without_label
 
     @property
+    def fits_regression(self) -> bool:
+        """True if the job's model gives each input a coefficient."""
+        return self._traits.is_regression
+
+    @property
+    def unmatched(self) -> list[str]:
+        """The keys in ``ignore`` that the file lacks."""
+        return _unmatched(self.settings, self.train.table, self._offer)
+
+    def offers(self, key: str) -> bool:
+        """Return whether a job may learn of a column that is not ignored."""
+        return not (self._offer and self._offer.strict) or self._offer.strict.shows(key)
+
+    @property
     def holds_out(self) -> bool:
         """False if metrics are those of the training rows."""
         return self.settings.test_path is not None or self.settings.held_out > 0
@@ -155,7 +172,7 @@ class SiteTable:
             (self._traits.maximum, "above", np.greater),
         ):
             if limit is not None:
-                problem = f"is {side} {limit:g}, which the model {self._model} does not allow; correct it"
+                problem = f"is {side} {limit:g}, which the model {self._model} does not allow; {_RECODE}"
                 rows.refuse(label, is_beyond(label.values[rows.numbers], limit), problem)
         if self._offer is None:
             self.check_classes(rows)
@@ -172,7 +189,7 @@ class SiteTable:
         if len(set(design.classes)) < len(design.classes):
             raise SettingsError("data.parameters.classes: two entries mean the same label; remove one")
         for rows in parts if design.time is None or design.positive is not None else ():
-            _refuse_others(rows, design.classes, "is not in data.parameters.classes; correct it, or add it there")
+            _refuse_others(rows, design.classes, f"is not in data.parameters.classes; add it there, or {_RECODE}")
 
 
 def _blank_label(table: Table) -> Column:
@@ -193,7 +210,7 @@ def _unlabelled(table: Table, design: Design) -> Rows:
 
 def _check_survival(rows: Rows, time_key: str, design: Design) -> None:
     time = rows.table.columns[time_key]
-    rows.refuse(time, time.values[rows.numbers] < 0, "is a negative time; correct it")
+    rows.refuse(time, time.values[rows.numbers] < 0, f"is a negative time; {_RECODE}")
     if design.positive is None:
         _refuse_others(rows, (NO, YES), "is neither yes nor no; list the events in data.parameters.positive")
 
@@ -261,6 +278,13 @@ def _keys(names: Iterable[Cell | None]) -> frozenset[str]:
     return frozenset(name_key(name) for name in names if name is not None)
 
 
+def _unmatched(settings: TableParameters, table: Table, offer: Offer | None) -> list[str]:
+    known = {*table.keys}
+    if offer and offer.strict:  # a job must not find the columns outside the offer by guessing
+        known = {*filter(offer.strict.shows, known), *offer.strict.withheld}
+    return sorted(_keys(settings.ignore) - known)
+
+
 def _read(
     path: Path, settings: TableParameters, model: str | None, kinds: Wanted, offer: Offer | None
 ) -> tuple[Table, Design]:
@@ -285,7 +309,7 @@ def _read(
         has_classes = label.kind is Kind.CATEGORY or (
             label.key not in _keys(settings.numeric) and not (label.values % 1 > 0).any()
         )
-    idle = (f"there is no column {name!r} to ignore" for name in sorted(_keys(settings.ignore) - set(table.keys)))
+    idle = (f"there is no column {name!r} to ignore" for name in _unmatched(settings, table, offer))
     design = _design(settings, label, has_classes=has_classes)
     if outcome is Outcome.NONE:
         roles = {"label": label.key} if design.time is None else {"time": design.time, "event": label.key}

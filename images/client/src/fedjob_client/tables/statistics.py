@@ -9,8 +9,10 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.table import Column
 from fedjob_client.errors import ColumnError, RefusedError
+from fedjob_client.tables._signs import Inspection
 from fedjob_client.tables.site_table import Rows, SiteTable
 from fedjob_protocol.sums import power_sums
+from fedjob_protocol.tables._keys import spelling
 from fedjob_protocol.tables.summary import (
     MAX_COLUMNS,
     MAX_KEY,
@@ -58,10 +60,12 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSu
     check_rows(len(train.numbers), limits)
     design, cell = site.design, limits.min_cell
     outcome = None if design.outcome in (Outcome.SURVIVAL, Outcome.NONE) else train.outcome.values[train.numbers]
+    inspection = Inspection(site, train, cell, logs=question == Question())
 
     def told(column: Column, label: Array | None = None) -> ColumnSummary:
         own = replace(column, values=column.values[train.numbers])
-        return _column(own, label, question.known.get(column.key, ()), cell)
+        part = _column(own, label, question.known.get(column.key, ()), cell)
+        return part.model_copy(update=inspection.fields(own, part))
 
     summary = SiteSummary(
         design=design,
@@ -77,6 +81,8 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSu
         time=None if design.time is None else told(train.table.columns[design.time]),
         columns=tuple(told(column, outcome) for column in site.features[:MAX_COLUMNS]),
         notes=tuple(dict.fromkeys([*train.table.notes, *test.table.notes]))[:MAX_NOTES],
+        repeated=tuple(inspection.repeated())[:MAX_NOTES] or None,
+        unmatched=tuple(site.unmatched[:MAX_NOTES]) or None,
     )
     if len(site.features) > MAX_COLUMNS or len(summary.model_dump_json()) > MAX_SUMMARY_BYTES:
         found = f"a survey takes {MAX_COLUMNS} columns, and {MAX_SUMMARY_BYTES} bytes of names and values"
@@ -98,6 +104,7 @@ def _column(column: Column, label: Array | None, known: tuple[str, ...], cell: i
     found = ColumnSummary(key=column.key, name=column.name[:MAX_KEY], kind=column.kind)
     if column.kind in UNUSABLE or not column.key:
         return found
+    found = found.model_copy(update={"title": spelling(column.title) or None})
     values, is_category = column.values, column.kind is Kind.CATEGORY
     is_gap = values < 0 if is_category else np.isnan(values)
     if missing := int(np.count_nonzero(is_gap)):
