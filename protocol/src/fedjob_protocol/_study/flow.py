@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
+from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._study.design import Factor
@@ -12,6 +13,7 @@ from fedjob_protocol._study.plan import Section
 from fedjob_protocol._study.result import Flow, site_level
 from fedjob_protocol._study.task import Task
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables._events import event_doubts
 
 MOST_ROWS: Final = 0.5
 """The share of incomplete rows that draws a warning. The flow always shows their number."""
@@ -43,6 +45,7 @@ class FlowSection(Section):
     def warnings(self) -> Iterator[str]:
         plan, flow = self.plan, self._flow
         yield from self._unknown_words()
+        yield from self._event_doubts()
         if empty := [site_level(int(client)) for client in plan.counts["clients"] if client not in plan.sites]:
             yield f"{shortened(empty, 5)}: no complete row is in the subset; check the codes, units and gaps there"
         if flow.analysed < MOST_ROWS * flow.eligible:
@@ -67,6 +70,15 @@ class FlowSection(Section):
     @property
     def _worst(self) -> str:
         return max(self._flow.missing.items(), key=lambda item: item[1])[0]
+
+    def _event_doubts(self) -> Iterator[str]:
+        plan, outcome = self.plan, self.plan.outcome
+        if not outcome.events:
+            return
+        name, others = label((outcome.variable,)), [level for level in outcome.levels if level not in outcome.events]
+        is_convention = plan.formula.time is not None and outcome.events == ("2",)  # of R's Surv()
+        is_stated = bool(plan.parameters.positive) or source_column(outcome.variable) is None or is_convention
+        yield from event_doubts(name, outcome.events, others, is_stated=is_stated, parameters="strategy.parameters")
 
     def _unknown_words(self) -> Iterator[str]:
         for (node, word), is_common in zip(self.plan.census.words, self.plan.counts["words"], strict=True):

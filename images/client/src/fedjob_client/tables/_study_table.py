@@ -48,8 +48,9 @@ class StudyTable(SiteTable):
         declared = declared_kinds(config.privacy.columns) if config.privacy else None
         super().__init__(config.data, config.model.name, declared, shared)
         table, rows = self.train.table, self.train.numbers
+        useless = UNUSABLE if declared else UNUSABLE | {Kind.EMPTY}
         with _refusing():
-            selection = study.selection(key for key, each in table.columns.items() if each.kind not in UNUSABLE)
+            selection = study.selection(key for key, each in table.columns.items() if each.kind not in useless)
             columns = {key: _values(table, key, rows) for key in sorted(selection.read)}
             groups = {key: _groups(table, key, rows) for key in sorted(selection.grouping)}
             if screen:  # first, since an error of the frame could answer a guess at a value
@@ -57,6 +58,10 @@ class StudyTable(SiteTable):
             self.frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
         self.train = replace(self.train, numbers=rows[self.frame.rows])
         self.features = [*_surveyed(table, selection)]
+        # A policy sets references for all jobs. One that the file lacks stays, so that the survey refuses it.
+        idle = {*filter(self.offers, table.keys)} - selection.surveyed
+        reference = {key: level for key, level in self.design.reference.items() if key not in idle}
+        self.design = self.design.model_copy(update={"reference": reference})
         if declared:
             self.features = [column for column in self.features if column.kind not in UNUSABLE]
             _check_declared(self.features, selection, declared)
@@ -148,7 +153,7 @@ def _groups(table: Table, key: str, rows: Array) -> Values:
 def _surveyed(table: Table, selection: Selection) -> Iterator[Column]:
     """Yield the columns in use, and those that the dot leaves out, so that the survey names them."""
     for key, column in table.columns.items():
-        if column.kind in UNUSABLE:
+        if column.kind in UNUSABLE or (column.kind is Kind.EMPTY and key not in selection.surveyed):
             if key not in selection.read | selection.grouping:
                 yield column
         elif key in selection.surveyed:
