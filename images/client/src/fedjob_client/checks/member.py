@@ -107,6 +107,7 @@ def _figures(summary: SiteSummary) -> Iterator[str]:
         yield f"  {summary.label.name} (as yes or no): {_column(summary.outcome, summary.min_cell)}"
     for column in filter(None, (summary.time, *summary.columns)):
         yield f"  {column.name}: {_column(column, summary.min_cell)}"
+    yield from (f"  {key}: that patients have several rows" for key in summary.repeated or ())
     yield from (f"  note: {note}" for note in summary.notes)
 
 
@@ -123,6 +124,9 @@ def _column(column: ColumnSummary, cell: int) -> str:
         parts.append(f"that some values are withheld (fewer than {cell} rows)")
     if column.leak in (Leak.REPEATS, Leak.SEPARATES):
         parts.append("that it gives the label away")
+    parts += [f"the title {column.title!r}"] if column.title else []
+    parts += ["that its codes run from {} to {}".format(*column.coding)] if column.coding and not column.levels else []
+    parts += [f"the flag {sign}" for sign in column.signs or ()]
     return ", ".join([*parts, f"{column.missing} missing"]) + f" ({column.kind.lower()})"
 
 
