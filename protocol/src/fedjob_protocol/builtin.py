@@ -253,6 +253,10 @@ class FileFormat(Message):
     """Names of all columns, for files without a header."""
     header: Annotated[int, Field(ge=0, le=1000)] | None = None
     """Line with the names of the columns, from 1; 0 if there is none."""
+    subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Filled rows below the names that are no examples, such as units."""
+    footer: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Filled rows at the end that are no examples, such as totals."""
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
     decimal: Literal[".", ","] | None = None
     encoding: Annotated[str, Field(max_length=40)] | None = None
@@ -304,6 +308,8 @@ class TableParameters(FileFormat):
     """A file with the held-out rows, instead of a share."""
     class_weights: ClassWeights = None
     """Weight of each class in the training; Balanced makes all classes count the same."""
+    recode_inputs: Annotated[dict[Spelt, ColumnRule], Field(max_length=2000)] | None = None
+    """Rules for the rows of a prediction; absent: the job's ``recode``, without those of any group."""
 
 
 BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {

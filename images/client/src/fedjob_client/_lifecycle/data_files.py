@@ -11,6 +11,8 @@ from typing import Final, NamedTuple
 
 import xxhash
 
+from fedjob_client.data.reading._catalogs import catalog_locations
+
 MAX_LISTED_FILES: Final = 100_000
 MAX_READ_FILES: Final = 2000
 MAX_READ_BYTES: Final = 1 << 30
@@ -36,6 +38,7 @@ class DataFiles:
 
     def __init__(self, roots: Sequence[Path], state_dir: Path | None = None) -> None:
         self._roots = [root.absolute() for root in roots]
+        self._roots += [Path(path) for root in self._roots for path in catalog_locations(str(root))]
         self._skipped = {*map(str, (state_dir.resolve(), *state_dir.resolve().parents))} if state_dir else set()
         self._files = self._list()
         self.digest = _digest(self._files) if self._files else None

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 from uuid import uuid4
 
+from fedjob_client.data.reading._catalogs import catalog_locations
 from fedjob_client.data.scratch import Scratch
 from fedjob_client.errors import DOWNLOAD_ORIGINS, DataError, StoreUnreachableError
 from fedjob_protocol.config import DataConfig
@@ -42,12 +43,26 @@ def local_copy(location: str) -> str:
         return location
     try:
         with _lock:
-            return str(_mirror(Remote(location)))
+            copy = _mirror(Remote(location))
+            _mirror_catalog(location)
+            return str(copy)
     except ObjectError as error:
         raise (StoreUnreachableError if error.failure is Failure.UNREACHABLE else DataError)(str(error)) from None
     except OSError as error:
         remedy = "set TMPDIR to a folder with room for it"
         raise DataError(f"{location}: cannot be copied: {error.strerror or error}; {remedy}") from None
+
+
+def _mirror_catalog(location: str) -> None:
+    """Copy the value labels of a SAS file. If there are none, the reader names the columns that lack them."""
+    for url in catalog_locations(location):
+        try:
+            _mirror(Remote(url))
+        except ObjectError as error:
+            if error.failure is Failure.UNREACHABLE:
+                raise
+        else:
+            return
 
 
 def _mirror(remote: Remote) -> Path:

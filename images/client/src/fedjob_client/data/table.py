@@ -5,7 +5,7 @@ from typing import Annotated, Literal, TypeAlias
 from pydantic import Field
 
 from fedjob_client.data.dataset import Source
-from fedjob_client.data.reading.options import Cell, Cells, FileFormat
+from fedjob_client.data.reading.options import Cell, Cells, ColumnRule, FileFormat, Spelt
 from fedjob_client.errors import DataError
 from fedjob_protocol.declaration import built_in, either
 
@@ -50,6 +50,8 @@ class TableParameters(FileFormat):
     """A file with the held-out rows, instead of a share."""
     class_weights: ClassWeights = None
     """Weight of each class in the training; Balanced makes all classes count the same."""
+    recode_inputs: Annotated[dict[Spelt, ColumnRule], Field(max_length=2000)] | None = None
+    """Rules for the rows of a prediction; absent: the job's ``recode``, without those of any group."""
 
 
 class NotSurveyedError(DataError):

@@ -26,6 +26,8 @@ def read_rows(given: Any, files: Mapping[str, bytes], parameters: Mapping[str, A
     """
     # The other settings describe how a site saved its file, not this one.
     shared = {name: parameters[name] for name in ("missingValues", "columns", "recode") if name in parameters}
+    if (rules := parameters.get("recodeInputs")) is not None:
+        shared["recode"] = rules
     settings, wanted = FileFormat.model_validate(shared), replace(wanted_by(preparation), allows_idle_rules=True)
     unnamed = settings.model_copy(update={"columns": None})
     if not files:

@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading._dates import read_days
-from fedjob_client.data.reading.grid import Arrow, Grid, as_numpy, distinct, is_text
+from fedjob_client.data.reading.grid import _UNCALCULATED, Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_client.data.reading.keys import _TAGGED_GAPS, GAPS, key_among, name_key, short_answers, spelling, value_key
 from fedjob_client.data.reading.kinds import _fewest_patients, kind_by_form, kind_by_variety, kind_of_numbers
 from fedjob_client.data.reading.numerals import Numerals, are_numerals
@@ -43,6 +43,7 @@ class Columns:
         name, facts = self._grid.name(place), self._grid.facts_of(place)
         blank = np.broadcast_to(np.nan, self._grid.rows)
         column = Column(key=name_key(name), name=name, kind=Kind.EMPTY, values=blank, title=spelling(facts.title))
+        self._check_formulas(place)
         if kind is None and facts.kind:
             return replace(column, kind=facts.kind)
         self._notes.extend(f"column {name!r} {note} (data.parameters.recode)" for note in facts.notes)
@@ -65,6 +66,7 @@ class Columns:
 
     def groups(self, place: int) -> Array:
         """Return a number for each row, the same for equal cells, and -1 for a gap."""
+        self._check_formulas(place)
         cells, gaps = self._grid.columns[place], GAPS | _TAGGED_GAPS if self._gaps is None else self._gaps
         texts = pc.utf8_trim_whitespace(cells) if is_text(cells) else cells.cast(pa.string())
         is_gap = pc.is_in(pc.utf8_lower(texts), pa.array(["", *gaps, *([] if is_text(cells) else ["nan"])]))
@@ -81,7 +83,7 @@ class Columns:
         """Return `groups` of a column if it seems to identify patients."""
         grid = self._grid
         fewest = _fewest_patients(grid.name(place)) or _fewest_patients(grid.facts_of(place).former_name)
-        if fewest is None:
+        if fewest is None or grid.facts_of(place).has_uncalculated:
             return None
         codes = self.groups(place)
         different, sample = codes.max() + 1, distinct(grid.columns[place][:MAX_LEVELS])[0].to_pylist()
@@ -96,6 +98,13 @@ class Columns:
             grid = grid.changed(place, pc.if_else(pc.is_in(pc.utf8_lower(cells), pa.array([*self._gaps])), "", cells))
         return read_days(grid, place, self._numerals.is_gap, self._notes)
 
+    def _check_formulas(self, place: int) -> None:
+        cells = self._grid.columns[place]
+        may_have = self._grid.facts_of(place).has_uncalculated and is_text(cells)
+        if may_have and (row := pc.index(cells, _UNCALCULATED).as_py()) >= 0:
+            remedy = "let a spreadsheet program calculate and save the workbook, or leave the column out"
+            raise self._grid.refusal(row, place, f"is a formula without a saved result; {remedy}")
+
     def _no_number(self, row: int, place: int) -> DataError:
         grid, cell = self._grid, str(self._grid.columns[place][row].as_py()).strip()[:40]
         if re.match(r"[<≤]=? *[-+.,]*\d", cell):
@@ -104,6 +113,8 @@ class Columns:
             rule = f"{grid.advice(place, 'above: Limit')} for the limit (or Missing)"
         else:
             rule = f"{grid.advice(place, f'values: {{{cell!r}: NUMBER}}')}, or {{missing: [{cell!r}]}} for a gap"
+        if not row and self._grid.header:
+            rule += ", or subheader: 1 if the row is no example"
         remedy = self._remedy or f"{rule}; or list it in missingValues, or the column in categorical or ignore"
         return grid.refusal(row, place, f"is not a number; {remedy}")
 

@@ -16,7 +16,7 @@ _MARKS: Final = (
 _START: Final = 4096
 _CONTROL: Final = re.compile(rb"[\x00\x02-\x08]")
 _UTF8_ACCENT: Final = re.compile(rb"\xc3[\x80-\xbf]")
-NO_TABLE: Final = "is not a table that can be read; save it as CSV, xlsx or parquet, not packed and without a password"
+NO_TABLE: Final = "is not a table that can be read; save it as CSV, xlsx or parquet, without a password"
 
 
 def as_utf8(content: bytes, encoding: str | None, notes: list[str]) -> bytes:

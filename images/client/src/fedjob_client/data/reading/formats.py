@@ -1,12 +1,21 @@
 """Tell the format of a file from its content."""
 
+import gzip
+import io
+import re
+import zlib
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 import pyarrow as pa
 
+from fedjob_client.data.reading._margins import without_margins
+from fedjob_client.data.reading._parquet_folder import read_folder
+from fedjob_client.data.reading._readstat import format_of, read_labelled
 from fedjob_client.data.reading.delimited import read_delimited
-from fedjob_client.data.reading.grid import Grid, tidied
+from fedjob_client.data.reading.encoding import NO_TABLE
+from fedjob_client.data.reading.grid import Grid, _without_empty_rows, tidied
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.limits import MAX_FILE_BYTES, check_limit, upload_limit
 from fedjob_client.data.reading.options import FileFormat, Wanted
@@ -15,6 +24,17 @@ from fedjob_client.data.reading.workbook import read_workbook
 from fedjob_client.errors import DataError, one_line
 
 pa.enable_signal_handlers(False)  # it would replace ours while it reads
+
+_FROM_R: Final = "load it in R, and save the table with write.csv(table, 'table.csv', row.names = FALSE)"
+_UNREADABLE: Final = {
+    rb"RD[ABX][23]\n[ABX]\n|X\n\x00\x00\x00[\x02\x03]": f"is an rda or rds file; {_FROM_R}",
+    rb"BZh[1-9]1AY&SY|\xfd7zXZ\x00|\x28\xb5\x2f\xfd": (
+        f"is packed, but not with gzip; unpack it, or if it is rda or rds, {_FROM_R}"
+    ),
+    rb"\x00{12}\xc2\xea\x81\x63": "is a catalogue of SAS; name the sas7bdat file beside it",
+    rb"\*\*COMPRESSED\*\* ": "was written by PROC CPORT; save it as sas7bdat, or with the engine XPORT",
+}
+_XLS: Final = b"\xd0\xcf\x11\xe0"
 
 
 def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
@@ -25,21 +45,48 @@ def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes:
     sources = {name_key(rule.source) for rule in settings.recode.values() if isinstance(rule.source, str)}
     wanted = replace(wanted, expected=wanted.expected | {key for key in sources if not key.isdecimal()})
     try:
-        content = _content(source) if isinstance(source, Path) else source
-        most = MAX_FILE_BYTES if isinstance(source, Path) else min(MAX_FILE_BYTES, upload_limit(len(content)))
-        if content.startswith(b"PK\x03\x04"):
-            grid = read_workbook(content, most, form, wanted.expected, notes)
-        elif content.startswith(b"PAR1\x15"):
-            grid = read_parquet(content, most, wanted)
+        if isinstance(source, Path) and source.is_dir():
+            grid = read_folder(source, wanted)
         else:
-            grid = read_delimited(content, form, wanted.expected, notes, allows_short_rows=wanted.allows_short_rows)
-        return tidied(grid, settings, notes)
+            grid = _read_file(source, form, wanted, notes)
+        return tidied(without_margins(_without_empty_rows(grid), settings, notes), settings, notes)
     except (OSError, pa.ArrowException) as error:
         raise DataError(f"cannot be read: {one_line(error)}") from None
 
 
+def _read_file(source: Path | bytes, form: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
+    path, content = (source, _content(source)) if isinstance(source, Path) else (None, source)
+    most = MAX_FILE_BYTES if path else min(MAX_FILE_BYTES, upload_limit(len(content)))
+    if content.startswith(b"\x1f\x8b"):
+        content = _gunzipped(content, most)
+    for start, problem in _UNREADABLE.items():
+        if re.match(start, content):
+            raise DataError(problem)
+    if content.startswith(_XLS) and path is None:  # its sheets cannot be measured before calamine allocates them
+        raise DataError("is xls, or has a password; for a prediction, save it as plain xlsx or CSV")
+    if content.startswith((b"PK\x03\x04", _XLS)):
+        return read_workbook(content, most, form, wanted.expected, notes)
+    if content.startswith(b"PAR1\x15"):
+        return read_parquet(content, most, wanted)
+    if format_of(content):
+        return read_labelled(content, path, most, form.encoding, notes)
+    return read_delimited(content, form, wanted.expected, notes, allows_short_rows=wanted.allows_short_rows)
+
+
+def _gunzipped(content: bytes, most_bytes: int) -> bytes:
+    """Measure first, so that a file beyond the limit takes no memory."""
+    try:
+        with gzip.GzipFile(fileobj=io.BytesIO(content)) as file:
+            size = file.seek(most_bytes + 1)
+            check_limit(size, most_bytes, "bytes or more unpacked", "divide it")
+            file.rewind()
+            return file.read(size)
+    except (OSError, EOFError, zlib.error) as error:
+        raise DataError(f"{NO_TABLE} (gzip: {one_line(error)})") from None
+
+
 def _content(path: Path) -> bytes:
     if not path.is_file():
-        raise DataError("is a folder; name the table's file" if path.is_dir() else "there is no such file")
+        raise DataError("there is no such file")
     check_limit(path.stat().st_size, MAX_FILE_BYTES, "bytes", "divide it, or use npz")
     return path.read_bytes()

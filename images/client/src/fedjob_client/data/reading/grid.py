@@ -1,6 +1,5 @@
 """The cells of a file below its header, before they are interpreted."""
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, TypeAlias
@@ -10,7 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
-from fedjob_client.data.reading.keys import folded, name_key, spelling
+from fedjob_client.data.reading.keys import name_key, spelling
 from fedjob_client.data.reading.limits import MAX_CELL_BYTES, MAX_ROWS, check_limit
 from fedjob_client.data.reading.options import ColumnRule, FileFormat
 from fedjob_client.errors import DataError
@@ -18,7 +17,8 @@ from fedjob_protocol.tables.summary import Kind
 
 Arrow: TypeAlias = Any
 """An array of pyarrow, which ships no types."""
-_TOTAL: Final = re.compile(r"((grand )?totals?|sum|summe|gesamt|mean|average|mittelwert):?")
+_UNCALCULATED: Final = "#uncalculated"
+"""Stands for a formula whose result the workbook lacks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,11 +37,13 @@ class _Facts:
     former_name: str = ""
     kind: Kind | None = None
     """Set if it has dates, identifiers or free text, whatever it looks like after its rule."""
+    has_uncalculated: bool = False
     is_converted: bool = False
     """True if its numbers are computed, so that none is a code for a gap."""
 
 
 _NO_FACTS: Final = _Facts()
+_DURATIONS: Final = _Facts(title="days", notes=("has durations, which are read in days",))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -161,12 +163,6 @@ def _check_cells(grid: Grid) -> None:
         if is_text(cells) and pc.max(lengths := pc.binary_length(cells)).as_py() > MAX_CELL_BYTES:
             row = int(as_numpy(lengths).argmax())
             raise grid.refusal(row, place, f"has more than {MAX_CELL_BYTES:,} bytes; shorten it, or close its quote")
-    first, last = grid.columns[0], grid.rows - 1
-    word = folded(str(first[last].as_py()))
-    # In a few rows, "average" may be a value that occurs once.
-    is_total = _TOTAL.fullmatch(word) and last > (30 if word == "average" else 1)
-    if is_total and pc.index(first, first[last]).as_py() == last:
-        raise grid.refusal(last, 0, "seems to begin a row of totals; delete the row, or move it up if it has data")
     if grid.names and not grid.names[-1].strip():
         digits = as_numpy(pc.match_substring_regex(grid.columns[-1].cast(pa.string()).fill_null(""), r"^[-+.,\d\s]+$"))
         if digits.any() and not digits.all():

@@ -54,6 +54,10 @@ class FileFormat(Message):
     """Names of all columns, for files without a header."""
     header: Annotated[int, Field(ge=0, le=1000)] | None = None
     """Line with the names of the columns, from 1; 0 if there is none."""
+    subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Filled rows below the names that are no examples, such as units."""
+    footer: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Filled rows at the end that are no examples, such as totals."""
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
     decimal: Literal[".", ","] | None = None
     encoding: Annotated[str, Field(max_length=40)] | None = None
