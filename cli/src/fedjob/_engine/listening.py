@@ -13,6 +13,7 @@ from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import client_privacy, has_tls, strategy_settings, traits
 from fedjob_operator.api.spec import External
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol.algorithms._declared import study_of
 from fedjob_protocol.builtin import DATA_SETS, STRATEGIES
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
@@ -96,13 +97,22 @@ def join_command(job: FederatedJob, url: str) -> str:
 
 
 def algorithm_option(job: FederatedJob) -> str:
-    """Return the option with which a site allows the job's algorithm, unless every policy does by default."""
+    """Return the option with which a site allows the job's algorithm, unless its policy does by default."""
     algorithm = ClientConfig.naming(strategy_settings(job.spec))["algorithm"]
+    if algorithm and study_of(algorithm.name, algorithm.parameters):
+        return ""
     return f" --algorithm {algorithm.name}" if algorithm else ""
 
 
 def algorithm_hints(job: FederatedJob) -> list[str]:
     """Return what the coordinator has to tell the sites about the job's algorithm."""
+    settings = strategy_settings(job.spec)
+    if study_of(settings.name, settings.parameters):
+        files = ", ".join(f"{name}: {{name: table, path: FILE}}" for name in sorted(_data_names(job)))
+        return [
+            f"a site.yaml for this study: {{strict: true, statistics: {{}}, data: {{{files}}}}}",
+            "`fedjob-client check` with the manifest and that policy shows what a site sends, or what it has to allow",
+        ]
     if not algorithm_option(job):
         return []
     name = job.spec.strategy.name
@@ -110,11 +120,15 @@ def algorithm_hints(job: FederatedJob) -> list[str]:
     return [f"each site runs a part of {name}{code}; `fedjob-client check` with the manifest shows what it sends"]
 
 
-def _own_data(job: FederatedJob) -> str:
-    """Return the options for the data that external clients of a job have to name."""
+def _data_names(job: FederatedJob) -> set[str]:
     groups = [group for group in job.spec.client_groups if group.external is not None]
     data = [group.data if group.data is not None and group.data.name else job.spec.data for group in groups]
-    names = {found.name for found in data if found is not None and found.name}
+    return {found.name for found in data if found is not None and found.name}
+
+
+def _own_data(job: FederatedJob) -> str:
+    """Return the options for the data that external clients of a job have to name."""
+    names = _data_names(job)
     # Only a policy allows or demands these.
     if not traits(job.spec).trains or "table" in names or client_privacy(job.spec):
         return " --site site.yaml"

@@ -80,6 +80,9 @@ class SiteOptions:
             _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
         site = site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
         check_record_rules(site)
+        if not site.strict and site.data.keys() - site.require.record_privacy.keys():
+            where = self.file or "a policy (--site)"
+            _log.warning("two jobs on nearly the same rows can show a patient; add `strict: true` to %s", where)
         return with_algorithms(site, self.algorithm)
 
 

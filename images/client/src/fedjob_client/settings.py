@@ -103,6 +103,11 @@ class Settings(ServerSettings):
                 raise SettingsError(f"--server-ca {self.server_ca}: has no usable certificate: {error}") from error
         if self.site != NO_SITE and not self.server_urls:
             raise SettingsError("--site, --data and --trainer require --server-url")
+        allows_similar_rows = self.site.statistics is not None and self.site.statistics.allow_similar_rows
+        if self.site.strict and self.state_dir is None and not allows_similar_rows:
+            raise SettingsError(
+                "strict: the site has to remember the rows that jobs use; name a folder with --state-dir"
+            )
         for url in self.server_urls:
             if not _is_loopback(_host(url)) and url.startswith("http://") and not self.insecure:
                 raise SettingsError(

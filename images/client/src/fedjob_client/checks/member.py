@@ -8,14 +8,17 @@ from typing import Final
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.checks._channels import channel_lines
 from fedjob_client.checks._rehearsal import rehearse
+from fedjob_client.checks._study import study_lines
 from fedjob_client.checks.spending import read_plan, spending
 from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.errors import RefusedError
 from fedjob_client.local.training import announced_examples
+from fedjob_client.program._strict import guard_rows
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site import Site
 from fedjob_client.site.records import record_demand
+from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.statistics import summarise
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.training import check_support
@@ -43,6 +46,12 @@ def disclosures(
     job = load_job(config, as_member)
     trainer, fingerprints = job.trainer, job.provenance.told.code if job.provenance else {}
     code = [f"sent as the fingerprint of the {part}'s code: {value}" for part, value in fingerprints.items()]
+    if site.strict:
+        guard_rows(site, config, job.context, trainer, state(), is_trial=True)
+    if isinstance(trainer, TableTrainer) and isinstance(trainer.site, StudyTable):
+        figures = _figures(trainer.summary(Question()))
+        next(figures)  # the rows of a training
+        return [*study_lines(trainer.site.frame, figures, config.privacy)]
     if config.privacy is not None:
         noise = check_support(job)
         lines = list(_private(site, config, config.privacy, trainer))

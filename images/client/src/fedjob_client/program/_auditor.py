@@ -3,14 +3,18 @@
 import logging
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client.errors import ClientError
 from fedjob_client.site import BUILT_IN, AuditLog, Entry
 from fedjob_client.site._outgoing import Outgoing
+from fedjob_client.site._studies import in_words, received_study
+from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.transfer import TransferError
 from fedjob_protocol.config import ClientConfig
@@ -29,7 +33,7 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
     parameters, declared = asked.data.parameters, asked.privacy.columns if asked.privacy else None
     outcome = parameters.get("label", parameters.get("event"))
     settings = {"data", "model", "newton", "algorithm", "epochs", "privacy", "seed"}
-    return {
+    subject: dict[str, Any] = {
         "job": asked.job_name,
         "job_uid": asked.job_uid,
         "data": asked.data.name,
@@ -41,6 +45,13 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
             **asked.model_dump(mode="json", by_alias=True, exclude_none=True, include=settings),
         },
     }
+    with suppress(ClientError):  # the refusal says why it is no study
+        if study := received_study(asked):
+            texts = {"formula": study.formula.text} | ({"subset": study.subset.text} if study.subset else {})
+            subject["analysis"]["algorithm"]["parameters"] |= texts
+            subject["analysis"]["study"] = in_words(study)
+            subject["outcome"] = study.formula.arguments[0].text
+    return subject
 
 
 def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
@@ -50,6 +61,10 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
         subject["analysis"]["file"] = data.path
     if loaded.provenance and (code := loaded.provenance.told.code):
         subject["analysis"]["code"] = code
+    if isinstance(trainer, TableTrainer) and isinstance(trainer.site, StudyTable):
+        selection = trainer.site.frame.selection
+        subject["analysis"]["namedOnly"] = [column.key for column in trainer.site.features if column.kind in UNUSABLE]
+        return subject | {"columns": sorted(selection.read | selection.grouping)}
     if (label := data.parameters.get("label")) is not None:
         subject["outcome"] = str(label)
     if isinstance(trainer, TableTrainer):

@@ -10,6 +10,7 @@ from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client.data.shared import SharedData
 from fedjob_client.errors import ModelError, SettingsError
 from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.program._strict import guard_rows
 from fedjob_client.program.backend import job_placement
 from fedjob_client.settings import Settings
 from fedjob_client.tables.trainer import TableTrainer
@@ -35,6 +36,7 @@ class JobLoader(TrainerLoader):
         self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
     ) -> Trainer:
         trainer = super()._make(config, context, make_for)
+        guard_rows(self._settings.site, config, context, trainer, self._settings.state_dir, is_trial=False)
         if isinstance(trainer, TableTrainer):
             job_placement(config, trainer)  # tries the GPU, which takes too long for the first request
         return trainer

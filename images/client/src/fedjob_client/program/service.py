@@ -26,6 +26,7 @@ from fedjob_client.secure.party import Party
 from fedjob_client.settings import Settings
 from fedjob_client.site import TaskKind, permitted
 from fedjob_client.site._outgoing import Outgoing
+from fedjob_client.site._studies import in_words, study_in
 from fedjob_client.site.audit import Proof
 from fedjob_client.tasks._turns import Turns
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -45,7 +46,7 @@ FINAL_SECONDS: Final = 50.0
 """Time limit for fetching the final model; the operator waits a little longer."""
 AUDIT_FILE: Final = "audit.jsonl"
 """File in the state folder that records the servers' requests to a member, and the data sent."""
-MAX_REFUSAL: Final = 500
+MAX_REFUSAL: Final = 900
 """Longest reason for a refusal, in characters; it may quote the job."""
 
 
@@ -192,6 +193,8 @@ class Service:
                 raise Refusal(ErrorCode.BAD_REQUEST, f"{error.reason}: {why}") from error
             await self._end_job()
             self._begin(loaded, asked, party)
+        if study := study_in(config):
+            _log.info("job %s: the study %s", config.job_name, in_words(study))
         examples = announced_examples(loaded.trainer)
         _log.info(
             "job %s: this is %s, client %d, with model %s, data %s, %s training examples",

@@ -1,4 +1,4 @@
-"""Decide by the policy alone whether a site accepts a formula."""
+"""Read the study of a job, and decide by the policy alone whether a site accepts it."""
 
 from collections.abc import Collection
 
@@ -28,6 +28,20 @@ def received_study(wanted: ClientConfig) -> StudyParameters | None:
     if has_text and issubclass(STRATEGIES.get(settings.name, object), StudyParameters):
         raise RefusedError("strict: a member takes a formula or subset only as a tree; start the job with fedjob")
     return study_in(wanted)
+
+
+def in_words(study: StudyParameters) -> str:
+    """Describe a study to the site's owner."""
+    rows = f"the complete rows with {study.subset.text}" if study.subset else "all complete rows"
+    parts = {
+        f"fits {f'the {study.model} model ' if study.model else ''}{study.formula.text} to {rows}": True,
+        f"counts {', '.join(map(str, study.positive))} as the event": study.positive,
+        f"compares the groups of {study.by}": study.by,
+        f"also describes {', '.join(study.describe)}": study.describe,
+        f"rounds times up to multiples of {study.time_grid or 0:g}": study.time_grid,
+        "asks for each site's own estimate": study.site_estimates,
+    }
+    return "; ".join(text for text, applies in parts.items() if applies)
 
 
 def check_study(site: Site, wanted: ClientConfig) -> None:

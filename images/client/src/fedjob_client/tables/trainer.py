@@ -8,13 +8,13 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_client.data._offer import offer_of
+from fedjob_client.data._offer import Offer, StrictTerms, offer_of
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.reader import load_libraries
 from fedjob_client.data.reading.table import Column
-from fedjob_client.errors import ArchitectureError, ColumnError, DataError, SettingsError
+from fedjob_client.errors import ArchitectureError, ColumnError, DataError, RefusedError, SettingsError
 from fedjob_client.gpu import cuda_available
 from fedjob_client.models._family import family_of
 from fedjob_client.site._studies import study_in
@@ -22,6 +22,11 @@ from fedjob_client.tables._limits import check_limits, check_parameters, objecti
 from fedjob_client.tables._rare_counts import with_rare_counts
 from fedjob_client.tables._rows import PreparedRows, smallest_group
 from fedjob_client.tables._small_groups import small_groups
+from fedjob_client.tables._strict.examples import check_combinations
+from fedjob_client.tables._strict.history import RowHistory
+from fedjob_client.tables._strict.study import StudyGuard
+from fedjob_client.tables._strict.used_rows import used_rows
+from fedjob_client.tables._strict.whole_file import WholeFile, read_whole
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.cells import as_category, column_of
 from fedjob_client.tables.declared import (
@@ -31,10 +36,11 @@ from fedjob_client.tables.declared import (
     manifest_summary,
     summary_figures,
 )
-from fedjob_client.tables.preprocessing import examples, needed, substitutions, wanted_by
-from fedjob_client.tables.site_table import Rows, SiteTable
+from fedjob_client.tables.preprocessing import examples, inputs, needed, substitutions, wanted_by
+from fedjob_client.tables.site_table import Rows, SiteTable, table_settings
 from fedjob_client.tables.statistics import check_rows, summarise, usable
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
+from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._models import model_traits
 from fedjob_protocol._study.frame import Consent
 from fedjob_protocol._study.parameters import StudyParameters
@@ -87,7 +93,12 @@ class TableTrainer:
         self._trainer: Trainer | None = None
         self._answered: tuple[Question, SiteSummary] | None = None
         self.num_examples: int | None = None
+        self._history: RowHistory | None = None
+        self._whole_file: WholeFile | None = None
+        self._guard: StudyGuard | None = None
         load_libraries()
+        if self._offer and self._offer.strict:
+            self._begin_strictly(self._offer, self._offer.strict)
         if config.role is Role.EVALUATOR:
             self.site  # noqa: B018 - reports errors at the start
         if config.role is Role.TRAINER:
@@ -109,7 +120,9 @@ class TableTrainer:
         """The client's table; most model servers have none."""
         config, shared = self.config, self._context.shared_data
         if self._study:
-            site: SiteTable = StudyTable(config, self._study, self._consent, shared)
+            site: SiteTable = StudyTable(
+                config, self._study, self._consent, shared, self._guard.screen if self._guard else None
+            )
             if config.privacy:  # in the order of the manifest, as the sums of all sites have to be
                 places = [name_key(column.name) for column in config.privacy.columns or ()]
                 site.features.sort(key=lambda column: places.index(column.key))
@@ -153,6 +166,7 @@ class TableTrainer:
             check_rows(summary.rows, self.limits)
             return summary
         if self._answered is None or self._answered[0] != question:
+            self._remember(column.key for column in usable(self.site) if column.key not in question.left_out)
             summary = summarise(self.site, question, self.limits)
             if self._is_own and not self.config.privacy:
                 summary = with_rare_counts(summary, self.site, question)
@@ -195,6 +209,7 @@ class TableTrainer:
         )
         if self.config.role is Role.TRAINER and self._study is None:
             self._check_model(preparation, rows()[0], dataset)
+            self._remember(feature.key for feature in preparation.features)
             if preparation.design.outcome is not Outcome.NONE:
                 for line in substitutions(self.site.train.table, preparation, fills=not self.site.design.drops_missing):
                     _log.info("%s", line)
@@ -208,6 +223,36 @@ class TableTrainer:
             raise DataError("data table: there was no survey yet")
         frame = self.site.frame if isinstance(self.site, StudyTable) else None
         return PreparedRows(self._used_rows()[0], self.preparation, self.dataset, self._family, frame)
+
+    def _begin_strictly(self, offer: Offer, terms: StrictTerms) -> None:
+        data, settings = self.config.data, table_settings(self.config.data)
+        self._whole_file = file = read_whole(data, settings, offer)
+        file.check_names(terms)
+        if terms.offered:  # the reader looks for identifiers in all columns that are not ignored
+            ignored = [*settings.ignore, *(key for key in file.keys if key not in terms.offered)]
+            data = data.model_copy(update={"parameters": {**data.parameters, "ignore": ignored}})
+            self.config = self.config.model_copy(update={"data": data})
+        self._guard = StudyGuard(offer, self.limits, settings)
+        if isinstance(site := self.site, StudyTable):
+            try:
+                self._guard.check(site.frame, small_groups(site, site.train, usable(site), offer))
+            except FormulaError as error:
+                raise ColumnError(str(error)) from None
+
+    def _keep_history(self, history: RowHistory) -> None:
+        """Record the job's rows, now and whenever the server chooses other columns, whose gaps may drop other rows."""
+        self._history = history
+        self._remember(column.key for column in usable(self.site))
+
+    def _remember(self, keys: Iterable[str]) -> None:
+        if self._history is None or self._whole_file is None:
+            return
+        table = self.site.train.table
+        if table.rows != self._whole_file.rows:
+            remedy = "start the client again, or set header in the site's policy"
+            raise RefusedError(f"strict: two readings of the site's file give different rows; {remedy}")
+        columns = [column_of(table, key, "that the model needs") for key in sorted(keys)]
+        self._history.use(self._whole_file, used_rows(self.site, columns, self.limits.min_cell))
 
     def _check_declared(self, preparation: Preparation) -> None:
         """Refuse inputs beyond those of the accepted job: the server writes the model, and could add any."""
@@ -231,7 +276,9 @@ class TableTrainer:
     def _check_own_columns(self) -> None:
         columns = usable(self.site)
         train, _ = self.site.used(column.key for column in columns)
-        self._check_limits(train, own_preparation(self.summary(Question()), self.model_name), columns)
+        preparation = own_preparation(self.summary(Question()), self.model_name)
+        self._check_limits(train, preparation, columns)
+        self._check_combinations(train, preparation)
         self.site.check_classes(self.site.train, self.site.test)
 
     def _check_model(self, preparation: Preparation, train: Rows, dataset: Dataset) -> None:
@@ -245,6 +292,12 @@ class TableTrainer:
         check_rows(len(dataset.train), self.limits)
         if has_rule or not self.traits.trains:
             self._check_limits(train, preparation, (), _groups(dataset, preparation))
+        self._check_combinations(train, preparation)
+
+    def _check_combinations(self, train: Rows, preparation: Preparation) -> None:
+        if self._offer and self._offer.strict and self._study is None:
+            y, cell = train.outcome.values[train.numbers], self._offer.min_cell
+            check_combinations(lambda rows: inputs(train.table, train.numbers[rows], preparation), y, cell)
 
     def _check_limits(
         self,

@@ -1,0 +1,44 @@
+"""Describe to a site's owner what a study would learn."""
+
+from collections.abc import Iterable, Iterator
+
+from fedjob_client.site._studies import in_words
+from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._study.frame import Frame
+from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
+
+
+def study_lines(frame: Frame, survey: Iterable[str], privacy: Privacy | None) -> Iterator[str]:
+    """Yield the description, given the lines about the surveyed columns."""
+    selection = frame.selection
+    yield f"the study {in_words(selection.parameters)}"
+    yield f"it reads the columns {', '.join(sorted(selection.read | selection.grouping))}"
+    yield f"rows: {frame.offered} offered, {frame.eligible} in the subset, {len(frame)} complete"
+    yield "sent before round 1, about the complete rows:"
+    yield from survey
+    yield "sent in the rounds:"
+    yield from (f"  {line}" for line, is_sent in _sums(frame).items() if is_sent)
+    if secure := secure_aggregation(privacy):
+        yield f"all but the number of complete rows is masked, in sums over at least {secure.min_parties} parties"
+        if any(each.is_constant(SITE) for term in selection.formula.terms for each in term):
+            yield f"  but with {SITE} as a term, the totals show this site's own sums of the outcome and of each column"
+
+
+def _sums(frame: Frame) -> dict[str, object]:
+    study, formula, consent = frame.selection.parameters, frame.selection.formula, frame.consent
+    groups = f", also by {study.by} unless a cell is small" if study.by else ""
+    return {
+        "the numbers of rows above, of gaps in each variable, and of rows in each category": True,
+        f"for Table 1: counts, sums and squares{groups}": True,
+        "for quartiles: the numbers of values up to thresholds that the server chooses": consent.quantiles,
+        "for each step of each fit: the deviance, a sum for each coefficient, and one for each pair of them": True,
+        "for robust errors: a further sum for each pair, but no cluster's name": study.robust or formula.cluster,
+        "for the random intercept: this site's likelihood and its derivatives": formula.has_random_intercept,
+        "for each step of the time grid: events, rows at risk, and sums of their columns": study.time_grid,
+        "the time of each event, the rows then at risk, and sums of their columns, which can show single patients": (
+            formula.time and consent.event_times and not study.time_grid
+        ),
+        f"the effect of {study.by} at this site, which masks do not hide": study.site_estimates
+        and consent.site_estimates,
+        "with allowSmallGroups, these can show the values of single rows": consent.min_cell == 1,
+    }

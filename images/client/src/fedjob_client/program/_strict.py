@@ -1,0 +1,56 @@
+"""Hold a loaded job to the rules of a strict site that reach across jobs and data sets."""
+
+from pathlib import Path
+
+import numpy as np
+
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.data._offer import Offer, offer_of
+from fedjob_client.data.csv_table import _rows
+from fedjob_client.data.dataset import Split
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading.options import FileFormat
+from fedjob_client.site import Site
+from fedjob_client.site.offers import CSV
+from fedjob_client.site.records import record_demand
+from fedjob_client.tables._strict.examples import check_examples
+from fedjob_client.tables._strict.history import RowHistory
+from fedjob_client.tables._strict.row_sets import ANALYSED, RowSet
+from fedjob_client.tables._strict.whole_file import WholeFile, of_examples, read_whole
+from fedjob_client.tables.trainer import TableTrainer
+from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.config import ClientConfig, DataConfig
+from fedjob_protocol.object_urls import TEST_PATHS
+from fedjob_protocol.tables.summary import TABLE, Outcome
+
+
+def guard_rows(
+    site: Site, config: ClientConfig, context: ClientContext, trainer: Trainer, folder: Path | None, *, is_trial: bool
+) -> None:
+    """Check a job's rows, and add them to the history in a state folder; raise `ClientError`."""
+    offer, limits = offer_of(config.data), site.statistics or Disclosure()
+    if offer is None or offer.strict is None or record_demand(config):  # a refusal would tell what the noise hides
+        return
+    history = folder and RowHistory(
+        folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial
+    )
+    if isinstance(trainer, TableTrainer):
+        if history:
+            trainer._keep_history(history)  # noqa: SLF001 - no part of the released class
+    elif config.data.name != TABLE:  # a trainer that does not ask for its table reads the file itself
+        split = (trainer.dataset if isinstance(trainer, BuiltinTrainer) else context.load_data()).train
+        has_classes = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.VALUES
+        check_examples(split, offer.min_cell, has_classes=has_classes)
+        if history:
+            history.use(*_used_examples(context.data, offer, split))
+
+
+def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeFile, list[RowSet]]:
+    if data.name != CSV:
+        return of_examples(split), [RowSet(ANALYSED, np.arange(len(split)))]
+    # Another job may read the same file as a table.
+    form = FileFormat(**{name: value for name, value in data.parameters.items() if name in FileFormat.model_fields})
+    file = read_whole(data, form, offer)
+    training = [] if any(map(data.parameters.get, TEST_PATHS)) else [_rows(file.rows)]
+    return file, [RowSet(ANALYSED, rows) for rows in (*training, np.arange(file.rows))]

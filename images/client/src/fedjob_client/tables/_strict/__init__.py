@@ -1,0 +1,1 @@
+"""The rules of a policy with ``strict: true`` that need the site's rows."""

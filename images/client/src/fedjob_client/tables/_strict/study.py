@@ -1,0 +1,152 @@
+"""Hold a study to a strict policy, before anything about its rows leaves. Messages quote only the job."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.data._offer import Offer
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading.keys import name_key, value_key
+from fedjob_client.data.reading.table import Table
+from fedjob_client.data.table import TableParameters
+from fedjob_client.errors import RefusedError
+from fedjob_client.site._studies import check_model
+from fedjob_client.tables._strict.conditions import singling_subset, singling_variables
+from fedjob_client.tables._strict.model_columns import ModelColumns
+from fedjob_client.tables._strict.sample import Sample, expressions, is_binary
+from fedjob_client.tables._strict.shapes import turns
+from fedjob_protocol._formula.functions import operands, unwrapped
+from fedjob_protocol._formula.terms import distinct, label
+from fedjob_protocol._formula.tree import SITE, Node
+from fedjob_protocol._formula.values import Values
+from fedjob_protocol._study.frame import Frame
+from fedjob_protocol._study.parameters import Selection
+from fedjob_protocol._study.survival.consent import objections
+from fedjob_protocol.errors import shortened
+
+_EXCEPTION: Final = "or write `allowSmallGroups: true` in the site's policy"
+
+
+@dataclass(frozen=True, slots=True)
+class StudyGuard:
+    """Both checks raise `RefusedError`, or `FormulaError` if the study cannot be computed."""
+
+    offer: Offer
+    limits: Disclosure
+    settings: TableParameters
+
+    def screen(self, table: Table, selection: Selection, columns: Mapping[str, Values]) -> None:
+        """Check the expressions before the frame is built, whose errors and counts of gaps could answer a guess."""
+        sample, formula, subset = Sample(columns, self.offer.min_cell), selection.formula, selection.parameters.subset
+        self._check_outcome(table, selection, sample)
+        if subset:
+            _refuse_singling(singling_subset(subset, sample), sample.cell)
+            sample = sample.of(np.nan_to_num(sample.values(subset).data) != 0)
+        self._check_rows(len(sample))
+        _check_dates(formula.variables, sample)
+        _refuse_singling(
+            singling_variables((at for at in selection.required if at.kind == "Call"), sample), sample.cell
+        )
+        # An error tells of a negative time, and the census of a negative outcome.
+        outcome = formula.outcome if unwrapped(formula.outcome).is_call("+", "-") else None
+        _refuse_singling(
+            (at for at in distinct([formula.start, formula.time, outcome]) if turns(at, sample)), sample.cell
+        )
+
+    def check(self, frame: Frame, small: Collection[str]) -> None:
+        """Check the columns that are built. ``small`` are the keys of the file's columns that have small groups."""
+        self._check_rows(len(frame))
+        self._check_model(frame)
+        model, ratio = ModelColumns(frame), self.limits.max_parameter_ratio
+        if len(frame) < frame.eligible:
+            _refuse_singling(singling_variables(frame.selection.formula.variables, model.sample), model.sample.cell)
+        rules = [*objections(frame), *_site_estimates(frame)]
+        if model.parameters > ratio * len(frame):
+            excess = f"the model has more than {ratio:g} parameters for each row of this site"
+            rules.append(f"statistics.maxParameterRatio: {excess}; use fewer terms, or raise it in the site's policy")
+        if model.sample.cell > 1 and (found := _small_groups(frame, model, small)):
+            rules.append(f"statistics.allowSmallGroups: {found}, {_EXCEPTION}")
+        if rules:
+            raise RefusedError("; ".join(rules))
+
+    def _check_rows(self, rows: int) -> None:
+        if rows < (least := max(self.limits.min_rows, self.offer.min_cell)):
+            raise RefusedError(
+                f"statistics.minRows: this site has fewer than {least} complete rows for the study; widen the subset, "
+                "leave the site out, or, if its rows may be shown, write "
+                "`statistics: {minRows: 1, allowSmallGroups: true, maxParameterRatio: 100}` in its policy"
+            )
+
+    def _check_model(self, frame: Frame) -> None:
+        """Judge a study that names no model by this site's outcome."""
+        formula, parameters = frame.selection.formula, frame.selection.parameters
+        if self.offer.strict and parameters.model is None and formula.time is None:
+            outcome = frame.values[formula.outcome.key]
+            has_events = outcome.kind != "Number" or parameters.positive or np.isin(outcome.data, (0, 1)).all()
+            check_model(self.offer.strict.trainers, "logistic" if has_events else "linear")
+
+    def _check_outcome(self, table: Table, selection: Selection, sample: Sample) -> None:
+        formula, study = selection.formula, selection.parameters
+        roles = {"time": formula.time, "event": formula.outcome} if formula.time else {"label": formula.outcome}
+        for role in sorted(self.offer.own & {"label", "time", "event"}):
+            given = getattr(self.settings, role)
+            is_place = type(given) is int and name_key(given) not in table.keys and 0 <= given < len(table.keys)
+            if role not in roles or roles[role].columns != {table.keys[given] if is_place else name_key(given)}:
+                remedy = "ask the site for the column to put before the ~, or remove it from the site's policy"
+                raise RefusedError(f"data: {role} is set by the site, and the study has another outcome; {remedy}")
+        if "positive" not in self.offer.own:
+            return
+        if all(is_binary(own[~np.isnan(own)]) for own in (sample.columns[key].data for key in formula.outcome.columns)):
+            return  # two values can be divided in only one way
+        is_equal = {*map(value_key, study.positive)} == {*map(value_key, self.settings.positive or ())}
+        if not is_equal or (study.subset and study.subset.columns & formula.outcome.columns):
+            remedy = "give the study the same, and no subset by its outcome, or remove it from the site's policy"
+            raise RefusedError(f"data: positive is set by the site; {remedy}")
+
+
+def _named(texts: Iterable[str]) -> str:
+    """Shorten names, so that the remedy fits into a refusal."""
+    return shortened([text if len(text) <= 50 else f"{text[:47]}..." for text in dict.fromkeys(texts)], 3)
+
+
+def _refuse_singling(nodes: Iterator[Node], cell: int) -> None:
+    if cell > 1 and (texts := [node.text for node in nodes]):
+        found = f"{_named(texts)} could single out fewer than {cell} rows, or test for a rare value"
+        remedy = "use wider groups, a threshold instead of a value, or a gentler function"
+        raise RefusedError(f"statistics.allowSmallGroups: {found}; {remedy}, {_EXCEPTION}")
+
+
+def _check_dates(variables: Iterable[Node], sample: Sample) -> None:
+    for node in (node for each in variables for node in expressions(each) if node.is_call("-", "difftime")):
+        dates = [each for each in operands(node) if each.kind == "Text" or sample.values(each).kind == "Date"]
+        if len(dates) > 1 and any(_is_stated_date(each, sample) for each in dates):
+            remedy = "subtract two columns, or add a column with the duration to the site's file"
+            raise RefusedError(f"data: {_named([node.text])} gives dates, which a job cannot use; {remedy}")
+
+
+def _is_stated_date(node: Node, sample: Sample) -> bool:
+    """Return whether the job has chosen a date, also by way of a limit that all rows exceed."""
+    has_dates = any(sample.columns[key].kind == "Date" for key in node.columns)
+    return not has_dates or (any(each.kind == "Text" for each in node.walk()) and len({*sample.finite(node)}) == 1)
+
+
+def _site_estimates(frame: Frame) -> Iterator[str]:
+    terms = [term for term in frame.selection.formula.terms if len(term) > 1 and any(at.key == SITE for at in term)]
+    if terms and not frame.consent.site_estimates:
+        remedy = "remove the term, or write `allowSiteEstimates: true` in the site's policy"
+        yield f"statistics.allowSiteEstimates: {_named(map(label, terms))} gives this site's own estimate; {remedy}"
+
+
+def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> str | None:
+    cell, cluster, unit = model.sample.cell, frame.selection.formula.cluster, "rows"
+    if cluster and cluster.columns:
+        unit = "clusters"
+        if frame.clusters.max() + 1 < cell:
+            return f"{_named([cluster.text])} gives fewer than {cell} clusters; remove cluster()"
+    if names := sorted(small) or [*model.small_tables()]:
+        return f"fewer than {cell} {unit} have some value of {_named(names)}; join values, use fewer terms"
+    if model.isolates_rows():
+        return f"together, the columns single out fewer than {cell} rows; remove one that nearly follows from others"
+    return None

@@ -1,0 +1,43 @@
+"""List the sets of rows over which a job on a table sums."""
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import Final
+
+import numpy as np
+
+from fedjob_client.data.dataset import Array
+from fedjob_client.data.reading.table import Column
+from fedjob_client.tables._strict.model_columns import ModelColumns
+from fedjob_client.tables._strict.row_sets import ANALYSED, GROUP, RowSet
+from fedjob_client.tables._strict.sample import is_binary
+from fedjob_client.tables._study_table import StudyTable
+from fedjob_client.tables.cells import gaps
+from fedjob_client.tables.site_table import SiteTable
+from fedjob_protocol.tables.summary import Kind, Outcome
+
+MAX_GROUPS: Final = 100
+"""Of one job, the history keeps so many groups, and as many columns with gaps."""
+
+
+def used_rows(site: SiteTable, columns: Sequence[Column], cell: int) -> list[RowSet]:
+    """Return the sets of a job with these inputs."""
+    train, test = site.used(column.key for column in columns)
+    rows = train.numbers
+    sets = [RowSet(ANALYSED, rows)]
+    if site.design.outcome is not Outcome.NONE and site.settings.test_path is None and len(test.numbers) >= cell:
+        sets += [RowSet(ANALYSED, np.union1d(rows, test.numbers)), RowSet(GROUP, test.numbers)]
+    groups = (
+        ModelColumns(site.frame).groups() if isinstance(site, StudyTable) else _groups([train.outcome, *columns], rows)
+    )
+    sets += islice((RowSet(GROUP, rows[flags]) for flags in groups if cell <= flags.sum() < len(rows)), MAX_GROUPS)
+    filled = (RowSet(f"values of {each.key}", rows[~is_gap[rows]]) for each in columns if (is_gap := gaps(each)).any())
+    return [*sets, *islice(filled, MAX_GROUPS)]
+
+
+def _groups(columns: Sequence[Column], rows: Array) -> Iterator[Array]:
+    for column in columns:
+        values = column.values[rows]
+        known = values[~gaps(column)[rows]]
+        if column.kind is Kind.CATEGORY or is_binary(known):
+            yield from (values == level for level in np.unique(known))

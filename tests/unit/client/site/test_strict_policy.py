@@ -1,0 +1,160 @@
+"""The keys of a policy that decide on a study, and what the site's owner reads about it."""
+
+import json
+import re
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+import yaml
+
+from fedjob._engine.listening import algorithm_hints, join_command
+from fedjob_client.checks.member import disclosures
+from fedjob_client.command import SiteOptions
+from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.program._auditor import Auditor
+from fedjob_client.settings import Settings
+from fedjob_client.site import NO_SITE, permitted
+from fedjob_client.site._outgoing import Outgoing
+from fedjob_client.site._studies import allows_site_estimates
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol._study.frame import Consent
+from fedjob_protocol.aggregator_api import StrategySettings
+from fedjob_protocol.tables.summary import Question
+from tests.unit.client.site.strict_member import ACCEPTED, Member, patients, study, training
+
+
+def test_a_formula_needs_strict_and_comes_as_a_tree(tmp_path):
+    with pytest.raises(RefusedError, match=r"strict: true.*--site"):
+        permitted(NO_SITE, study("ill ~ age"))
+    assert "`strict: true`" in Member(tmp_path, strict=False, algorithms=["Study"]).answer("ill ~ age")
+    assert Member(tmp_path, algorithms=["Newton"]).answer("ill ~ age").startswith("algorithms: ")
+    text = StrategySettings(name="Study", parameters={"formula": "ill ~ age"})
+    assert "only as a tree" in Member(tmp_path).answer(study("ill ~ age").model_copy(update={"algorithm": text}))
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_a_policy_without_strict_draws_a_warning(tmp_path, caplog, is_strict):
+    Member(tmp_path, strict=is_strict)
+    SiteOptions(file=tmp_path / "site.yaml").read()
+    assert ("add `strict: true`" in caplog.text) != is_strict
+
+
+def test_a_strict_member_needs_a_state_folder(tmp_path):
+    with pytest.raises(SettingsError, match="--state-dir"):
+        Settings(site=Member(tmp_path).site, server_urls=("http://127.0.0.1",)).check()
+
+
+def test_a_list_of_trainers_limits_the_models(tmp_path):
+    member = Member(tmp_path, trainers=["builtin:logistic", "builtin:ordinal"])
+    assert member.answer("ill ~ age") == member.answer("cut(age, c(0, 40, 60, 99)) ~ arm", model="ordinal") == ACCEPTED
+    assert "'builtin:linear' is not allowed" in member.answer("weight ~ age")
+    assert "'builtin:poisson' is not allowed" in member.answer("ill ~ age", model="poisson")
+    assert "'builtin:cox' is not allowed" in member.answer("Surv(age, ill) ~ arm")
+
+
+def test_the_consents_follow_the_policy(tmp_path):
+    assert "allowEventTimes" in Member(tmp_path).answer("Surv(age, ill) ~ arm")
+    member = Member(
+        tmp_path, statistics={"allowEventTimes": True, "allowSiteEstimates": False, "allowQuantiles": False}
+    )
+    consent = member.join(study("Surv(age, ill) ~ arm")).trainer.site.frame.consent
+    assert consent == Consent(min_cell=5, event_times=True, site_estimates=False, quantiles=False)
+    assert member.answer("ill ~ arm * .site").startswith("statistics.allowSiteEstimates: ")
+    masks = {"secureAggregation": {"parties": {name: f"ed25519:{name * 64}" for name in "abc"}}}
+    assert not allows_site_estimates(Member(tmp_path, require=masks).site)
+
+
+@pytest.mark.parametrize(
+    ("entry", "accepted", "refused"),
+    [
+        ({"label": "ill", "positive": [1]}, "ill ~ age", "weight ~ age"),
+        ({"label": 8}, "ill ~ age", "Surv(age, ill) ~ strata(.site)"),
+        ({"time": "age", "event": "ill"}, "Surv(age, ill) ~ arm + strata(.site)", "Surv(crp, ill) ~ strata(.site)"),
+    ],
+)
+def test_the_outcome_of_the_policy_binds_a_study(tmp_path, entry, accepted, refused):
+    member = Member(tmp_path, entry=entry)
+    assert member.answer(accepted) == ACCEPTED
+    assert "is set by the site" in member.answer(refused)
+
+
+def test_its_events_and_held_out_rows_bind_a_study(tmp_path):
+    member = Member(tmp_path, entry={"label": "ward", "positive": ["east"], "heldOut": 0.25})
+    assert member.join(study("ward ~ age", positive=["East"])).trainer.num_examples == 120
+    assert "positive is set by the site" in member.answer("ward ~ age", positive=["west"])
+    assert "positive is set by the site" in member.answer("I(ward == 'west') ~ age")
+
+
+@pytest.mark.parametrize("entry", [{"ignore": ["ward", "chart"]}, {"offer": ["ill", "age"]}])
+def test_a_withheld_column_does_not_exist_for_jobs(tmp_path, entry):
+    member = Member(tmp_path, entry=entry, trainers=["builtin:logistic"])
+    for job in (study("ill ~ ."), training(label="ill")):
+        assert not re.search("ward|chart", member.join(job).trainer.summary(Question()).model_dump_json())
+    assert "has no column 'ward'" in member.answer("ill ~ age", subset="ward == 'east'")
+    assert "has no column 'chart'" in member.answer("ill ~ age + cluster(chart)")
+
+
+@pytest.mark.parametrize("rule", ["ignore", "offer"])
+def test_a_name_that_matches_nothing_refuses_every_job(tmp_path, rule):
+    member = Member(tmp_path, entry={rule: ["unit"]}, trainers=["builtin:logistic"])
+    (answer,) = {member.answer("ill ~ age"), member.answer(training(label="ill"))}
+    assert answer.startswith(f"strict: the site's {rule} names unit, ")
+
+
+@pytest.mark.parametrize("settings", [{"strict": False}, {"entry": {"offer": ["age"], "name": "csv"}}])
+def test_an_offer_is_never_without_effect(tmp_path, settings):
+    with pytest.raises(SettingsError, match="offer needs"):
+        Member(tmp_path, **{"entry": {"offer": ["age"]}} | settings)
+
+
+def test_only_the_site_recodes(tmp_path):
+    rules = {"mass": {"from": "weight", "factor": 2}}
+    member = Member(tmp_path, entry={"recode": rules, "offer": ["mass", "ill"]}, trainers=["builtin:logistic"])
+    assert member.answer("ill ~ mass") == ACCEPTED
+    assert "only the site may set recode" in member.answer(training(recode=rules))
+    assert "only the site may set columns" in member.answer(training(columns=[*"abcdefghi"]))
+
+
+def test_a_folder_of_parquet_files_is_a_table(tmp_path):
+    (tmp_path / "export").mkdir()
+    for part in range(2):
+        pq.write_table(pa.table(patients()).slice(80 * part, 80), tmp_path / "export" / f"part-{part}.parquet")
+    assert Member(tmp_path, entry={"name": None, "path": "export"}).join(study("ill ~ age")).trainer.num_examples == 160
+
+
+def test_a_site_with_three_rows_takes_part_with_the_exception_that_its_refusal_names(tmp_path):
+    (exception,) = re.findall("`(.*)`", Member(tmp_path, patients(3)).answer("ill ~ age * weight"))
+    member = Member(tmp_path, patients(3), remembers=True, **yaml.safe_load(exception))
+    assert member.answer("ill ~ age * weight") == member.answer("ill ~ age") == ACCEPTED
+
+
+def test_check_and_the_audit_log_describe_a_study(tmp_path):
+    member, job = Member(tmp_path), study("ill~arm+log(crp)", subset="age>=40", by="arm")
+    words = "fits ill ~ arm + log(crp) to the complete rows with age >= 40; compares the groups of arm"
+    assert disclosures(member.site, permitted(member.site, job), state=lambda: tmp_path)[:3] == [
+        f"the study {words}",
+        "it reads the columns age, arm, crp, ill",
+        "rows: 160 offered, 120 in the subset, 120 complete",
+    ]
+    auditor = Auditor(tmp_path / "audit.jsonl")
+    auditor.begin(job, member.join(job))
+    auditor.write(Outgoing(task="join"), "server")
+    line = json.loads((tmp_path / "audit.jsonl").read_text())
+    assert (line["outcome"], line["columns"], line["analysis"]["study"]) == ("ill", ["age", "arm", "crp", "ill"], words)
+    assert line["analysis"]["algorithm"]["parameters"]["subset"] == "age >= 40"
+
+
+def test_the_policy_that_the_coordinator_is_shown_accepts_the_study(tmp_path):
+    spec = {
+        "rounds": 50,
+        "model": {"name": "none"},
+        "data": {"name": "patients"},
+        "strategy": {"name": "Study", "parameters": {"formula": "ill ~ age"}},
+        "clientGroups": [{"name": "sites", "external": {"minClients": 2}}],
+    }
+    heading = {"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "study"}}
+    job = FederatedJob.model_validate(heading | {"spec": spec})
+    policy = yaml.safe_load(algorithm_hints(job)[0].partition(": ")[2].replace("FILE", "rows.csv"))
+    assert Member(tmp_path, **{"strict": False, "statistics": None} | policy).answer("ill ~ age") == ACCEPTED
+    assert join_command(job, "URL").endswith("fedjob-client --site site.yaml")
