@@ -100,6 +100,7 @@ def test_by_is_crossed_with_the_outcome_only_where_sums_show_it(member):
         ("age - ifelse(weight == GUESS, NA, 1)", None),
     ],
 )
+@pytest.mark.slow
 def test_a_refusal_does_not_confirm_a_guess(member, term, subset):
     def answer(guess):
         formula, rows = f"ill ~ {term}".replace("GUESS", guess), subset and subset.replace("GUESS", guess)

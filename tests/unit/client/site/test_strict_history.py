@@ -51,6 +51,7 @@ def test_groups_count_as_sets(tmp_path):
     assert member.answer("weight ~ 1", subset="age > 50") == ACCEPTED
 
 
+@pytest.mark.slow
 def test_gaps_do_not_pad_a_difference(tmp_path):
     member = remembering(tmp_path, patients() | {"pulse": with_gaps(*range(6)), "sodium": with_gaps(*range(5))})
     assert member.answer("ill ~ age", describe=["sodium"]) == ACCEPTED
@@ -72,6 +73,7 @@ def test_rows_are_recognised_in_another_export(tmp_path):
 
 
 @pytest.mark.parametrize("change", ["none", "column removed", "column updated"])
+@pytest.mark.slow
 def test_a_file_may_grow_only_by_a_whole_cell(tmp_path, change):
     columns, member = patients(), remembering(tmp_path)
     member.write(columns, AT[:150])
@@ -94,6 +96,7 @@ def test_one_of_many_equal_rows_counts(tmp_path):
 
 
 @pytest.mark.parametrize("held_out", [0, 0.2])
+@pytest.mark.slow
 def test_trainings_share_the_history_with_studies(tmp_path, held_out):
     member = remembering(tmp_path)
     assert member.answer("ill ~ age") == member.answer(training(label="ill", heldOut=held_out)) == ACCEPTED
@@ -113,6 +116,7 @@ def test_a_server_cannot_bring_a_dropped_row_back_within_a_job(tmp_path):
         )
 
 
+@pytest.mark.slow
 def test_csv_and_npz_have_both_rules_without_statistics(tmp_path):
     columns = {name: patients()[name] for name in ("age", "weight", "ill")}
 
@@ -143,6 +147,7 @@ def test_check_reads_the_history_and_adds_nothing(tmp_path):
         check("ill ~ pulse")
 
 
+@pytest.mark.slow
 def test_of_similar_jobs_at_the_same_time_one_is_accepted(tmp_path):
     member = remembering(tmp_path, patients() | {f"lab{at}": with_gaps(at) for at in range(4)})
     load_libraries()
@@ -155,6 +160,7 @@ def test_of_similar_jobs_at_the_same_time_one_is_accepted(tmp_path):
 @pytest.mark.parametrize(
     ("damage", "message"), [("PRAGMA user_version = 2", "format 2"), ("UPDATE jobs SET members = x'00'", "damaged")]
 )
+@pytest.mark.slow
 def test_the_history_has_no_cell_and_refuses_jobs_if_it_is_unreadable(tmp_path, damage, message):
     member = remembering(tmp_path)
     assert member.answer("weight ~ arm") == ACCEPTED

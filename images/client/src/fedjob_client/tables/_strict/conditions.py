@@ -36,7 +36,8 @@ def singling_subset(subset: Node, sample: Sample) -> Iterator[Node]:
         for part in subset.arguments:
             yield from singling_subset(part, sample)
     elif not _is_plain(subset, sample):
-        yield from singling_variables([subset], sample)
+        is_condition = subset.is_call("!", *_CONDITIONS)
+        yield from singling_variables([subset if is_condition else _compared("!=", subset, 0)], sample)
     elif any(_is_guess(node, sample) for node in expressions(subset)):
         yield subset
 
