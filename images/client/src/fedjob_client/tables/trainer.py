@@ -228,10 +228,6 @@ class TableTrainer:
         data, settings = self.config.data, table_settings(self.config.data)
         self._whole_file = file = read_whole(data, settings, offer)
         file.check_names(terms)
-        if terms.offered:  # the reader looks for identifiers in all columns that are not ignored
-            ignored = [*settings.ignore, *(key for key in file.keys if key not in terms.offered)]
-            data = data.model_copy(update={"parameters": {**data.parameters, "ignore": ignored}})
-            self.config = self.config.model_copy(update={"data": data})
         self._guard = StudyGuard(offer, self.limits, settings)
         if isinstance(site := self.site, StudyTable):
             try:
