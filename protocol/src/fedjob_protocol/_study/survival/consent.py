@@ -44,7 +44,7 @@ def shared_times(frame: Frame, outcome: Outcome) -> Times:
 def has_small_group(frame: Frame, *columns: Any) -> bool:
     """Return whether some combination of values has fewer rows than the site allows."""
     least = frame.consent.min_cell
-    return least > 1 and bool((np.bincount(combinations(columns, len(frame))) < least).any())
+    return least > 1 and bool((np.bincount(combinations(columns, len(columns[0]))) < least).any())
 
 
 def _objections(frame: Frame, times: Times) -> Iterator[str]:
@@ -72,11 +72,14 @@ def _objections(frame: Frame, times: Times) -> Iterator[str]:
 
 def _reveals_rows(frame: Frame, times: Times) -> bool:
     """The sums at two times differ by the rows between them, which rare values would then identify."""
-    formula, strata = frame.selection.formula, own_strata(frame)
+    formula, strata, is_summed = frame.selection.formula, own_strata(frame), times.start < times.stop
     inputs = distinct([*(node for term in formula.terms for node in term), *formula.offsets, frame.selection.by])
-    return has_small_group(frame, strata, *(frame.values[node.key].data for node in inputs)) and (
-        has_small_group(frame, strata, times.stop, times.has_event) or has_small_group(frame, strata, times.start)
-    )
+
+    def is_rare(*columns: Any) -> bool:
+        return has_small_group(frame, *(column[is_summed] for column in (strata, *columns)))
+
+    has_rare_values = is_rare(*(frame.values[node.key].data for node in inputs))
+    return has_rare_values and (is_rare(times.stop, times.has_event) or is_rare(times.start))
 
 
 def _own_events(frame: Frame) -> Any:

@@ -1,13 +1,13 @@
 """Cox's proportional hazards, as R's ``coxph`` fits them."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Final
 
 from typing_extensions import override
 
 from fedjob_protocol._study.design import Design
-from fedjob_protocol._study.fit import Estimator, NewtonFit
+from fedjob_protocol._study.fit import Estimates, Estimator, NewtonFit
 from fedjob_protocol._study.model import Model
 from fedjob_protocol._study.survival.consent import NO_CONSENT, STRATIFY, USE_GRID
 from fedjob_protocol._study.survival.event_times import EVENT_TIMES, EventTimes
@@ -50,6 +50,11 @@ class CoxModel(Model):
     @override
     def within_sites(self, design: Design) -> Estimator:
         return _CoxFit(self._within_sites(design), self.plan.rows)
+
+    @override
+    def warnings(self, estimates: Estimates) -> Iterator[str]:
+        if self.plan.parameters.robust and self.plan.formula.start and not self.plan.formula.cluster:
+            yield "the robust errors take each row for a patient; if a patient has several, add cluster(id)"
 
     def likelihood(self, design: Design, *, is_robust: bool = False) -> CoxLikelihood:
         """Return that of some columns in the formula's strata; raise `AlgorithmError` if a round cannot hold it."""

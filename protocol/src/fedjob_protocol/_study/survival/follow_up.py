@@ -18,6 +18,7 @@ FOLLOW_UP: Final = "follow-up"
 _MEANS: Final = {"time": "the sum of the times", "offset": "the sum of the offsets"}
 _FLAGS: Final = {
     "recurs": "whether a patient is at risk again after an event",
+    "seems-to-recur": "whether rows often start at the event of the row before them",
     "loses-events": "whether a row with an event lies within one step of the grid",
     "small-group": "whether a group is too small for a survival curve",
 }
@@ -37,12 +38,12 @@ class FollowUp(Task):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         plan, cluster, by = self.plan, self.plan.formula.cluster, self.plan.selection.by
         times = exact_times(frame, plan.outcome.values(frame))
+        has_start, has_ids = plan.formula.start is not None, bool(cluster and cluster.columns)
         return {
             "time": times.stop.sum(),
             "offset": plan.standardisation.design.offset(frame).sum(),
-            "recurs": float(
-                bool(plan.formula.start and cluster and cluster.columns) and _recurs(times, frame.clusters)
-            ),
+            "recurs": float(has_start and has_ids and _recurs(times, frame.clusters)),
+            "seems-to-recur": float(has_start and not has_ids and _seems_to_recur(times)),
             "loses-events": float((times.rounded(plan.parameters.time_grid).has_event != times.has_event).any()),
             "small-group": float(by is not None and has_small_group(frame, frame.values[by.key].data)),
         }
@@ -54,9 +55,16 @@ class FollowUp(Task):
 
 
 def _recurs(times: Times, clusters: Any) -> bool:
-    """A cluster whose rows overlap is a family or a ward, and no patient."""
+    """Clusters whose rows mostly overlap in time are families or wards, and no patients."""
     order = np.lexsort((times.start, clusters))
     earlier, later = order[:-1], order[1:]
     is_same = clusters[earlier] == clusters[later]
     overlaps = is_same & (times.start[later] < times.stop[earlier] * (1 - NEARLY_TIED))
-    return bool(np.setdiff1d(clusters[later[is_same & times.has_event[earlier]]], clusters[later[overlaps]]).size)
+    return bool((is_same & times.has_event[earlier]).any() and 2 * overlaps.sum() < is_same.sum())
+
+
+def _seems_to_recur(times: Times) -> bool:
+    """Without identifiers, look whether the next row starts at an event far more often than any row does."""
+    starts, stops = np.sort(times.start), times.stop[times.has_event]
+    by_chance = (np.searchsorted(starts, stops, "right") - np.searchsorted(starts, stops)).sum() / len(starts)
+    return bool((times.has_event[:-1] & (times.stop[:-1] == times.start[1:])).sum() > 3 * by_chance + 4)

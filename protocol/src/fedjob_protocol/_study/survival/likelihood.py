@@ -30,7 +30,7 @@ _RESCALING: Final = 150
 
 @dataclass(kw_only=True)
 class CoxLikelihood(Likelihood):
-    """The partial likelihood. Its loss is infinite, so that the step is halved, if the total of `OVERFLOWS` is positive."""
+    """The partial likelihood. If a site reports `OVERFLOWS`, the loss is infinite, so that the step is halved."""
 
     design: Design
     typical_time: float | None = None

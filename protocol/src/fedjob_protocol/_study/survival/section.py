@@ -73,6 +73,8 @@ class SurvivalSection(Section):
         if names or (overall and overall.p < CLEARLY_VIOLATED):
             problem = f"the hazards are not proportional for {shortened(names or ['the terms together'], 4)}"
             yield f"{problem}, so a hazard ratio is an average over time; consider strata(), or separate periods"
+        if self._flag("seems-to-recur"):
+            yield "events seem to recur, which the curves and the standard errors do not allow for; add cluster(id)"
         if any(point.survival == 0 for each in self._curves for point in each.points[:-1]):
             yield "a survival curve falls to 0 before other rows enter; begin at a time when more rows are at risk"
 
@@ -108,7 +110,7 @@ class SurvivalSection(Section):
         if formula.start and not (formula.cluster and formula.cluster.columns):
             yield "the curves assume that no patient has several events; if events recur, add cluster(id)"
         if formula.cluster:
-            yield "the intervals of the curves and the log-rank test ignore the clusters"
+            yield "the curves and the log-rank test ignore the clusters: each row counts as independent"
         if formula.strata and self._log_rank:
             yield "the curves and the log-rank test are not stratified"
         if len(self._curves) > 1 and not self._log_rank:
