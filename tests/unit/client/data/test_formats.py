@@ -73,6 +73,12 @@ def test_labels_match_a_csv_of_words_or_of_codes(tmp_path, form):
     assert [*content_of(read(content, recode=rules)).values()] == [["m", "w", "w"], [0, None, 0], [50, None, 70]]
 
 
+def test_labelled_answers_are_1_and_0_also_beside_another_label(tmp_path):
+    labels = {"x": {1: "Yes", 2: "No", 9: "Unknown"}}
+    content = written(tmp_path, "sav", {"x": [1, 2, 9]}, variable_value_labels=labels)
+    assert content_of(read(content, Wanted(numeric=frozenset("x")))) == {"x": [1, 0, None]}
+
+
 def test_declared_missing_codes_are_gaps(tmp_path):
     missing = {"a": [-1, {"lo": 90, "hi": 99}], "b": ["zz"]}
     content = written(tmp_path, "sav", {"a": [5, -1, 95], "b": ["zz", "u", "v"]}, missing_ranges=missing, compress=True)

@@ -43,7 +43,7 @@ _TIMES: Final = {
             DAY_SECONDS,
         ),
         r"(DATE|(DDMMYY|MMDDYY|YYMMDD|MMYY|YYMM|YYQ)[BCDNPS]?|(WEEK|WORD)DAT[EX]|(IS|[EB])8601DA|MONYY|YYMON|JULIAN"
-        r"|NLDATEW?|EURDFD[DE])[\d.]*": ("date", 1),
+        r"|YEAR|QTR|MONTH|MONNAME|NLDATEW?|EURDFD[DE])[\d.]*": ("date", 1),
         r"(TIME|TIMEAMPM|TOD|HHMM|MMSS|(IS|[EB])8601TM)[\d.]*": ("duration", DAY_SECONDS),
     },
 }
@@ -117,8 +117,12 @@ def _catalog(path: Path | None, encoding: str | None) -> dict[str, Any]:
         except (pyreadstat.ReadstatError, pyreadstat.PyreadstatError, ValueError) as error:
             remedy = "move it away, and name the codes in data.parameters.recode"
             raise DataError(f"its catalogue {file.name} cannot be read ({one_line(error)}); {remedy}") from None
-        return {name.upper(): labels for name, labels in found.value_labels.items()}
+        return {_format_name(name): labels for name, labels in found.value_labels.items()}
     return {}
+
+
+def _format_name(shown: str) -> str:
+    return shown.upper().rstrip("0123456789.")
 
 
 def _described(
@@ -134,7 +138,7 @@ def _described(
             cells = _written(days + SERIALS[program][0]) if meaning == "date" else cells
             return cells, replace(facts, kind=Kind.DATE)
     labels = metadata.variable_value_labels.get(name, {})
-    if program == "SAS" and not _SAS_OWN.fullmatch(own := shown.upper().rstrip("0123456789.")):
+    if program == "SAS" and not _SAS_OWN.fullmatch(own := _format_name(shown)):
         labels = catalog.get(own, {})
         note = "has a format that is in no catalogue beside the file, so its codes are used"
         facts = facts if labels else replace(facts, notes=(note,))

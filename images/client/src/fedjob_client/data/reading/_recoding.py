@@ -91,11 +91,10 @@ def _column(grid: Grid, place: int, settings: FileFormat, notes: list[str], *, w
 
 
 def _has_words(grid: Grid, place: int) -> bool:
-    """Return whether labels are in use that are neither numbers nor yes and no."""
-    if not grid.facts_of(place).is_labelled:
-        return False
-    keys = set(map(value_key, distinct(grid.columns[place])[0].to_pylist())) - GAPS - {""}
-    return not all(is_number(key_among(key, (YES, NO))) for key in keys)
+    """Return whether the labels are neither numbers nor yes and no, whichever of them occur at this site."""
+    facts = grid.facts_of(place)
+    keys = {key_among(value_key(label), (YES, NO)) for label in facts.labels.values()} - GAPS
+    return facts.is_labelled and not (keys >= {YES, NO} or all(map(is_number, keys)))
 
 
 def _key(text: str, settings: FileFormat) -> str:

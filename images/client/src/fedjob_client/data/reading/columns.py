@@ -68,6 +68,8 @@ class Columns:
         """Return a number for each row, the same for equal cells, and -1 for a gap."""
         self._check_formulas(place)
         cells, gaps = self._grid.columns[place], GAPS | _TAGGED_GAPS if self._gaps is None else self._gaps
+        if self._gaps is None and (codes := _runs(cells)) is not None:
+            return codes
         texts = pc.utf8_trim_whitespace(cells) if is_text(cells) else cells.cast(pa.string())
         is_gap = pc.is_in(pc.utf8_lower(texts), pa.array(["", *gaps, *([] if is_text(cells) else ["nan"])]))
         texts = pc.if_else(is_gap, None, texts)
@@ -183,6 +185,16 @@ class Columns:
         if value_key(texts[first].as_py()) in (YES, NO):
             first = next((at for at in words if value_key(texts[at].as_py()) not in (YES, NO)), first)
         return int((codes == first).argmax())
+
+
+def _runs(cells: Arrow) -> Array | None:
+    """Return the groups of whole numbers that ascend, as most identifiers do, without hashing them."""
+    if not cells.null_count and (not is_text(cells) or pc.all(pc.ascii_is_decimal(cells)).as_py()):
+        with suppress(pa.ArrowInvalid):
+            numbers = as_numpy(cells.cast(pa.int64()))
+            if (numbers[1:] >= numbers[:-1]).all():
+                return np.append(0, np.cumsum(numbers[1:] != numbers[:-1]))
+    return None
 
 
 def _are_measurements(texts: Arrow, counts: Array, sample: Sequence[str]) -> bool:

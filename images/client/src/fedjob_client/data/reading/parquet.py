@@ -44,7 +44,7 @@ def _unpacked(content: bytes, most_bytes: int) -> Arrow:
         _check_prefixes(file, groups, most_bytes)
         table = file.read(use_threads=False)
         check_limit(sum(map(_text_bytes, table.columns)), most_bytes, "bytes unpacked", "divide it")
-        types = {each.path: each.logical_type.type for each in file.schema}
+        types = {each.path: str(each.logical_type).upper() for each in file.schema}
         kept = [
             (name, cells)
             for name, cells in zip(table.column_names, table.columns, strict=True)
