@@ -82,9 +82,8 @@ def folded(title: str, text: str) -> str:
 
 def framed(page: str) -> str:
     """Return a whole page in a frame, so that its styles do not reach the notebook."""
-    return (
-        f'<iframe title="Report" sandbox srcdoc="{html.escape(page)}" style="width:100%;height:42em;border:0"></iframe>'
-    )
+    style = "width:100%;height:42em;border:0"
+    return f'<iframe title="Report" sandbox="allow-downloads" srcdoc="{html.escape(page)}" style="{style}"></iframe>'
 
 
 def run_view(source: Source, job: FederatedJob, curves: Mapping[str, Mapping[int, float]]) -> str:

@@ -1,6 +1,8 @@
 """The report of a complete job."""
 
 import json
+import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -10,17 +12,18 @@ from typing_extensions import override
 from fedjob._api.arguments import StrPath
 from fedjob._api.display import framed
 from fedjob._api.records import Records
-from fedjob._errors import UsageError
+from fedjob._errors import UsageError, file_errors
 from fedjob._local.locations import location, written
 from fedjob._results.report import document
+from fedjob._results.report.figures import figures
 from fedjob._results.report.spreadsheet import as_csv
 from fedjob._results.report.webpage import as_html
 from fedjob_protocol.algorithms import Curve, Result, Table, Text
-from fedjob_protocol.wire import printable
+from fedjob_protocol.wire import Answer, printable
 
 
 class Report:
-    """The [report](../study.md) of a complete job, from `Run.report`. A notebook shows its page."""
+    """The [report](../report.md) of a complete job, from `Run.report`. A notebook shows its page."""
 
     def __init__(self, content: document.Report) -> None:
         self._content = content
@@ -28,13 +31,66 @@ class Report:
     @property
     def coefficients(self) -> Records[None]:
         """A record for each term of a regression, with odds or hazard ratios where they have a meaning."""
-        rows = [item.model_dump(by_alias=False) for item in self._content.coefficients]
-        if ratio := self._content.ratio:
-            names = {"estimate": ratio.replace(" ", "_"), "low": "ratio_low", "high": "ratio_high"}
-            with np.errstate(over="ignore"):
-                for row in rows:
-                    row.update({new: float(np.exp(row[old])) for old, new in names.items() if row[old] is not None})
-        return Records(rows, None, self._content.caveats)
+        return Records(map(self._estimate, self._content.coefficients), None, self._content.caveats)
+
+    @property
+    def crude(self) -> Records[None]:
+        """Of a formula: the same for each main effect, fitted alone to the same rows."""
+        return Records(map(self._estimate, self._content.crude or ()), None)
+
+    @property
+    def thresholds(self) -> Records[None]:
+        """A record for each threshold of an ordinal model."""
+        return Records(map(_record, self._content.thresholds or ()), None)
+
+    @property
+    def model(self) -> dict[str, Any]:
+        """Of a formula: its text, subset and event, the deviance, and the deviation of random intercepts."""
+        return _record(self._content.model) if self._content.model else {}
+
+    @property
+    def flow(self) -> dict[str, Any]:
+        """Of a formula: the rows that were offered, left out and analysed. Hidden counts are `None`."""
+        return _record(self._content.flow) if self._content.flow else {}
+
+    @property
+    def baseline(self) -> Records[None]:
+        """Of a formula: Table 1, with a record for each line and group. The group of all rows is `None`."""
+        return Records(_baseline(self._content.baseline) if self._content.baseline else (), None)
+
+    @property
+    def tests(self) -> Records[None]:
+        """A record for each joint test, and for those of the curves, of proportional hazards and of the sites."""
+        parts = self._content.all_tests.items()
+        return Records(({"section": section, **_record(test)} for section, tests in parts for test in tests), None)
+
+    @property
+    def survival(self) -> Records[list[dict[str, Any]]]:
+        """A record for each point of the Kaplan-Meier curves. `details` has each group's median and numbers at risk."""
+        rows = ({"group": curve.group, **_record(point)} for curve in self._content.survival for point in curve.points)
+        return Records(rows, self.to_dict()["survival"])
+
+    @property
+    def site_effects(self) -> Records[list[dict[str, Any]]]:
+        """A record for the effect of `by` at each site. `details` has their means and heterogeneity."""
+        effects = self._content.site_effects or ()
+        rows = ({"site": site, **self._estimate(item)} for each in effects for site, item in each.sites.items())
+        return Records(rows, self.to_dict().get("siteEffects", []))
+
+    @property
+    def methods(self) -> str:
+        """The text of the methods."""
+        return self._content.methods
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The doubts about the files and the results."""
+        return self._content.warnings
+
+    @property
+    def figures(self) -> dict[str, str]:
+        """Each figure as the text of an SVG file, by names such as `flow`, `forest` and `survival`."""
+        return figures(self._content)
 
     @property
     def metrics(self) -> Records[None]:
@@ -77,12 +133,54 @@ class Report:
             path.write_bytes(data)
         return str(target)
 
+    def save_figures(self, folder: StrPath) -> list[str]:
+        """Write or replace each figure as `NAME.svg` in a folder, or below a URL; return the files."""
+        files = []
+        for name, svg in self.figures.items():
+            target = location(f"{(os.fspath(folder) or '.').removesuffix('/')}/{name}.svg")
+            if isinstance(target, Path):
+                with file_errors(target.parent):
+                    target.parent.mkdir(parents=True, exist_ok=True)
+            with written(target) as path:
+                path.write_bytes(svg.encode())
+            files.append(str(target))
+        return files
+
+    def _estimate(self, item: document.Coefficient) -> dict[str, Any]:
+        row = _record(item)
+        if ratio := self._content.ratio:
+            names = {"estimate": ratio.replace(" ", "_"), "low": "ratio_low", "high": "ratio_high"}
+            with np.errstate(over="ignore"):
+                row |= {new: float(np.exp(row[old])) for old, new in names.items() if row[old] is not None}
+            if item.estimate is None:
+                row |= dict.fromkeys(names.values())
+        return row
+
     @override
     def __repr__(self) -> str:
         return f"<Report of {self._content.job}, round {self._content.round}: {printable(self._content.title)}>"
 
     def _repr_html_(self) -> str:
         return framed(self.to_text())
+
+
+def _record(item: Answer) -> dict[str, Any]:
+    return item.model_dump(by_alias=False)
+
+
+def _baseline(table: document.ArmTable) -> Iterator[dict[str, Any]]:
+    def records(variable: str, level: str | None, row: document.ArmRow, difference: float | None = None) -> Any:
+        for group, cell in (*row.groups.items(), (None, row.overall)):
+            line = {"variable": variable, "level": level, "group": group}
+            yield {**line, **_record(cell), "standardised_difference": difference}
+
+    for row in filter(None, (table.rows, table.events)):
+        yield from records(f"({row.name})", None, row)
+    for each in table.variables:
+        for row in filter(None, (each.numbers, *each.levels)):
+            yield from records(each.name, None if each.numbers else row.name, row, each.standardised_difference)
+        if each.missing.overall.count != 0:
+            yield from records(each.name, "(missing)", each.missing)
 
 
 def _rows(result: Result) -> list[dict[str, Any]]:

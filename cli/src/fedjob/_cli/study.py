@@ -91,10 +91,15 @@ def show_survey(file: Path, overrides: tuple[str, ...]) -> int:
     return EXIT_FAILED if survey.errors else 0
 
 
-def write_report(target: str, cluster: Cluster | None, *, kind: str, file: Location | None) -> None:
+def write_report(
+    target: str, cluster: Cluster | None, *, kind: str, file: Location | None, figures: str | None
+) -> None:
     """Write the report of a job: HTML to a file; JSON and CSV to standard output, unless there is a ``file``."""
     report = Run(results_of(target, cluster)).report()
+    drawn = [] if figures is None else report.save_figures(figures)
     if file is None and kind != "html":
         say(report.to_text(kind))
     else:
         say(f"wrote {report.save(file or f'{Path(target).resolve().name}-report.html', format=kind)}")
+        if figures is not None:
+            say(f"wrote {', '.join(drawn)}" if drawn else "the report has no figures")

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     default="html",
     help="Output format. Without --file, json and csv are printed.",
 )
+@click.option("--figures", metavar="DIR", help="Also write each figure as an SVG file to this folder or URL.")
 @ON_CLUSTER
 def report_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
     """Write the report of a complete job: Table 1, coefficients, metrics and methods."""

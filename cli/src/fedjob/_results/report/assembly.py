@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from fedjob._errors import ResultError
 from fedjob._results.models import read_model
 from fedjob._results.privacy import privacy_document
-from fedjob._results.report.characteristics import min_cell, only_totals, row_counts, table_one
+from fedjob._results.report.characteristics import min_cell, name_of, only_totals, row_counts, table_one
 from fedjob._results.report.coefficients import coefficients
 from fedjob._results.report.document import Coefficient, Metrics, Report, Row, Variable
 from fedjob._results.report.methods import caveats, methods, title
@@ -20,7 +20,9 @@ from fedjob_operator.core.conditions import TERMINAL
 from fedjob_protocol._provenance import Discrepancy
 from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.algorithms._comparison import Comparison
+from fedjob_protocol.algorithms._declared import study_of
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.columns import by_column
 from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.preparation import preparation_of
 from fedjob_protocol.tables.summary import Basis, Outcome
@@ -81,12 +83,14 @@ def report_of(study: Study) -> Report:
         warnings=(*_warnings(study), *files.warnings),
         notes=files.notes,
         methods=methods(study, overall),
+        titles=_titles(study) or None,
         site_count=study.site_count,
         privacy=privacy_document(study.job),
         omissions=tuple(omissions(study)) or None,
     )
     result = next((each for each in final.results or () if isinstance(each, StudyResult)), None)
-    return with_result(report, study, result) if result else report
+    settings = study_of(study.job.spec.strategy.name, study.job.spec.strategy.parameters)
+    return with_result(report, study, settings, result) if result and settings else report
 
 
 def _description(study: Study) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
@@ -96,6 +100,13 @@ def _description(study: Study) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
         return (), ()
     rows, table1 = row_counts(sites), table_one(sites, is_evaluated=study.is_apparent)
     return (rows, table1) if basis is None else only_totals(rows, table1, sites[0].summary)
+
+
+def _titles(study: Study) -> dict[str, str]:
+    """Return the label or unit of each column, unless the files that have one disagree."""
+    columns = by_column(study.survey.sites).values()
+    titles = {name_of(column): {part.title for part in column.values() if part.title} for column in columns}
+    return {name: min(own) for name, own in titles.items() if len(own) == 1 and min(own).lower() != name.lower()}
 
 
 def _name(study: Study, client: int) -> str:

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from pydantic import Field
 
+from fedjob_protocol._study.result import HypothesisTest
 from fedjob_protocol.algorithms import Result
 from fedjob_protocol.wire import Answer, is_absent
 
@@ -54,6 +55,10 @@ class Coefficient(Answer):
     column: str | None = Field(default=None, exclude=True)
     """``None`` for the intercept."""
     contrast: str = Field(default="", exclude=True)
+    is_spline: bool = Field(default=False, exclude=True)
+    level: str | None = Field(default=None, exclude=True)
+    reference: str | None = Field(default=None, exclude=True)
+    """With `level`: the values that a main effect of a formula compares."""
 
 
 class Metrics(Answer):
@@ -77,6 +82,122 @@ class RiskGroup(Answer):
     rows: int
     predicted: float
     observed: float
+
+
+class RowFlow(Answer):
+    """The way of all rows from the files into a formula. Hidden counts are ``None``."""
+
+    offered: int | None
+    outside_subset: int | None
+    eligible: int | None
+    incomplete: int | None
+    missing: dict[str, int | None]
+    """The incomplete rows by variable. A row may count several times."""
+    analysed: int
+    events: int | None
+
+
+class ArmCell(Answer):
+    """A count, a mean or a median in one group. A cell with none of them is hidden."""
+
+    count: int | None = None
+    percent: float | None = None
+    mean: float | None = None
+    standard_deviation: float | None = None
+    median: float | None = None
+    lower_quartile: float | None = None
+    upper_quartile: float | None = None
+
+
+class ArmRow(Answer):
+    """A line of the table by arm."""
+
+    name: str
+    groups: dict[str, ArmCell]
+    overall: ArmCell
+    decimals: int = Field(default=0, exclude=True)
+
+
+class ArmVariable(Answer):
+    """A variable in the table by arm."""
+
+    name: str
+    role: str
+    numbers: ArmRow | None = None
+    levels: tuple[ArmRow, ...] = ()
+    missing: ArmRow
+    standardised_difference: float | None = None
+
+
+class ArmTable(Answer):
+    """Table 1 of a formula. Without ``by``, it has no groups."""
+
+    by: str | None
+    rows: ArmRow
+    events: ArmRow | None
+    variables: tuple[ArmVariable, ...]
+
+
+class FittedModel(Answer):
+    """A formula, and the figures of its fit."""
+
+    name: str
+    formula: str
+    subset: str | None
+    event: str | None
+    version: str
+    errors: str | None = None
+    clusters: int | None = None
+    parameters: int | None = None
+    deviance: float | None = None
+    null_deviance: float | None = None
+    residual_deviation: float | None = None
+    site_deviation: float | None = None
+    """The standard deviation of the random intercepts."""
+
+
+class CurvePoint(Answer):
+    """A Kaplan-Meier curve from one time on."""
+
+    time: float
+    survival: float
+    standard_error: float | None = None
+    low: float | None = None
+    high: float | None = None
+    at_risk: int | None = None
+    events: int | None = None
+
+
+class AtRisk(Answer):
+    """The number at risk at a round time."""
+
+    time: float
+    count: int | None
+
+
+class GroupSurvival(Answer):
+    """The survival of one group. A group of few rows has no points."""
+
+    group: str
+    median: float | None = None
+    median_low: float | None = None
+    median_high: float | None = None
+    events: int | None = None
+    time_at_risk: float | None = None
+    points: tuple[CurvePoint, ...] = ()
+    at_risk: tuple[AtRisk, ...] = ()
+
+
+class SiteEffects(Answer):
+    """One coefficient of ``by`` at each site."""
+
+    term: str
+    sites: dict[str, Coefficient]
+    common: Coefficient | None
+    random: Coefficient | None
+    test: HypothesisTest | None
+    i_squared: float | None
+    tau_squared: float | None
 
 
 class Report(Answer):
@@ -108,6 +229,36 @@ class Report(Answer):
     """The parts that privacy rules out."""
     results: tuple[Result, ...] | None = Field(default=None, exclude_if=is_absent)
     """Those of the algorithm, which decides alone what they show."""
+    survival: tuple[GroupSurvival, ...] = ()
+    model: FittedModel | None = Field(default=None, exclude_if=is_absent)
+    """Only a formula has this and the following parts."""
+    flow: RowFlow | None = Field(default=None, exclude_if=is_absent)
+    baseline: ArmTable | None = Field(default=None, exclude_if=is_absent)
+    crude: tuple[Coefficient, ...] | None = Field(default=None, exclude_if=is_absent)
+    thresholds: tuple[Coefficient, ...] | None = Field(default=None, exclude_if=is_absent)
+    tests: tuple[HypothesisTest, ...] | None = Field(default=None, exclude_if=is_absent)
+    log_rank: HypothesisTest | None = Field(default=None, exclude_if=is_absent)
+    proportional_hazards: tuple[HypothesisTest, ...] | None = Field(default=None, exclude_if=is_absent)
+    site_effects: tuple[SiteEffects, ...] | None = Field(default=None, exclude_if=is_absent)
+    titles: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
+    """The labels or units that the files give their columns."""
+    time: str = Field(default="", exclude=True)
+    """The name of the survival time."""
     predictor: str = Field(default="", exclude=True)
     """The scale of the intercept, if it is not that of the outcome."""
     has_model: bool = Field(default=True, exclude=True)
+
+    @property
+    def all_tests(self) -> dict[str, tuple[HypothesisTest, ...]]:
+        """The tests by their key in JSON."""
+        return {
+            "tests": self.tests or (),
+            "logRank": (self.log_rank,) if self.log_rank else (),
+            "proportionalHazards": self.proportional_hazards or (),
+            "siteEffects": tuple(each.test for each in self.site_effects or () if each.test),
+        }
+
+    def titled(self, column: str) -> str:
+        """Return a column's name with its label or unit."""
+        title = (self.titles or {}).get(column)
+        return f"{column} ({title})" if title else column

@@ -3,12 +3,37 @@
 import math
 
 from fedjob._results.report.document import HIDDEN, Coefficient
+from fedjob_protocol._study.result import HypothesisTest
 
 
 def number_text(value: float, decimals: int) -> str:
     """Format a number; one that these decimals would lose gets two digits."""
     is_plain = value == 0 or 10.0**-decimals <= abs(value) < 1e9
     return (f"{value:,.{decimals}f}" if is_plain else f"{value:.2g}").replace("-", "\N{MINUS SIGN}").replace("inf", "∞")
+
+
+def short_text(value: float, decimals: int | None = None) -> str:
+    """Format a number without closing zeros; by default to four digits."""
+    if decimals is None:
+        decimals = max(0, 3 - math.floor(math.log10(abs(value) or 1)))
+    text = number_text(value, decimals)
+    return text.rstrip("0").rstrip(".") if "." in text and "e" not in text else text
+
+
+def count_text(count: int | None) -> str:
+    """Format a count that may be hidden."""
+    return "\N{EN DASH}" if count is None else f"{count:,}"
+
+
+def statistic_text(test: HypothesisTest) -> str:
+    """Format the statistic of a test, with its degrees of freedom."""
+    degrees = ", ".join(str(each) for each in (test.degrees_of_freedom, test.residual_degrees_of_freedom) if each)
+    return f"{'F' if test.method == 'F' else 'χ²'}({degrees}) = {test.statistic:.2f}"
+
+
+def p_clause(p: float) -> str:
+    """Format a p value within a sentence."""
+    return "p < 0.001" if p < 0.001 else f"p = {p_text(p)}"
 
 
 def p_text(p: float | None) -> str:

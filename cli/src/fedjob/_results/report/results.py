@@ -36,14 +36,13 @@ def result_lines(results: Sequence[Result]) -> Iterator[str]:
 
 
 def estimate_lines(report: Report) -> Iterator[str]:
-    """Yield the estimates of a formula, and the warnings that belong beside them."""
+    """Yield the estimates of a formula."""
     yield f"result: {report.title}"
     terms = [item for item in report.coefficients if item.column is not None]
     ratio = report.ratio if terms else None
     if rows := [(item.term, effect_text(item, ratio), p_text(item.p)) for item in terms or report.coefficients]:
         lines = _aligned([("term", f"{ratio or 'coefficient'} (95 % CI)", "p"), *rows])
         yield from _indented([line.replace("\N{MINUS SIGN}", "-") for line in lines])
-    yield from (f"warning: {line}" for line in report.warnings)
 
 
 def _indented(lines: Sequence[str]) -> Iterator[str]:

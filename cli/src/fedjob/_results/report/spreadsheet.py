@@ -6,8 +6,9 @@ import re
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from fedjob._results.report.document import Report, Row
+from fedjob._results.report.document import ArmRow, ArmTable, Report, Row
 from fedjob_protocol.algorithms import Curve, Table, Text
+from fedjob_protocol.wire import Answer
 
 Line: TypeAlias = tuple[str, str, str, str, str, str | float]
 HEADER: Final = ("section", "name", "level", "site", "measure", "value")
@@ -19,7 +20,7 @@ def as_csv(report: Report) -> str:
     """Format a report. An apostrophe keeps text from being read as a formula; totals have no site."""
     text = io.StringIO()
     writer = csv.writer(text, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n")
-    for line in (HEADER, *_results(report), *_figures(report), *_words(report)):
+    for line in (HEADER, *_results(report), *_figures(report), *_formula(report), *_survival(report), *_words(report)):
         writer.writerow(_FORMULA.sub(r"\1'", cell) if isinstance(cell, str) else cell for cell in line)
     return text.getvalue()
 
@@ -41,9 +42,10 @@ def _results(report: Report) -> Iterator[Line]:
 
 
 def _figures(report: Report) -> Iterator[Line]:
-    for item in report.coefficients:
-        for measure, value in item.model_dump(by_alias=True, exclude={"term"}, exclude_none=True).items():
-            yield "coefficients", item.term, "", "", measure, value
+    estimates = {"coefficients": report.coefficients, "crude": report.crude, "thresholds": report.thresholds}
+    for section, items in estimates.items():
+        for item in items or ():
+            yield from _fields(item, section, item.term)
     for site, metrics in (("", report.metrics.overall), *report.metrics.sites.items()):
         yield from (("metrics", report.metrics.measured_on, "", site, *metric) for metric in metrics.items())
     for variable in report.table1:
@@ -60,13 +62,60 @@ def _figures(report: Report) -> Iterator[Line]:
             yield from ((section, str(number), "", "", *figure) for figure in point.model_dump().items())
 
 
-def _cells(section: str, name: str, level: str, row: Row) -> Iterator[Line]:
-    for site, cell in (*row.sites.items(), ("", row.overall)):
+def _fields(item: Answer, section: str, name: str, level: str = "", site: str = "") -> Iterator[Line]:
+    """Yield the single figures and texts of a part, without its name."""
+    for measure, value in item.model_dump(by_alias=True, exclude={"term", "name", "group"}).items():
+        if isinstance(value, str | int | float):
+            yield section, name, level, site, measure, value
+
+
+def _formula(report: Report) -> Iterator[Line]:
+    if report.model and report.flow:
+        yield from _fields(report.model, "model", report.model.name)
+        yield from _fields(report.flow, "flow", report.job)
+        for name, rows in report.flow.missing.items():
+            yield ("flow", name, "", "", "isHidden", True) if rows is None else ("flow", name, "", "", "missing", rows)
+    if report.baseline:
+        yield from _baseline(report.baseline)
+    for section, tests in report.all_tests.items():
+        for test in tests:
+            yield from _fields(test, section, test.name)
+    for each in report.site_effects or ():
+        yield from _fields(each, "siteEffects", each.term)
+        for site, item in each.sites.items():
+            yield from _fields(item, "siteEffects", each.term, site=site)
+        for level, mean in (("common", each.common), ("random", each.random)):
+            yield from _fields(mean, "siteEffects", each.term, level) if mean else ()
+
+
+def _baseline(table: ArmTable) -> Iterator[Line]:
+    """Yield the table by arm. The group stands in the place of the site."""
+    for row in filter(None, (table.rows, table.events)):
+        yield from _cells("baselineRows", row.name, "", row)
+    for variable in table.variables:
+        yield from _fields(variable, "baseline", variable.name)
+        for row in filter(None, (variable.numbers, *variable.levels)):
+            yield from _cells("baseline", variable.name, "" if variable.numbers else row.name, row)
+        yield from _cells("baselineMissing", variable.name, "", variable.missing)
+
+
+def _survival(report: Report) -> Iterator[Line]:
+    for curve in report.survival:
+        yield from _fields(curve, "survival", curve.group)
+        for section, points in (("survival", curve.points), ("atRisk", curve.at_risk)):
+            for number, point in enumerate(points, 1):
+                yield from _fields(point, section, curve.group, str(number))
+
+
+def _cells(section: str, name: str, level: str, row: Row | ArmRow) -> Iterator[Line]:
+    cells = row.sites if isinstance(row, Row) else row.groups
+    for site, cell in (*cells.items(), ("", row.overall)):
         for measure, value in (cell.model_dump(by_alias=True, exclude_defaults=True) or {"isHidden": True}).items():
             yield section, name, level, site, measure, value
 
 
 def _words(report: Report) -> Iterator[Line]:
     texts = {"warnings": report.warnings, "notes": report.notes, "methods": [report.methods], "digest": [report.digest]}
+    texts["caveats"] = report.caveats if report.model else ()  # otherwise the methods have them
     texts["notes"] = (*(report.omissions or ()), *report.notes)
     return ((section, report.job, "", "", "text", line) for section, lines in texts.items() for line in lines)

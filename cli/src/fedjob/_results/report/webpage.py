@@ -1,20 +1,18 @@
 """A report as one HTML file, without scripts or links to other files."""
 
+from base64 import b64encode
 from itertools import count
 from typing import Final
 
-from jinja2 import Environment, PackageLoader, StrictUndefined
-
-from fedjob._results.privacy import epsilon_text
-from fedjob._results.report.document import Report
-from fedjob._results.report.forest import WIDTH, axis_for
-from fedjob._results.report.numerals import effect_text, number_text
-from fedjob._results.report.results import cell_text, scale_of
+from fedjob._results.report.document import Report, Row
+from fedjob._results.report.figures import figures
+from fedjob._results.report.numerals import number_text
+from fedjob._results.report.templating import templates
 
 POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 """Content security policy of the file."""
 SITES_ACROSS: Final = 5
-"""Sites that fit on a printed page; a table with more is continued below."""
+"""Sites that fit on a printed page. Of more, it has the range, and their tables are folded away."""
 _METRICS: Final = {
     "auc": "AUC",
     "concordance": "Concordance",
@@ -29,28 +27,34 @@ _METRICS: Final = {
 
 def as_html(report: Report) -> str:
     """Format a report."""
-    templates = Environment(
-        loader=PackageLoader(__package__, "."),
-        autoescape=True,
-        undefined=StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
-    templates.filters |= {
-        "effect": effect_text,
-        "epsilon": epsilon_text,
-        "number": number_text,
-        "cell": cell_text,
-        "scale": scale_of,
-    }
     shown = {name for metrics in (report.metrics.overall, *report.metrics.sites.values()) for name in metrics}
-    return templates.get_template("report.html").render(
-        report=report,
-        policy=POLICY,
-        next_table=count(1).__next__,
-        next_figure=count(1).__next__,
-        across=SITES_ACROSS,
-        width=WIDTH,
-        axis=axis_for(report.coefficients, is_ratio=report.ratio is not None),
-        metrics={name: _METRICS.get(name, name) for name in (*_METRICS, *sorted(shown)) if name in shown},
+    return (
+        templates()
+        .get_template("report.html")
+        .render(
+            report=report,
+            policy=POLICY,
+            next_table=count(1).__next__,
+            next_figure=count(1).__next__,
+            across=SITES_ACROSS,
+            span=_span,
+            data_url=_data_url,
+            figures=figures(report),
+            crude={item.term: item for item in report.crude or ()},
+            metrics={name: _METRICS.get(name, name) for name in (*_METRICS, *sorted(shown)) if name in shown},
+        )
     )
+
+
+def _data_url(svg: str) -> str:
+    return f"data:image/svg+xml;base64,{b64encode(svg.encode()).decode()}"
+
+
+def _span(row: Row) -> str:
+    """Format the range of the sites' means or percentages that are shown."""
+    means = [cell.mean for cell in row.sites.values() if cell.mean is not None]
+    values = means or [cell.percent for cell in row.sites.values() if cell.percent is not None]
+    if len(values) < 2:
+        return "\N{EN DASH}"
+    span = " to ".join(number_text(end(values), row.decimals if means else 1) for end in (min, max))
+    return span + " %" * (not means) + f" ({len(values)} sites)" * (len(values) < len(row.sites))

@@ -1,21 +1,123 @@
 """Add the result of a formula to a report."""
 
-from fedjob._results.report.document import Report
-from fedjob._results.report.paper.estimates import coefficient
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from fedjob._results.report.document import ArmTable, Cell, FittedModel, Metrics, Report, Row, RowFlow, Variable
+from fedjob._results.report.paper.by_arm import arm_table, has_hidden
+from fedjob._results.report.paper.by_site import hidden_sites, site_table
+from fedjob._results.report.paper.curves import group_curves
+from fedjob._results.report.paper.estimates import coefficient, crude_estimates, site_effects, threshold
+from fedjob._results.report.paper.flow import row_flow
 from fedjob._results.report.paper.names import Names
+from fedjob._results.report.paper.wording import Wording
 from fedjob._results.report.study import Study
-from fedjob_protocol._models import model_traits
-from fedjob_protocol._study.result import StudyResult
+from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._study.parameters import StudyParameters
+from fedjob_protocol._study.result import Baseline, StudyResult, Survival, site_level
+from fedjob_protocol.tables._keys import name_key
 
 
-def with_result(report: Report, study: Study, result: StudyResult) -> Report:
-    """Return the report with the estimates in place of the stored result."""
-    names, fitted = Names(study), result.regression.coefficients if result.regression else ()
+def with_result(report: Report, study: Study, settings: StudyParameters, result: StudyResult) -> Report:
+    """Return the report with the parts of a paper in place of the stored result."""
+    names, least, survival = Names(study, result), report.min_cell, result.survival or Survival()
+    words, arms = Wording(study, settings, result, names), arm_table(result, settings.by, names, least)
+    flow = row_flow(result.flow, arms.events.overall.count if arms.events else None, names, least)
+    table1, sizes = tuple(site_table(report.table1, arms, result, names, least)), _site_sizes(study)
+    tiny = [names.site(client) for client, rows in sizes.items() if rows < least]
     parts = {
+        "title": words.title,
+        "time": words.time,
+        "ratio": words.scale[0],
+        "predictor": words.scale[1],
         "results": None,
-        "ratio": model_traits(result.model).ratio,
-        "coefficients": tuple(coefficient(each.parts, each.adjusted, names) for each in fitted),
-        "warnings": (*map(names.text, result.warnings), *report.warnings),
-        "notes": (*map(names.text, result.notes), *report.notes),
+        "metrics": Metrics(measured_on="", overall={}, sites={}),
+        "site_count": len(sizes),
+        "model": _model(words, flow),
+        "flow": flow,
+        "rows": _rows(report.rows, flow),
+        "table1": table1,
+        "baseline": arms,
+        "survival": tuple(group_curves(result, arms, names, least)),
+        "log_rank": survival.log_rank,
+        "proportional_hazards": survival.proportional_hazards,
+        "warnings": (*map(names.text, result.warnings), *_without_figures(report.warnings, tiny)),
+        "notes": (*map(names.text, result.notes), *_notes(result, arms, least), *report.notes),
     }
-    return report.model_copy(update=parts)
+    report = report.model_copy(update=parts | _estimates(words, arms, table1, least))
+    return report.model_copy(update={"caveats": tuple(words.caveats(report)), "methods": words.methods(report)})
+
+
+def _site_sizes(study: Study) -> dict[int, int]:
+    """Return the analysed rows of each client that has any."""
+    return {each.client: each.examples for each in study.final.contributors if each.examples}
+
+
+def _model(words: Wording, flow: RowFlow) -> FittedModel:
+    result, settings = words.result, words.settings
+    # The null deviance follows from the number of events.
+    fields = {*FittedModel.model_fields} - ({"null_deviance"} if result.events and flow.events is None else set())
+    return FittedModel(
+        name=result.model,
+        formula=settings.formula.text,
+        subset=settings.subset.text if settings.subset else None,
+        event=words.event,
+        version=result.version,
+        **(result.regression.model_dump(include=fields, by_alias=False) if result.regression else {}),
+    )
+
+
+def _rows(surveyed: Sequence[Row], flow: RowFlow) -> tuple[Row, ...]:
+    """Return the flow in the shape of the rows by site. Sites tell the rows that they left out only as a sum."""
+    sites = surveyed[0].sites if surveyed else {}
+    lost = {"Left out: not in the subset": flow.outside_subset, "Left out: missing values": flow.incomplete}
+    return (
+        Row(name="Analysed", sites=sites, overall=Cell(count=flow.analysed)),
+        *(Row(name=name, sites=dict.fromkeys(sites, Cell()), overall=Cell(count=rows)) for name, rows in lost.items()),
+    )
+
+
+def _estimates(words: Wording, arms: ArmTable, table1: Sequence[Variable], least: int) -> dict[str, Any]:
+    result, names = words.result, words.names
+    if (fit := result.regression) is None:
+        return {}
+    by, outcome = name_key(arms.by or ""), words.formula.outcome.columns
+    lacking = {name_key(each.name): hidden_sites(each) for each in table1}
+    sites = {site for key in outcome for site in lacking.get(key, ())}
+    lines = (row for each in arms.variables if each.role == "Outcome" for row in (each.numbers, *each.levels))
+    hidden = {SITE} if sites else set()
+    hidden |= {by} if any(map(has_hidden, filter(None, (arms.rows, arms.events, *lines)))) else set()
+    # Without covariates, a site's estimate and its error follow from its table of arms and outcomes.
+    is_crude = all(node.columns <= {by} for term in words.formula.terms for node in term)
+    sites = sites | lacking.get(by, set()) if is_crude and result.other_levels and not words.time else set()
+    return {
+        "coefficients": tuple(coefficient(each.parts, each.adjusted, names) for each in fit.coefficients),
+        "crude": tuple(crude_estimates(result, names, _level_sizes(words, by), hidden, least)),
+        "thresholds": tuple(threshold(name, effect, names) for name, effect in fit.thresholds.items()),
+        "tests": fit.tests,
+        "site_effects": tuple(site_effects(each, names, sites) for each in result.heterogeneity),
+    }
+
+
+def _level_sizes(words: Wording, by: str) -> Mapping[str, Mapping[str, int]]:
+    baseline = words.result.baseline or Baseline()
+    sizes = {
+        each.column or each.variable: dict(zip(each.levels, each.overall.counts, strict=True))
+        for each in baseline.characteristics
+    }
+    sites = {site_level(client): rows for client, rows in _site_sizes(words.study).items()}
+    return {**sizes, SITE: sites, by: {group.level: group.rows for group in baseline.groups}}
+
+
+def _without_figures(warnings: Sequence[str], tiny: Sequence[str]) -> Iterator[str]:
+    """Replace the survey's warnings that describe the values of a site with few rows."""
+    yield from (line for line in warnings if not line.startswith(tuple(f"{site}: column " for site in tiny)))
+    if sites := [site for site in tiny if any(line.startswith(f"{site}: column ") for line in warnings)]:
+        yield f"{', '.join(sites)}: warnings that describe only a few rows are left out; see fedjob survey"
+
+
+def _notes(result: StudyResult, arms: ArmTable, least: int) -> Iterator[str]:
+    grouped = sum(group.rows for group in result.baseline.groups) if result.baseline else 0
+    if arms.by and (others := result.flow.analysed - grouped):
+        remedy = "; they are few, which hides a group unless the subset leaves them out" * (others < least)
+        yield f"rows with a gap in {arms.by} count in the model and the totals, but in no group{remedy}"

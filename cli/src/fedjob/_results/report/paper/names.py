@@ -1,23 +1,32 @@
 """Spell the keys of a study's result as the files and the manifest do."""
 
 from collections.abc import Sequence
-from functools import partial
+from typing import Final
 
 from fedjob._results.report.characteristics import has_levels, name_of, spelling
 from fedjob._results.report.study import Study
 from fedjob_operator.core.clients import site_name
-from fedjob_protocol._study.result import Part, term_name, with_site_names
+from fedjob_protocol._study.result import Part, StudyResult, term_name, with_site_names
 from fedjob_protocol.tables._keys import name_key
 from fedjob_protocol.tables.columns import by_column
-from fedjob_protocol.tables.summary import NO, YES
+from fedjob_protocol.tables.summary import NO, YES, Kind
+
+_WORDS: Final = {NO: "no", YES: "yes"}
 
 
 class Names:
     """The names of a job's sites, columns and values."""
 
-    def __init__(self, study: Study) -> None:
+    def __init__(self, study: Study, result: StudyResult) -> None:
         self.columns = by_column(study.survey.sites)
-        self.site = partial(site_name, study.job)
+        self._job = study.job
+        self._sites = {site.client: site.name for site in study.survey.sites if study.survey.basis is None}
+        described = result.baseline.characteristics if result.baseline else ()
+        self._worded = {each.column for each in described if each.column and each.levels == (*_WORDS.values(),)}
+
+    def site(self, client: int) -> str:
+        """Return the name of a site. A survey of totals has none."""
+        return self._sites.get(client) or site_name(self._job, client)
 
     def text(self, line: str) -> str:
         """Return a message with the names of its sites."""
@@ -30,22 +39,25 @@ class Names:
 
     def level(self, column: str | None, key: str) -> str:
         """Return a value of a column, of an expression, or of ``.site``."""
-        return spelling(self.columns[column], key) if column in self.columns else self.text(key)
+        if any(part.kind is Kind.CATEGORY for part in self.columns.get(column or "", {}).values()):
+            return spelling(self.columns[column or ""], key)
+        return _WORDS.get(key, key) if column in self._worded else self.text(key)
 
     def term(self, parts: Sequence[Part]) -> str:
         """Return the name of a coefficient."""
-        return term_name([*map(self._spelt, parts)])
+        return term_name([*map(self.spelt, parts)])
 
     def contrast(self, part: Part) -> str:
         """Return the comparison that a coefficient stands for."""
-        part = self._spelt(part)
+        part = self.spelt(part)
         if part.level is not None:
             return part.level if part.reference is None else f"{part.level} vs {part.reference}"
         if has_levels(self.columns.get(part.column or "", {})):
             return f"{self.level(part.column, YES)} vs {self.level(part.column, NO)}"
         return f"function {part.basis}" if part.basis else "per unit"
 
-    def _spelt(self, part: Part) -> Part:
+    def spelt(self, part: Part) -> Part:
+        """Return a part with names in place of its keys."""
         keys = {"level": part.level, "reference": part.reference}
         levels = {field: self.level(part.column, key) for field, key in keys.items() if key is not None}
         return part.model_copy(update={"variable": self.variable(part.variable), **levels})

@@ -1,0 +1,73 @@
+"""The figures of a report. Each is a whole SVG file without style sheets, which drawing programs read differently."""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from fedjob._results.report.document import Coefficient, CurvePoint, GroupSurvival, Report
+from fedjob._results.report.flowchart import flowchart
+from fedjob._results.report.forest import axis_for
+from fedjob._results.report.results import Scale, scale_of
+from fedjob._results.report.templating import templates
+from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol.algorithms import Curve
+
+_PLOT: Final = (500, 260)
+"""Width and height of the survival curves."""
+_NOT_XML: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
+
+
+def figures(report: Report) -> dict[str, str]:
+    """Return each figure by its name."""
+    macros = templates().get_template("figures.svg").make_module({"report": report})
+    return {name: _NOT_XML.sub("\ufffd", str(svg)).lstrip() for name, svg in _drawn(report, macros)}
+
+
+def _drawn(report: Report, draw: Any) -> Iterator[tuple[str, str]]:
+    def forest(heading: str, lines: Sequence[tuple[str, Coefficient]], means: int = 0) -> Any:
+        return draw.forest(heading, lines, axis_for([item for _, item in lines], is_ratio=bool(report.ratio)), means)
+
+    if report.flow:
+        yield "flow", draw.flow(flowchart(report, report.flow))
+    if curves := [curve for curve in report.survival if curve.points or curve.at_risk]:
+        ticks = [each.time for each in curves[0].at_risk]
+        times = [0.0, *ticks, *(point.time for curve in curves for point in curve.points)]
+        scale = Scale((min(times), max(times) or 1.0))
+        yield "survival", draw.survival([(each, *_paths(each, scale)) for each in curves], scale, ticks, *_PLOT)
+    if terms := _plotted(report.coefficients):
+        yield "forest", forest("Term", [(f"{item.column}, {item.contrast}", item) for item in terms])
+    for number, each in enumerate(report.site_effects or (), 1):
+        pairs = (("Common effect", each.common), ("Random effects", each.random))
+        means = [(name, item) for name, item in pairs if item]
+        if sites := [(name, item) for name, item in each.sites.items() if item.estimate is not None]:
+            yield f"sites-{number}", forest("Site", [*sites, *means], len(means))
+    if report.roc:
+        yield from (("roc", draw.roc()), ("calibration", draw.calibration()))
+    for number, result in enumerate(report.results or (), 1):
+        if isinstance(result, Curve):
+            yield f"result-{number}", draw.curve(result, scale_of(result, 0), scale_of(result, 1))
+
+
+def _plotted(coefficients: Sequence[Coefficient]) -> list[Coefficient]:
+    """Leave out the sites and the functions of splines, which would crowd out the effects of interest."""
+    terms = [item for item in coefficients if item.column is not None]
+    chosen = [item for item in terms if SITE not in str(item.column).split(":") and not item.is_spline] or terms
+    return chosen if any(item.estimate is not None for item in chosen) else []
+
+
+def _paths(curve: GroupSurvival, scale: Scale) -> tuple[str, str]:
+    """Return the corners of a step function, and of its band, up to the last time with rows known to be at risk."""
+    last = curve.points[-1] if curve.points else CurvePoint(time=0, survival=1)
+    end = max([last.time, *(each.time for each in curve.at_risk if each.count)])
+    points = [*curve.points, last.model_copy(update={"time": end})]
+
+    def corners(field: str) -> list[str]:
+        found, y = ["0,0"], 0.0
+        for point in points:
+            x, value = scale.at(point.time, _PLOT[0]), getattr(point, field)
+            found.append(f"{x:g},{y:g}")
+            y = round(_PLOT[1] * (1 - (point.survival if value is None else value)), 1)
+            found.append(f"{x:g},{y:g}")
+        return [*dict.fromkeys(found)]
+
+    return " ".join(corners("survival")), " ".join([*corners("high"), *corners("low")[::-1]])
