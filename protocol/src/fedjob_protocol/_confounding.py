@@ -39,7 +39,9 @@ def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) ->
         groups.append(total - sum(groups))
     elif not np.allclose(sum(groups), total, atol=1e-3):
         return None
-    changes = tuple(_changes(_least_squares(products, [total]), _least_squares(products, groups), preparation))
+    pooled = _least_squares(products, [total], [True] * len(preparation.terms))
+    within = _least_squares(products, groups, [each.estimate is not None for each in pooled])
+    changes = tuple(_changes(pooled, within, preparation))
     return changes if changes or untold < 2 or groups[-1][-2] < FEW_ROWS * total[-2] else None
 
 
@@ -77,17 +79,19 @@ def _column_sums(part: ColumnSummary, feature: Feature, rows: int) -> list[float
     return [(count - rows * feature.mean) / feature.scale for count in filled[1:]]
 
 
-def _least_squares(products: Floats, groups: Sequence[Floats]) -> list[Effect]:
-    """Fit the inputs with an intercept for each group."""
+def _least_squares(products: Floats, groups: Sequence[Floats], are_used: Sequence[bool]) -> list[Effect]:
+    """Fit some inputs with an intercept for each group."""
     rows = round(products[-2, -2])
     centred = products - sum(np.outer(sums, sums) / sums[-2] for sums in groups)
     # An input that is constant within the groups leaves only rounding, which grows with the rows.
-    varies = np.diagonal(centred)[:-2] > 1e-8 * rows
+    varies = np.logical_and(are_used, np.diagonal(centred)[:-2] > 1e-8 * rows)
     information = centred[:-2, :-2] * np.outer(varies, varies)
     directions, causes = basis_of(information, rows)
     step = newton_step(directions, centred[-1, :-2], information)
     variance = max(centred[-1, -1] - step.gain, 1e-9) / max(rows - len(groups) - directions.shape[1], 1)
-    errors, are_own = np.sqrt(variance * np.diagonal(step.covariance)), directions.any(axis=1) & ~causes.any(axis=0)
+    errors, are_own = np.sqrt(variance * np.diagonal(step.covariance)), directions.any(axis=1)
+    if len(groups) > 1:  # inputs that together tell the site have another meaning within sites
+        are_own &= ~causes.any(axis=0)
     return [
         Effect(estimate=value, standard_error=error) if is_own else Effect()
         for value, error, is_own in zip(step.change, errors, are_own, strict=True)

@@ -3,22 +3,34 @@
 import math
 from collections import defaultdict
 from itertools import accumulate, pairwise, product
+from types import SimpleNamespace
 
+import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from scipy import stats
 
-from fedjob._results.report.characteristics import row_counts, table_one
+from fedjob._results.report.characteristics import row_counts, table_one, without_row_counts
 from fedjob._results.report.document import Coefficient
 from fedjob._results.report.forest import WIDTH, axis_for
-from fedjob._results.report.performance import curves, overall_metrics, site_metrics
-from fedjob._results.report.suppression import suppressed
+from fedjob._results.report.performance import auc_interval, curves, overall_figures, overall_metrics, site_metrics
+from fedjob._results.report.suppression import hidden_cells, suppressed
+from fedjob_client.models.ranking import class_sums
 from fedjob_protocol._study.distributions import critical_value, p_value
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from fedjob_protocol.sums import power_sums, to_fixed
 from fedjob_protocol.tables.mismatches import compare
-from fedjob_protocol.tables.summary import ColumnSummary, Design, Kind, Level, Outcome, SiteSummary, SurveyedSite
+from fedjob_protocol.tables.summary import (
+    ColumnSummary,
+    Design,
+    Kind,
+    Level,
+    Outcome,
+    SiteSummary,
+    SurveyedSite,
+    TableSurvey,
+)
 
 
 @pytest.mark.parametrize("degrees", [None, 1, 2, 3, 10, 57, 1000, 10**5, 10**7])
@@ -59,22 +71,33 @@ def site(name, column, classes, **counts):
     return SurveyedSite(client=0, name=name, summary=summary)
 
 
-@given(st.lists(st.lists(st.integers(0, 12), min_size=4, max_size=4), min_size=1, max_size=4))
-def test_table_1_is_the_same_for_another_value_of_each_small_count(tables):
-    def published(tables):
-        sites = (site(str(at), category(own[:3], own[3]), [sum(own)]) for at, own in enumerate([*tables, [20] * 4]))
-        return table_one(list(sites))
+@given(st.lists(st.lists(st.integers(0, 12), min_size=4, max_size=4).filter(sum), min_size=1, max_size=4))
+def test_table_1_has_true_totals_and_hides_the_cells_that_would_tell_a_small_count(tables):
+    tables = [*tables, [20] * 4]
+    sites = [site(str(at), category(own[:3], own[3]), [sum(own)]) for at, own in enumerate(tables)]
+    found, sizes, hidden = table_one(sites)[0], row_counts(sites)[0], hidden_cells(tables, 5)
+    assert [cell.count for cell in sizes.sites.values()] == suppressed([*map(sum, tables)], 5)
+    assert sizes.overall.count == sum(map(sum, tables))
+    for j, row in enumerate([*found.levels, found.missing]):
+        assert (row.overall.count, row.overall.is_partial) == (sum(own[j] for own in tables), False)
+        expected = [None if (i, j) in hidden else own[j] for i, own in enumerate(tables)]
+        assert [cell.count for cell in row.sites.values()] == expected
 
-    def variants(own, at):
-        for other, value in product({0, 1, 2, 3} - {at}, {*range(13)} - {own[at]}):
-            if (rest := own[other] + own[at] - value) >= 0:
-                yield [{at: value, other: rest}.get(place, count) for place, count in enumerate(own)]
 
-    shown = published(tables)
-    for (number, own), (at, row) in product(enumerate(tables), enumerate([*shown[0].levels, shown[0].missing])):
-        assert row.sites[str(number)].count in (own[at], None)
-        if 0 < own[at] < 5:
-            assert any(published([*tables[:number], new, *tables[number + 1 :]]) == shown for new in variants(own, at))
+@pytest.mark.parametrize(
+    ("told", "rare", "totals"),
+    [([17, 20, 0], None, [47, 50, 33]), ([37, 0, 0], {"v1": 1, "v2": 2}, [67, 31, 32]), ([37, 0, 0], None, [30] * 3)],
+)
+def test_a_total_is_only_partial_if_a_rare_count_does_not_follow_from_the_survey(told, rare, totals):
+    own = category(told).model_copy(update={"has_rare": True, "rare_rows": rare})
+    levels = table_one([site("a", own, [40]), site("b", category([30] * 3), [90])])[0].levels
+    assert [(row.overall.count, row.overall.is_partial) for row in levels] == [(at, sum(totals) < 130) for at in totals]
+    assert levels[2].sites["a"].count is None
+
+
+def test_the_rows_that_metrics_lack_do_not_follow_from_the_total():
+    sites = [site(str(rows), category([4 * rows]), [4 * rows], held_out=rows) for rows in (3, 10, 20)]
+    assert [row_counts(sites, evaluated)[1].overall.count for evaluated in (33, 30)] == [33, 20]
 
 
 def test_few_gaps_and_few_rows_left_out_are_hidden_and_means_are_rounded():
@@ -87,16 +110,35 @@ def test_few_gaps_and_few_rows_left_out_are_hidden_and_means_are_rounded():
     assert "a: fewer than 5 rows without a label are left out" in compare(sites, "logistic").notes
     age = table_one(sites)[0]
     assert (age.numbers.sites["a"].mean, age.numbers.sites["a"].standard_deviation) == (60.4, 10.2)
-    for row, shown in ((age.missing, 10), (row_counts(sites)[2], 7)):
-        assert (row.sites["a"].count, row.overall.count, row.overall.is_partial) == (None, shown, True)
+    for row, total in ((age.missing, 12), (row_counts(sites)[2], 8)):
+        assert [cell.count for cell in (*row.sites.values(), row.overall)] == [None, None, total]
+    assert not [note for note in without_row_counts(compare(sites, "logistic").notes) if "7" in note]
 
 
 def test_metrics_on_the_training_rows_do_not_give_a_rare_outcome_away():
     classes = {"rare": [1, 45], "small": [20, 30], "large": [70, 80]}
     sites = [site(name, category([sum(counts)]), counts) for name, counts in classes.items()]
-    for is_evaluated, expected in ((False, [None, 30, 80]), (True, [None, None, 80])):
-        ill = table_one(sites, is_evaluated=is_evaluated)[-1].levels[1]
-        assert [cell.count for cell in ill.sites.values()] == expected
+    ill = table_one(sites, is_evaluated=True)[-1].levels[1]
+    assert [cell.count for cell in (*ill.sites.values(), ill.overall)] == [None, None, 80, 155]
+    evaluations = {name: ClientEvaluation(client=0, examples=50, metrics={"loss": 0.25}) for name in classes}
+    assert site_metrics(evaluations, sites, is_binary=False) == {"rare": {}, "small": {}, "large": {"loss": 0.25}}
+
+    def overall(rows):
+        final = SimpleNamespace(metrics={"accuracy": 0.55, "auc": 2 / 3}, evaluation_examples=rows, sums={"rows": 1})
+        return overall_figures(SimpleNamespace(final=final, survey=TableSurvey(sites=sites), is_apparent=True))
+
+    assert overall(246) == ({"accuracy": 0.55, "auc": 2 / 3}, {"rows": 1})
+    assert overall(246 - 46) == ({"auc": 0.667}, {})
+
+
+def test_the_interval_of_the_auc_is_close_to_that_of_all_pairs():
+    random = np.random.default_rng(1)
+    risks = random.beta(2, 5, 600)
+    y = random.random(600) < risks
+    pairs = risks[y, None] > risks[~y]
+    error = math.hypot(stats.sem(pairs.mean(0)), stats.sem(pairs.mean(1)))
+    sums = {name: to_fixed(total) for name, total in class_sums(np.c_[1 - risks, risks], y, 5).items()}
+    assert auc_interval(pairs.mean(), sums) == pytest.approx(stats.norm.interval(0.95, pairs.mean(), error), abs=2e-4)
 
 
 def evaluation(yes, no):
@@ -107,15 +149,15 @@ def evaluation(yes, no):
 def test_metrics_of_a_rare_class_or_few_rows_are_hidden_with_those_of_another_site():
     others = {"small": evaluation(10, 10), "large": evaluation(30, 30)}
     assert site_metrics({"rare": evaluation(48, 2), **others}, [], is_binary=True) == {
-        "rare": {"accuracy": 0.98},
-        "small": {"accuracy": 0.95, "auc": 0.9},
+        "rare": {},
+        "small": {},
         "large": {"accuracy": 0.983, "auc": 0.9, "sensitivity": 0.967, "specificity": 1},
     }
     assert [
         len(found) for found in site_metrics({"tiny": evaluation(2, 1), **others}, [], is_binary=True).values()
     ] == [0, 0, 4]
     sums = {"yes": to_fixed(48), "no": to_fixed(2)}
-    assert overall_metrics(evaluation(48, 2).metrics, 50, sums, 5) == {"accuracy": 0.98}
+    assert overall_metrics(evaluation(48, 2).metrics, 50, sums, 5) == {}
 
 
 @given(st.lists(st.tuples(st.integers(0, 9), st.integers(0, 9)), min_size=1, max_size=40))

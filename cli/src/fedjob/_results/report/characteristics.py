@@ -1,17 +1,25 @@
-"""Table 1, and the rows that each site used. A total covers only the cells that are shown, so it gives none away."""
+"""Table 1, and the rows that each site used.
+
+Totals are true, and further cells are hidden to cover the small ones. If a site has not told a count, the totals of its
+column cover only the cells that are shown.
+"""
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from fedjob._results.report.document import Cell, Row, Variable
-from fedjob._results.report.suppression import suppressed, with_cover
+from fedjob._results.report.suppression import hidden_cells, suppressed, with_cover
+from fedjob_protocol._level_counts import rows_by_level
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol.tables.preparation import OTHER
 from fedjob_protocol.tables.summary import MIN_CELL, NO, YES, ColumnSummary, Kind, Outcome, SiteSummary, SurveyedSite
+from fedjob_protocol.tables.totals import ALL_SITES
 
 _ANSWERS: Final = {NO: "0 (no)", YES: "1 (yes)"}
 """A summary does not say which of the two spellings a column of numbers had."""
+_HELD_OUT: Final = "Held out"
+_ROW_NOTES: Final = (" rows without a label are left out", " rows with gaps are left out")
 
 
 def min_cell(sites: Sequence[SurveyedSite]) -> int:
@@ -39,23 +47,42 @@ def has_levels(column: BySite) -> bool:
     return is_binary or any(part.kind is Kind.CATEGORY for part in parts)
 
 
-def row_counts(sites: Sequence[SurveyedSite]) -> tuple[Row, ...]:
-    """Return the rows that were used, held out and left out."""
+def row_counts(sites: Sequence[SurveyedSite], evaluated: int | None = None) -> tuple[Row, ...]:
+    """Return the rows that were used, held out and left out; the metrics tell how many were ``evaluated``."""
     if not sites:
         return ()
-    least, summaries = min_cell(sites), [site.summary for site in sites]
+    least, summaries, small = min_cell(sites), [site.summary for site in sites], _hidden_sizes(sites)
     counts = {
-        # The calibration groups add up to the rows that were evaluated.
-        "Used for training": suppressed([item.rows for item in summaries], least),
-        "Held out": suppressed([item.held_out for item in summaries], least),
-        "Left out: no outcome": [suppressed([item.without_label], least)[0] for item in summaries],
-        "Left out: missing values": [suppressed([item.incomplete], least)[0] for item in summaries],
+        "Used for training": [item.rows for item in summaries],
+        _HELD_OUT: [item.held_out for item in summaries],
+        "Left out: no outcome": [item.without_label for item in summaries],
+        "Left out: missing values": [item.incomplete for item in summaries],
     }
     if summaries[0].design.outcome is Outcome.NONE:
         del counts["Left out: no outcome"]
         counts = {"Given to the analysis": counts.pop("Used for training"), **counts}
-    names = [site.name for site in sites]
-    return tuple(_counted(name, dict(zip(names, found, strict=True)), {}) for name, found in counts.items())
+
+    def line(name: str, found: Sequence[int]) -> Row:
+        total, shown = sum(found), suppressed(found, least)
+        is_share = name == _HELD_OUT and total > 0  # of each site's rows
+        pairs = [*zip((site.name for site in sites), shown, strict=True)]
+        if is_share and any(count is not None for site, count in pairs if site in small):
+            shown = suppressed([None if site in small else count for site, count in pairs], least)
+        row = _counted(name, {site.name: count for site, count in zip(sites, shown, strict=True)}, {})
+        is_secret = 0 < total < least or (is_share and 0 < total - (evaluated or 0) < least)
+        return row if is_secret else row.model_copy(update={"overall": Cell(count=total)})
+
+    return tuple(line(name, found) for name, found in counts.items())
+
+
+def without_row_counts(notes: Sequence[str]) -> tuple[str, ...]:
+    """Drop the survey's notes that repeat a cell of `row_counts`, which may be hidden there."""
+    return tuple(note for note in notes if not note.endswith(_ROW_NOTES))
+
+
+def _hidden_sizes(sites: Sequence[SurveyedSite]) -> set[str]:
+    shown = suppressed([site.summary.rows for site in sites], min_cell(sites))
+    return {site.name for site, rows in zip(sites, shown, strict=True) if rows is None}
 
 
 def table_one(sites: Sequence[SurveyedSite], *, is_evaluated: bool = False) -> tuple[Variable, ...]:
@@ -72,16 +99,21 @@ def table_one(sites: Sequence[SurveyedSite], *, is_evaluated: bool = False) -> t
     used = [columns[part.key] for part in first.columns if not is_left_out(columns[part.key])]
     if times := {site.name: site.summary.time for site in sites if site.summary.time}:
         used.append(times)
-    hidden = {name for name, cell in row_counts(sites)[0].sites.items() if cell.count is None}
+    hidden = _hidden_sizes(sites)
     variables = tuple(_variable(column, sizes, least, hidden) for column in used)
     if first.design.outcome is Outcome.NONE:
         return variables
+    return (*variables, outcome_of(sites, is_evaluated=is_evaluated))
+
+
+def outcome_of(sites: Sequence[SurveyedSite], *, is_evaluated: bool) -> Variable:
+    """Return the last variable of `table_one`."""
+    sizes = {site.name: site.summary.rows for site in sites}
     outcomes = {site.name: site.summary.outcome for site in sites}
     covered = with_cover(rare_outcomes(sites), sizes) if is_evaluated else set()
-    outcome = _variable(outcomes, sizes, least, hidden | covered)
+    outcome = _variable(outcomes, sizes, min_cell(sites), _hidden_sizes(sites) | covered)
     # Rows without an outcome are left out, so its count of gaps is no secret.
-    changes = {"missing": _counted("missing", dict.fromkeys(sizes, 0), {})}
-    return (*variables, outcome.model_copy(update=changes))
+    return outcome.model_copy(update={"missing": _counted("missing", dict.fromkeys(sizes, 0), {})})
 
 
 def only_totals(
@@ -118,23 +150,46 @@ def _has_small_level(part: ColumnSummary, least: int) -> bool:
 
 def _variable(column: BySite, sizes: Mapping[str, int], least: int, hidden: Collection[str]) -> Variable:
     if not has_levels(column):
-        gaps = {
-            site: None if site in hidden else suppressed([part.missing, sizes[site] - part.missing], least)[0]
-            for site, part in column.items()
-        }
-        numbers = _numbers(column, least, hidden)
-        return Variable(name=name_of(column), numbers=numbers, missing=_counted("missing", gaps, sizes))
+        gaps = {site: [sizes[site] - part.missing, part.missing] for site, part in column.items()}
+        _, missing = _with_totals(["present", "missing"], gaps, least)
+        return Variable(name=name_of(column), numbers=_numbers(column, least, hidden), missing=missing)
     keys: tuple[str, ...] = (NO, YES)
     if any(part.kind is Kind.CATEGORY for part in column.values()):
         keys = in_order(key for key, rows in level_rows(column.values()).items() if rows >= least)
         if any(part.has_unknown for part in column.values()) or len(keys) < len(level_rows(column.values())):
             keys += (OTHER,)
-    counts = {site: suppressed(_level_counts(part, keys, sizes[site]), least) for site, part in column.items()}
-    *levels, missing = (
-        _counted(name, {site: None if site in hidden else found[at] for site, found in counts.items()}, sizes)
-        for at, name in enumerate([*(spelling(column, key) for key in keys), "missing"])
-    )
+    names = [*(spelling(column, key) for key in keys), "missing"]
+    exact = {
+        site: [*rows, part.missing]
+        for site, part in column.items()
+        # In a secure sum, each count may lack the rows of some site.
+        if site != ALL_SITES and (rows := rows_by_level(part, keys, sizes[site])) is not None
+    }
+    if len(exact) == len(column):
+        *levels, missing = _with_totals(names, exact, least)
+    else:
+        counts = {site: suppressed(_level_counts(part, keys, sizes[site]), least) for site, part in column.items()}
+        *levels, missing = (
+            _counted(name, {site: None if site in hidden else found[at] for site, found in counts.items()}, sizes)
+            for at, name in enumerate(names)
+        )
     return Variable(name=name_of(column), levels=tuple(levels), missing=missing)
+
+
+def _with_totals(names: Sequence[str], counts: Mapping[str, Sequence[int]], least: int) -> Iterator[Row]:
+    """Yield a line for each name, given counts that add up to the rows of each site."""
+
+    def cell(count: int | None, rows: int) -> Cell:
+        return Cell(count=count, percent=round(100 * count / rows, 1) if rows and count is not None else None)
+
+    table, sizes = [*counts.values()], [*map(sum, counts.values())]
+    hidden, totals = hidden_cells(table, least), suppressed([*map(sum, zip(*table, strict=True))], least)
+    for j, (name, total) in enumerate(zip(names, totals, strict=True)):
+        cells = {
+            site: Cell() if (i, j) in hidden and total != 0 else cell(table[i][j], sizes[i])
+            for i, site in enumerate(counts)
+        }
+        yield Row(name=name, sites=cells, overall=cell(total, sum(sizes)))
 
 
 def _level_counts(part: ColumnSummary, keys: Sequence[str], rows: int) -> list[int | None]:
@@ -158,19 +213,23 @@ def _counted(name: str, counts: Mapping[str, int | None], sizes: Mapping[str, in
 
 
 def _numbers(column: BySite, least: int, hidden: Collection[str]) -> Row:
-    shown = {
-        site: part
-        for site, part in column.items()
-        if site not in hidden and part.counted >= least and not _has_small_level(part, least)
-    }
+    told = {site: part for site, part in column.items() if part.counted and not part.is_masked}
+    few = {site for site, part in told.items() if part.counted < least or _has_small_level(part, least)}
+    covers = {site: part.counted for site, part in told.items() if site not in few and spread([part])[1]}
+    if few and covers.keys().isdisjoint(hidden):  # the total less the other sites must not describe only a few rows
+        hidden = {*hidden, *with_cover(few, covers)}
+    is_covered = covers or sum(told[site].counted for site in few if told[site].counted < least) >= least
+    added = {site: part for site, part in told.items() if is_covered or site not in few}
     # Exact means would give away their denominators, and so the hidden counts of gaps.
-    centre, width = spread(shown.values())
+    centre, width = spread(added.values())
     decimals = max(0, 1 - math.floor(math.log10((width or abs(centre) or 1) / 3)))
 
     def cell(names: Collection[str]) -> Cell:
-        if not (parts := [shown[site] for site in names if site in shown]):
+        if not (parts := [added[site] for site in names if site in added]):
             return Cell()
         mean, deviation = (round(figure, decimals) + 0.0 for figure in spread(parts, is_sample=True))
-        return Cell(mean=mean, standard_deviation=deviation, is_partial=len(parts) < len(names))
+        is_partial = any(column[site].counted or column[site].is_masked for site in names if site not in added)
+        return Cell(mean=mean, standard_deviation=deviation, is_partial=is_partial)
 
-    return Row(name="mean (SD)", sites={site: cell([site]) for site in column}, overall=cell(column), decimals=decimals)
+    sites = {site: Cell() if site in hidden or site in few else cell([site]) for site in column}
+    return Row(name="mean (SD)", sites=sites, overall=cell(column), decimals=decimals)

@@ -3,11 +3,13 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob._results.report.characteristics import name_of, spelling
+from fedjob._results.report.characteristics import name_of, row_counts, spelling
+from fedjob._results.report.performance import auc_interval, overall_figures
 from fedjob._results.report.protection import protection
 from fedjob._results.report.study import Study
 from fedjob_operator.api.resolve import built_in_parameter
-from fedjob_protocol.tables.columns import by_column
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.columns import BySite, by_column, spread
 from fedjob_protocol.tables.fit import NEWTON, FitState
 from fedjob_protocol.tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol.tables.summary import Basis, Outcome
@@ -31,11 +33,29 @@ def methods(study: Study, metrics: Mapping[str, float]) -> str:
             [*_data(study), *_whole_tables(study, study.preparation), *_training(study), *protection(study)]
         )
     data = [*_data(study), *_columns(study, study.preparation)] if study.preparation else []
-    return " ".join([*data, *_training(study), *protection(study), *caveats(study), *_evaluation(study, metrics)])
+    return " ".join([*data, *_training(study), *protection(study), *_limits(study), *_evaluation(study, metrics)])
 
 
 def caveats(study: Study) -> Iterator[str]:
-    """Yield the limits of the coefficients."""
+    """Yield the lines beside the coefficients: how they differ from those of all complete rows, and their limits."""
+    if not study.regression or study.preparation is None:
+        return
+    yield from _held_out(study)
+    if filled := _filled(study, study.preparation):
+        yield f"Gaps in {shortened(filled, 8)} were filled with the mean or the most frequent category."
+    yield from _limits(study)
+    if study.survey.basis is not Basis.MANIFEST:
+        yield "To estimate effects from all complete rows, with nothing filled or shrunk, use fedjob init --formula."
+
+
+def _held_out(study: Study) -> Iterator[str]:
+    if any(site.summary.held_out for site in study.survey.sites):
+        total = row_counts(study.survey.sites, study.final.evaluation_examples)[1].overall
+        count = "Some" if total.count is None or total.is_partial else f"{total.count:,}"
+        yield f"{count} rows were held out for the metrics, and are not in the estimates."
+
+
+def _limits(study: Study) -> Iterator[str]:
     fit, preparation = study.final.fit, study.preparation
     if not study.regression or preparation is None:
         return
@@ -52,8 +72,11 @@ def caveats(study: Study) -> Iterator[str]:
                 f"A ridge penalty of {ridge} on the standardised coefficients shrinks the estimates, so intervals and "
                 "p values are approximate."
             )
-        if _is_filled(study, preparation):
-            yield "Filled values count as observed, which makes the intervals too narrow."
+        if _filled(study, preparation):
+            yield "Filled values count as observed, which can bias the estimates and makes the intervals too narrow."
+    are_apart = study.site_count > 1 and not all(site.summary.is_partition for site in study.survey.sites)
+    if study.regression.has_intercept and are_apart and all(record.confounded is None for record in study.records):
+        yield "It was not checked whether leaving out the site changes the estimates."
 
 
 def _model(study: Study) -> str:
@@ -69,10 +92,32 @@ def _several(count: int, noun: str) -> str:
     return f"{count} {noun}{'s' * (count != 1)}"
 
 
-def _is_filled(study: Study, preparation: Preparation) -> bool:
-    used = {term.feature.key for term in preparation.terms}
-    parts = (part for site in study.survey.sites for part in site.summary.columns if part.key in used)
-    return not preparation.design.drops_missing and any(part.missing for part in parts)
+def _filled(study: Study, preparation: Preparation) -> list[str]:
+    """Return the names of the columns whose gaps were filled."""
+    columns = [] if preparation.design.drops_missing else _inputs(study, preparation)
+    return [name_of(column) for column in columns if any(part.missing for part in column.values())]
+
+
+def _inputs(study: Study, preparation: Preparation) -> list[BySite]:
+    used = {feature.key for feature in preparation.inputs}
+    return [column for key, column in by_column(study.survey.sites).items() if key in used]
+
+
+def _intercepts(study: Study, preparation: Preparation) -> str:
+    if study.survey.basis is not None:  # totals do not tell whether a column is the site
+        return "No term for the site was added to the columns"
+    names = [name_of(column) for column in _inputs(study, preparation) if _is_site_level(study, column)]
+    if names:
+        return f"The sites' intercepts differ by {shortened(names, 4)} (constant within each site)"
+    return "All sites share one intercept"
+
+
+def _is_site_level(study: Study, column: BySite) -> bool:
+    """Return whether a column has one value at each site that is large enough to tell."""
+    parts = [column[site.name] for site in study.survey.sites if site.summary.rows >= site.summary.min_cell]
+    moments = (spread([part]) for part in parts)
+    varies = any(part.has_rare or part.is_masked or len(part.levels) > 1 for part in parts)
+    return bool(parts) and not varies and all(deviation <= 1e-12 * abs(mean) for mean, deviation in moments)
 
 
 def _outcome(study: Study) -> str:
@@ -87,16 +132,18 @@ def _outcome(study: Study) -> str:
 
 def _data(study: Study) -> Iterator[str]:
     sites, outcome = study.survey.sites, _outcome(study)
+    tool = f"fedjob {study.final.fingerprint.get('aggregator', '')}".rstrip()
     if all(site.summary.is_partition for site in sites):
-        yield f"The rows were divided among {_several(study.site_count, 'simulated site')} and analysed with fedjob."
+        yield f"The rows were divided among {_several(study.site_count, 'simulated site')} and analysed with {tool}."
     else:
-        yield f"Data of {_several(study.site_count, 'site')} were analysed with fedjob, without pooling their rows."
+        yield f"Data of {_several(study.site_count, 'site')} were analysed with {tool}, without pooling their rows."
     if study.model.outcome is Outcome.NONE:
         return
     time = sites[0].summary.time
     yield f"The outcome was the time ({time.name}) until {outcome}." if time else f"The outcome was {outcome}."
     if any(site.summary.without_label for site in sites):
         yield "Rows without an outcome were left out."
+    yield from _held_out(study) if study.regression else ()
 
 
 def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
@@ -111,7 +158,7 @@ def _columns(study: Study, preparation: Preparation) -> Iterator[str]:
         yield "Only rows without missing values were used."
     elif is_declared:
         yield f"Any missing numbers were filled with the mean {origin}."
-    elif _is_filled(study, preparation):
+    elif _filled(study, preparation):
         yield f"Missing values were filled once, with the mean or the most frequent category {origin}."
     if any(term.level is None for term in preparation.terms):
         units = "; coefficients are given in the units of the files" if study.regression else ""
@@ -166,8 +213,8 @@ def _training(study: Study) -> Iterator[str]:
         yield "Training started from an earlier model."
     if study.regression and study.regression.assumptions:
         yield study.regression.assumptions
-    if study.regression and study.regression.has_intercept and study.site_count > 1:
-        yield "All sites share one intercept, and rows were taken as independent."
+    if study.regression and study.regression.has_intercept and study.site_count > 1 and study.preparation:
+        yield f"{_intercepts(study, study.preparation)}, and rows were taken as independent."
     if fit and fit.estimates:
         law = "the normal distribution" if fit.degrees_of_freedom is None else "Student's t"
         errors = " and sandwich standard errors" if study.preparation and study.preparation.class_weights else ""
@@ -192,5 +239,7 @@ def _evaluation(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
         yield f"AUC, sensitivity and specificity are means over each class against the rest{means}."
     if "auc" in metrics and study.is_binary and study.is_combined and study.final.sums:
         yield "The overall AUC compares rows of different sites by grouped predictions, so it is approximate."
+    if auc_interval(metrics.get("auc"), overall_figures(study)[1]):
+        yield "The 95 % interval of the AUC is DeLong's, from grouped predictions."
     if "concordance" in metrics and study.preparation and study.preparation.design.outcome is Outcome.SURVIVAL:
         yield "The concordance compares pairs within a site."

@@ -1,12 +1,15 @@
 """Metrics by site, and the ROC and calibration curves, without the small counts that they could give away."""
 
+import math
 from collections.abc import Mapping, Sequence
 from itertools import accumulate
 from typing import Final
 
-from fedjob._results.report.characteristics import min_cell, rare_outcomes
+from fedjob._results.report.characteristics import min_cell, outcome_of, rare_outcomes
 from fedjob._results.report.document import RiskGroup, RocPoint
+from fedjob._results.report.study import Study
 from fedjob._results.report.suppression import merged, with_cover
+from fedjob_protocol._study.distributions import critical_value
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from fedjob_protocol.scores import Bin, bins
 from fedjob_protocol.sums import from_fixed
@@ -15,39 +18,64 @@ from fedjob_protocol.tables.summary import SurveyedSite
 RISK_GROUPS: Final = 10
 _RATES: Final = frozenset({"sensitivity", "specificity"})
 """With the accuracy, they tell how many rows each class has."""
-_BY_CLASS: Final = _RATES | {"auc", "concordance"}
+_WITHOUT_COUNTS: Final = frozenset({"auc", "concordance", "r2", "rmse"})
+"""Once they are rounded, these tell the size of no class."""
+
+
+def overall_figures(study: Study) -> tuple[dict[str, float], Mapping[str, int]]:
+    """Return the overall metrics, and the sums for the curves, as far as they tell no count that Table 1 hides."""
+    final, sites, least = study.final, study.survey.sites, min_cell(study.survey.sites)
+    metrics = overall_metrics(final.metrics or {}, final.evaluation_examples, final.sums or {}, least)
+    if sites and study.is_apparent:
+        lacking = sum(site.summary.rows for site in sites) - (final.evaluation_examples or 0)
+        has_secret = any(row.overall.count is None for row in outcome_of(sites, is_evaluated=True).levels)
+        if has_secret or 0 < lacking < least or (lacking and _hidden_outcomes(sites)):
+            return {name: _rounded(value) for name, value in metrics.items() if name in _WITHOUT_COUNTS}, {}
+    return metrics, final.sums or {}
 
 
 def overall_metrics(
     metrics: Mapping[str, float], rows: int | None, sums: Mapping[str, int], least: int
 ) -> dict[str, float]:
     """Return the metrics over all sites that rest on enough rows."""
-    if rows is not None and 0 < rows < least:
-        return {}
-    is_rare = any(0 < from_fixed(sums.get(name, 0)) < least for name in ("yes", "no"))
-    return {name: value for name, value in metrics.items() if not (is_rare and name in _BY_CLASS)}
+    counts = [rows or 0, *(from_fixed(sums.get(name, 0)) for name in ("yes", "no"))]
+    return {} if any(0 < count < least for count in counts) else dict(metrics)
 
 
 def site_metrics(
     evaluations: Mapping[str, ClientEvaluation], sites: Sequence[SurveyedSite], *, is_binary: bool
 ) -> dict[str, dict[str, float]]:
-    """Return the metrics of each site that rest on enough rows; rounded, as a fraction tells its denominator."""
-    least = min_cell(sites)
-    sizes = {name: item.examples for name, item in evaluations.items() if item.examples}
-    few = with_cover([name for name, size in sizes.items() if size < least], sizes)
-    rare = rare_outcomes(sites)
+    """Return the metrics of each site that has enough rows of each class.
+
+    The others get none: if a model predicts no event, its accuracy and its loss count the events.
+    """
+    least, told = min_cell(sites), {name: item for name, item in evaluations.items() if item.metrics}
+    sizes = {name: item.examples for name, item in told.items() if item.examples}
+    rare = {name for name, size in sizes.items() if size < least} | (rare_outcomes(sites) & told.keys())
     if is_binary:
-        rare |= {name for name, item in evaluations.items() if item.metrics and _has_rare_class(item, least)}
-    covered = with_cover(rare, sizes)
-    found = {}
-    for site, item in evaluations.items():
-        hidden = item.metrics if site in few else _BY_CLASS if site in rare else _RATES if site in covered else ()
-        found[site] = {
-            name: round(value, 3) if abs(value) >= 0.1 else float(f"{value:.3g}")
-            for name, value in item.metrics.items()
-            if name not in hidden
-        }
-    return found
+        rare |= {name for name, item in told.items() if _has_rare_class(item, least)}
+    if sites and sites[0].summary.time:  # a site with few events withholds it
+        rare |= {name for name, item in told.items() if "concordance" not in item.metrics}
+    hidden = rare | (_hidden_outcomes(sites) & told.keys())
+    hidden = with_cover(rare, sizes) if hidden == rare else hidden
+    return {
+        site: {name: _rounded(value) for name, value in item.metrics.items() if site not in hidden}
+        for site, item in evaluations.items()
+    }
+
+
+def _hidden_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
+    """Return the sites whose outcome Table 1 hides."""
+    if not sites:
+        return set()
+    outcome = outcome_of(sites, is_evaluated=True)
+    cells = (pair for row in filter(None, (outcome.numbers, *outcome.levels)) for pair in row.sites.items())
+    return {site for site, cell in cells if cell.count is None and cell.mean is None}
+
+
+def _rounded(value: float) -> float:
+    """Round a metric, as a fraction tells its denominator."""
+    return round(value, 3) if abs(value) >= 0.1 else float(f"{value:.3g}")
 
 
 def _has_rare_class(item: ClientEvaluation, least: int) -> bool:
@@ -59,6 +87,24 @@ def _has_rare_class(item: ClientEvaluation, least: int) -> bool:
         return False
     share = (item.metrics["accuracy"] - specificity) / (sensitivity - specificity)
     return min(share, 1 - share) * item.examples < least - 0.5
+
+
+def auc_interval(auc: float | None, sums: Mapping[str, int]) -> tuple[float, float] | None:
+    """Return the 95 % interval of DeLong et al., Biometrics 44, 1988; predictions in one bin count as tied."""
+    groups = bins(sums)
+    yes, no = [item.yes for item in groups], [item.rows - item.yes for item in groups]
+    if auc is None or min(sum(yes), sum(no)) < 2:
+        return None
+    margin = critical_value(None) * math.sqrt(_placement_variance(yes, no) + _placement_variance(no, yes))
+    return (max(auc - margin, 0.0), min(auc + margin, 1.0)) if margin > 1e-9 else None
+
+
+def _placement_variance(own: Sequence[float], others: Sequence[float]) -> float:
+    """Return the variance of the mean share of the other class that lies below a row of this one."""
+    shares = [(upto - tied / 2) / sum(others) for upto, tied in zip(accumulate(others), others, strict=True)]
+    pairs, rows = [*zip(own, shares, strict=True)], sum(own)
+    mean = sum(count * share for count, share in pairs) / rows
+    return sum(count * (share - mean) ** 2 for count, share in pairs) / (rows - 1) / rows
 
 
 def curves(sums: Mapping[str, int], least: int) -> tuple[tuple[RocPoint, ...], tuple[RiskGroup, ...]]:
