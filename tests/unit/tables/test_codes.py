@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from fedjob_client.data._offer import Offer, OfferedData, StrictTerms
-from fedjob_client.data.disclosure import OWN_CLIENT
+from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.errors import ColumnError
 from fedjob_client.tables._signs import missing_code_rows
 from fedjob_client.tables.site_table import SiteTable
@@ -46,7 +46,7 @@ def declared(tables):
         yield {"name": name} | ({"categories": words} if words else {})
 
 
-def surveyed(folder, tables, study=None, *, is_masked=False, model="logistic", **parameters):
+def surveyed(folder, tables, study=None, *, is_masked=False, model="logistic", limits=OWN_CLIENT, **parameters):
     """Return the findings of a job with a study, or else with the label ``ill``."""
     model, sites = "none" if study else model, []
     if not study:
@@ -55,7 +55,7 @@ def surveyed(folder, tables, study=None, *, is_masked=False, model="logistic", *
     for at, table in enumerate(tables):
         data = {"name": "table", "path": str(write_table(folder / f"{at}.csv", table)), "parameters": parameters}
         config = a_config(model={"name": model}, data=data, privacy=privacy)
-        own = TableTrainer(config, SimpleNamespace(shared_data=None, is_member=False), None, OWN_CLIENT, study)
+        own = TableTrainer(config, SimpleNamespace(shared_data=None, is_member=False), None, limits, study)
         sites.append(SimpleNamespace(summary=own.summary, summary_sums=own.figures, has_noise=False, tell_owner=print))
 
     def answers(question):
@@ -80,7 +80,7 @@ class TestEveryEntrance:
     @pytest.mark.parametrize(
         ("columns", "expected"),
         [
-            ({"age": np.where(ROW < 6, 888, 30 + ROW % 50)}, "'age' has a number such as.*recode"),
+            ({"age": np.where(ROW < 2, 888, 30 + ROW % 50)}, "'age' has a number such as.*recode"),
             ({"smoker": 1 + ROW % 2}, "'smoker' seems to have the codes 0 and 1 at .*1 and 2 at .*recode"),
             ({"smoker": np.where(ROW < 2, 1, 2)}, "'smoker' seems to have the codes"),
             ({"ward": np.where(ROW % 2, "east", "central")}, "'ward' has .*central.*recode"),
@@ -163,9 +163,9 @@ def test_warnings_quote_neither_a_small_site_nor_a_rare_value(tmp_path):
     assert re.search(r"^s2: \D*its unit\D*$", surveyed(tmp_path, tables).warnings[0])
 
 
-def test_a_flag_of_few_rows_stays_in_the_log(tmp_path, caplog):
+def test_a_flag_of_few_rows_stays_in_the_log_of_a_member(tmp_path, caplog):
     table = patients(0, age=np.where(ROW < 4, 999, ROW % 50), patient_id=ROW % 116)
-    assert_warns(surveyed(tmp_path, [table]))
+    assert_warns(surveyed(tmp_path, [table], limits=Disclosure()))
     assert re.search("'age' has a number.*'patient_id' repeats", caplog.text, re.DOTALL)
 
 

@@ -82,7 +82,7 @@ def test_a_mismatch_that_would_give_a_wrong_model_is_an_error(tmp_path, sites, s
     ("sites", "expected"),
     [
         (changed(weight=lambda site: site["weight"] * 2.2), "^south: column 'weight' has mean 1"),
-        (changed(age=lambda site: [999, 999, *site["age"][2:]]), "^south: column 'age' has mean"),
+        (changed(age=lambda site: [999, 999, *site["age"][2:]]), "^south: column 'age' has a number such as"),
         (changed(weight=lambda site: site["weight"] * 0), "^south: column 'weight' is constant"),
         (changed(age=lambda site: site["age"] * np.nan), "^south: column 'age' is missing in most rows"),
         (changed(smoker=lambda site: site["ill"]), "^south: column 'smoker' gives the label away"),

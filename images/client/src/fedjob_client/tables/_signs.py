@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from fedjob_client.data.dataset import Array
+from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.table import Column
 from fedjob_client.tables.site_table import Rows, SiteTable
@@ -36,10 +37,12 @@ _log = logging.getLogger(__name__)
 
 
 class Inspection:
-    """Looks at the rows that a job uses. A flag needs at least ``cell`` rows that raise it."""
+    """Looks at the rows that a job uses."""
 
-    def __init__(self, site: SiteTable, train: Rows, cell: int, *, logs: bool) -> None:
-        self._site, self._train, self._cell, self._logs = site, train, cell, logs
+    def __init__(self, site: SiteTable, train: Rows, limits: Disclosure, *, logs: bool) -> None:
+        self._site, self._train, self._cell, self._logs = site, train, limits.min_cell, logs
+        # One 999 ruins a slope, and the job's owner has the files of its own clients.
+        self._fewest = 1 if limits == OWN_CLIENT else limits.min_cell
         self._frame: Frame | None = getattr(site, "frame", None)
         self._inputs = {column.key for column in site.features if site.fits_regression}
         self._times, self._ordered = {site.design.time}, frozenset[str]()
@@ -57,11 +60,11 @@ class Inspection:
             return {}
         key, numbers = column.key, self._numbers(column)
         counts, coded_gaps = _small_numbers(numbers), missing_code_rows(numbers)
-        if 0 < coded_gaps < self._cell and self._logs:
+        if 0 < coded_gaps < self._fewest and self._logs:
             _log.warning("%s", missing_code(_HERE, repr(column.name)))
         common = sum(rows >= max(self._cell, MIN_CELL) for rows in counts.values())
         signs = {
-            Sign.MISSING_CODE: coded_gaps >= self._cell,
+            Sign.MISSING_CODE: coded_gaps >= self._fewest,
             Sign.PER_UNIT: common > 2 and key in self._inputs and key not in self._numeric,
             Sign.FILLED: part.missing > 0 and key in self._inputs,
             Sign.TIME: key in self._times,
@@ -94,7 +97,7 @@ class Inspection:
                 rows = rows[_is_event(frame)]
         for key, codes in self._train.table.identifiers.items():
             patients = 0 if key in modelled else np.count_nonzero(np.bincount(codes[rows] + 1)[1:] > 1)
-            if patients >= self._cell and self._site.offers(key):
+            if patients >= self._fewest and self._site.offers(key):
                 yield key
             elif patients and self._logs:
                 _log.warning("%s", repeated(_HERE, [repr(key)], self._site.design))

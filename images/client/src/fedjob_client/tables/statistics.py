@@ -60,7 +60,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSu
     check_rows(len(train.numbers), limits)
     design, cell = site.design, limits.min_cell
     outcome = None if design.outcome in (Outcome.SURVIVAL, Outcome.NONE) else train.outcome.values[train.numbers]
-    inspection = Inspection(site, train, cell, logs=question == Question())
+    inspection = Inspection(site, train, limits, logs=question == Question())
 
     def told(column: Column, label: Array | None = None) -> ColumnSummary:
         own = replace(column, values=column.values[train.numbers])
