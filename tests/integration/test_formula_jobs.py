@@ -80,6 +80,15 @@ def test_masks_change_nothing_with_an_empty_site_a_tiny_one_and_rare_or_single_l
 
 
 @pytest.mark.slow
+def test_the_declared_columns_are_those_that_the_dot_stands_for():
+    table = trial(sites=3)[["centre", "ill", "age", "arm"]]
+    files = written(table.assign(remark=None, seen="2021-03-04", patient=[f"P{at:04}" for at in table.index]))
+    job = fedjob.Job.from_tables(files, formula="ill ~ .", privacy=SECURE)
+    assert [column.name for column in job.spec.privacy.columns] == ["age", "arm", "ill"]
+    assert job.survey().details.errors == ()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("is_masked", [False, True])
 def test_an_error_of_the_census_fails_the_job_with_its_own_words(is_masked):
     privacy = {"secureAggregation": {}, "columns": [{"name": "visits"}, {"name": "age"}]}

@@ -6,7 +6,7 @@ from fedjob._errors import DataError
 from fedjob._manifest.rehearsal import Rehearsal
 from fedjob_protocol.tables._keys import name_key, short_answers, value_key
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows
-from fedjob_protocol.tables.summary import MIN_CELL, UNUSABLE, Kind, Outcome
+from fedjob_protocol.tables.summary import MIN_CELL, UNUSABLE, Kind, Outcome, Sign
 
 _LISTED: Final = "privacy.columns lists the columns and values of these files, since no site will tell its own"
 
@@ -38,7 +38,8 @@ def declare_for_formula(spec: dict[str, Any], found: Rehearsal) -> list[str]:
     """Add each column that a study uses with all its values, and return the notes for its author."""
     notes, declared = [_LISTED], list[dict[str, Any]]()
     for key, column in by_column(found.survey.sites).items():
-        if (kinds := {part.kind for part in column.values()}) & UNUSABLE:
+        kinds = {part.kind for part in column.values()}
+        if kinds & UNUSABLE or all(Sign.UNUSED in (part.signs or ()) for part in column.values()):
             continue
         name = next((part.name for part in column.values() if name_key(part.name) == key), key)
         if Kind.CATEGORY not in kinds:
