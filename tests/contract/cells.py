@@ -51,9 +51,10 @@ class Outcome:
 def run(subject, cell, root, rounds_before_kill=1):
     shutil.copy(Path(__file__).with_name("own_code.py"), root)
     shutil.copy(ROOT / "examples/13-own-analysis/src/own_analysis/__init__.py", root / "own_analysis.py")
-    for name, columns in cohorts().items():
-        in_grams = {"weight": columns["weight"] * 1000} if name == "north" else {}  # for a warning of the survey
-        write_table(root / f"{name}.csv", columns | in_grams)
+    for name, columns in cohorts(subject.cohort).items():
+        # For a survey warning. A study keeps the centre, as a quartile in the tail of a member is approximate.
+        odd = (80 + 100 * (columns["weight"] - 80)).round() if subject.has_formula else columns["weight"] * 1000
+        write_table(root / f"{name}.csv", columns | ({"weight": odd} if name == "north" else {}))
     faults = _kills(cell, rounds_before_kill) if cell.fate == "killed" else ()
     settings = environment_of(faults, root) if faults else {}
     address, certificate = f"127.0.0.1:{free_port()}", str(make_certificate(root))
@@ -94,15 +95,19 @@ def _job(subject, cell):
 
     has_model = subject.model != "none"
     outcome = {"label": "ill", "positive": [1]} if has_model else {"ignore": ["ill"]}
+    columns = [*{each["name"]: each for each in (*COLUMNS, *subject.columns)}.values()]
     return manifest(
         "contract",
-        rounds=60 if subject.traits.stops_itself else 3,
+        rounds=200 if subject.traits.stops_itself else 3,
         model={"name": subject.model},
         strategy={"name": subject.strategy, "parameters": subject.parameters},
-        data={"name": "patients" if cell.place == "member" else "table", "parameters": outcome},
+        data={
+            "name": "patients" if cell.place == "member" else "table",
+            "parameters": {} if subject.has_formula else outcome,
+        },
         clientGroups=[*map(group, SITES)],
         evaluation={"modes": ["Clients"] if has_model else []},
-        **({"privacy": {"secureAggregation": {}, "columns": COLUMNS}} if cell.sums == "masked" else {}),
+        **({"privacy": {"secureAggregation": {}, "columns": columns}} if cell.sums == "masked" else {}),
     )
 
 
@@ -114,6 +119,9 @@ def _member_options(subject, root, index):
         "algorithms": [subject.strategy if subject.traits.has_site_code else "FedAvg"],
         "statistics": {},
     }
+    if subject.has_formula:
+        policy["trainers"] = [f"builtin:{subject.parameters.get('model', subject.cohort)}"]
+        policy |= {"strict": True, "statistics": {"allowEventTimes": True}}
     file = root / f"site-{index}.yaml"
     file.write_text(json.dumps(policy))
     return "--site", str(file), "--group", site, "--state-dir", str(root / f"member-{index}")

@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 from fedjob_protocol.algorithms import Analysis, Traits
 from fedjob_protocol.builtin import STRATEGIES, TRAITS
 
+_SMOKER = {"name": "smoker", "categories": [0, 1]}
+
 
 @dataclass(frozen=True)
 class Subject:
@@ -13,7 +15,15 @@ class Subject:
     parameters: dict = field(default_factory=dict)
     trainer: str | None = None
     warnings: frozenset = frozenset()
-    """Reasons that its status must have."""
+    """Reasons that its status must have, besides those of a study."""
+    cohort: str = "logistic"
+    """The model whose outcome its tables have."""
+    columns: tuple = ()
+    """For ``privacy.columns``, besides or instead of the inputs of a cohort."""
+
+    @property
+    def has_formula(self):
+        return "formula" in self.parameters
 
     @property
     def model(self):
@@ -26,7 +36,22 @@ def _built_in(name):
     return Subject(name, TRAITS[name], {item.alias: (item.examples or [1])[0] for item in required})
 
 
+def _study(formula, *columns, cohort="logistic", **parameters):
+    return Subject("Study", TRAITS["Study"], {"formula": formula, **parameters}, cohort=cohort, columns=columns)
+
+
 SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
+    "Study": _study("ill ~ smoker + ward + weight + .site", {"name": "ill"}, _SMOKER, by="smoker", subset="age > 50"),
+    "Study of survival": _study(
+        "Surv(days, died) ~ smoker + weight + cluster(age)",
+        _SMOKER,
+        {"name": "days"},
+        {"name": "died"},
+        cohort="cox",
+        by="smoker",
+    ),
+    "Study with random intercepts": _study("ill ~ smoker + weight + (1 | .site)", {"name": "ill"}),
+    "Study of an order": _study("ordered(ward, levels = c('main', 'east', 'west')) ~ smoker + weight", model="ordinal"),
     "trainer with state": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1}, "own_code:Momentum", {"SettingIgnored"}),
     "own algorithm": Subject("own_code:Cooling", Traits()),
     "own analysis": Subject(
