@@ -1,4 +1,4 @@
-# Which patients return to the hospital within a year? A logistic regression over the tables of four sites.
+# Do patients with diabetes return to the hospital more often? A logistic regression over the tables of four sites.
 #   python examples/60-study/make_data.py
 #   fedjob run examples/60-study/job.yaml
 #   fedjob report runs/readmission
@@ -7,14 +7,15 @@ apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: readmission}
 spec:
-  rounds: 40                    # at most: Newton stops when it has converged
-  model: {name: logistic}
-  strategy: {name: Newton}
-  data:
-    name: table
+  rounds: 1000                  # at most: a study stops when it has its results
+  model: {name: none}
+  strategy:
+    name: Study
     parameters:
-      label: Readmitted
-      ignore: [Days]            # only known afterwards
+      formula: Readmitted ~ Diabetes + Age + Sex + BMI + Smoking + log(Creatinine) + .site
+      by: Diabetes              # the groups of Table 1
+      siteEstimates: true       # its effect at each site
+  data: {name: table}
   clientGroups:
   - {name: north, replicas: 1, data: {path: north.xlsx}}    # a title above the header
   - {name: south, replicas: 1, data: {path: south.csv}}     # semicolons and decimal commas

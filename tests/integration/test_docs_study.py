@@ -14,7 +14,7 @@ import pytest
 import statsmodels.api as sm
 
 from fedjob._local.folder import RunFolder
-from fedjob._manifest.reading import check_document, load_manifest, read_document
+from fedjob._manifest.reading import check_document, load_manifest
 from fedjob._page.serve import PageServer
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_protocol.yaml_files import read_documents
@@ -23,7 +23,9 @@ from tests.support.repository import ROOT, blocks
 from tests.support.runs import environment
 
 PAGE, EXAMPLE = ROOT / "docs/study.md", ROOT / "examples/60-study"
-GENERATE, THREE_COMMANDS, SURVEY, COX, EXPORT = blocks(PAGE, "sh")
+GENERATE, THREE_COMMANDS, COX = blocks(PAGE, "sh")
+BY_HAND, GROUP = blocks(PAGE, "yaml")
+EXPORT = "fedjob report runs/study -o json > study.json\nfedjob report runs/study -o csv --file study.csv\n"
 
 
 def shell(script, folder):
@@ -40,12 +42,39 @@ def folder(tmp_path):
     return tmp_path / "study"
 
 
+def pooled_rows():
+    patients = runpy.run_path(EXAMPLE / "make_data.py")["patients"]
+    sites = [("north", 900, 66), ("south", 700, 69), ("east", 500, 62), ("west", 150, 64)]
+    rows = pd.DataFrame([row | {"site": site[0]} for site in sites for row in patients(*site)])
+    return rows.assign(Diabetes=(rows.Diabetes == "yes") * 1, Readmitted=(rows.Readmitted == "yes") * 1)
+
+
 @pytest.mark.timeout(300)
-def test_three_commands_lead_from_the_files_to_the_report(folder):
-    output = shell(THREE_COMMANDS + EXPORT, folder).partition("study: runs/study")[2]
+def test_three_commands_lead_from_the_files_to_the_pooled_estimates(folder):
+    output = shell(THREE_COMMANDS, folder)
+    assert blocks(PAGE, "text")[0] in output
+    assert "  fedjob report runs/study\n" in output
+    assert "warning" not in output
+    report = json.loads(invoke("report", "runs/study", "-o", "json", cwd=folder).stdout)
+    found = next(item for item in report["coefficients"] if item["term"] == "Diabetes")
+    rows = pooled_rows().eval("Creatinine = log(Creatinine)")
+    pooled = sm.formula.logit("Readmitted ~ Diabetes + Age + Sex + BMI + Smoking + Creatinine + site", rows).fit(disp=0)
+    assert [found["low"], found["high"]] == pytest.approx([*pooled.conf_int().loc["Diabetes"]], rel=1e-6)
+    assert report["methods"] in html.unescape((folder / "study-report.html").read_text("utf-8"))
+    assert load_manifest(folder / "job.yaml").spec == load_manifest(EXAMPLE / "job.yaml").spec
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_the_example_of_a_prediction_has_its_report_and_its_model(folder):
+    tables = "--table north.xlsx --table south.csv --table east.txt --table west.parquet"
+    commands = f"fedjob init --label Readmitted --ignore Days {tables}\nfedjob run job.yaml\nfedjob report runs/study\n"
+    output = shell(commands + EXPORT, folder).partition("study: runs/study")[2]
     assert output.count("note: column 'Patient' is left out") == 1
     assert "  fedjob report runs/study\n" in output
-    assert "column 'Days' gives the label away" in shell(SURVEY, folder)
+    assert "column 'Days' gives the label away" in shell(
+        "fedjob survey job.yaml --set 'spec.data.parameters.ignore=[]'", folder
+    )
 
     report = json.loads((folder / "study.json").read_text())
     terms = {item["term"]: item for item in report["coefficients"]}
@@ -72,7 +101,7 @@ def test_three_commands_lead_from_the_files_to_the_report(folder):
     assert card["columns"] == ["Age", "BMI", "Creatinine", "Diabetes", "Sex", "Smoking"]
     assert round(card["preparation"]["features"][0]["mean"], 1) == report["table1"][0]["numbers"]["overall"]["mean"]
 
-    drafted, example = (load_manifest(home / "job.yaml").spec for home in (folder, EXAMPLE))
+    drafted, example = (load_manifest(file).spec for file in (folder / "job.yaml", EXAMPLE / "prediction.yaml"))
     assert drafted.model_copy(update={"evaluation": example.evaluation}) == example
 
 
@@ -80,19 +109,15 @@ def test_three_commands_lead_from_the_files_to_the_report(folder):
 def test_the_hazard_ratios_are_those_of_the_pooled_rows(folder):
     shell(COX, folder)
     report = json.loads(invoke("report", "runs/cox", "-o", "json", cwd=folder).stdout)
-    patients = runpy.run_path(folder / "make_data.py")["patients"]
-    sites = [("north", 900, 66), ("south", 700, 69), ("east", 500, 62), ("west", 150, 64)]
-    rows = pd.DataFrame([row for site in sites for row in patients(*site)])
-    x = pd.get_dummies(rows.loc[:, "Age":"Creatinine"], prefix_sep="=", drop_first=True, dtype=float)
-    x = x.fillna(x.mean()).rename(columns={"Diabetes=yes": "Diabetes"})
-    found = pd.DataFrame(report["coefficients"])
-    strata = pd.factorize(rows["Patient"].str[0])[0]
-    pooled = sm.PHReg(rows["Days"], x[found["term"]], rows["Readmitted"] == "yes", strata=strata, ties="efron").fit()
+    rows, found = pooled_rows(), pd.DataFrame(report["coefficients"])
+    pooled = sm.PHReg(
+        rows.Days, rows[found["term"]], rows.Readmitted, strata=pd.factorize(rows.site)[0], ties="efron"
+    ).fit()
     assert found[["low", "high"]].to_numpy() == pytest.approx(pooled.conf_int(), rel=1e-6)
-    assert (report["ratio"], report["metrics"]["measuredOn"]) == ("hazard ratio", "training rows")
+    assert (report["ratio"], len(report["survival"])) == ("hazard ratio", 2)
 
 
 def test_the_group_for_a_cluster_is_valid():
-    document = read_document(EXAMPLE / "job.yaml")
-    (document["spec"]["clientGroups"],) = read_documents(*blocks(PAGE, "yaml"))
+    document = read_documents(BY_HAND)[0]
+    (document["spec"]["clientGroups"],) = read_documents(GROUP)
     assert not unsupported_on_cluster(check_document(document).spec)

@@ -14,7 +14,8 @@ from tests.support.runs import environment
 def test_the_example_goes_from_tables_to_a_report(tmp_path):
     shown = execute_example(tmp_path, without=("torch", "cluster"))
     assert "<table>" in shown["study.survey()"]
-    assert re.search("Complete.*<polyline", shown["run = study.run()"])
+    assert "Complete" in shown["run = study.run()"]
+    assert re.search("Complete.*<polyline", [*shown.values()][-1])
     assert "ignored" not in shown["run = study.run()"]
     assert "odds_ratio" in shown["report.coefficients"]
     assert "p(yes)" in [*shown.values()][-1]
