@@ -8,6 +8,7 @@ from fedjob_protocol._study.parameters import COX, ORDINAL, StudyParameters
 from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.columns import by_column
+from fedjob_protocol.tables.summary import NO, YES, Kind
 
 
 def has_single_effect(study: StudyParameters) -> bool:
@@ -30,6 +31,8 @@ def census_notes(study: StudyParameters, found: Rehearsal) -> Iterator[str]:
         yield f"the model is {census.model}, as {outcome} {reason}; {option('--model')} sets another"
     parts = by_column(found.survey.sites).get(census.outcome.column or "", {}).values()
     names = {level.key: level.name for part in reversed([*parts]) for level in part.levels}
+    if parts and all(part.kind is not Kind.CATEGORY for part in parts) and {*census.other_levels} == {NO}:
+        names = {NO: "0 (no)", YES: "1 (yes)"}  # the reader takes these words as numbers
     events, others = ([names.get(key, key) for key in keys] for keys in (census.events, census.other_levels))
     if census.model == ORDINAL:
         yield f"the order of {outcome} is {shortened(others, 12, ' < ')}"
