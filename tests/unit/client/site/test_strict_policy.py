@@ -118,8 +118,9 @@ def test_only_the_site_recodes(tmp_path):
 
 def test_a_folder_of_parquet_files_is_a_table(tmp_path):
     (tmp_path / "export").mkdir()
+    table = pa.table(patients() | {"diagnoses": [["a", "b"]] * 160})
     for part in range(2):
-        pq.write_table(pa.table(patients()).slice(80 * part, 80), tmp_path / "export" / f"part-{part}.parquet")
+        pq.write_table(table.slice(80 * part, 80), tmp_path / "export" / f"part-{part}.parquet")
     assert Member(tmp_path, entry={"name": None, "path": "export"}).join(study("ill ~ age")).trainer.num_examples == 160
 
 

@@ -52,9 +52,11 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer) -> WholeFile:
     from fedjob_client.data.reading.formats import read_grid  # noqa: PLC0415
 
     names = frozenset(key for key in offer.columns if not key.isdecimal())
+    # A column that cannot be read is an error only if it is asked for.
+    wanted = Wanted(expected=names, only=frozenset(), allows_short_rows=data.name != TABLE)
     with naming(str(data.path)):
-        grid = read_grid(path_of(data), form, Wanted(expected=names, allows_short_rows=data.name != TABLE), [])
-        renamed = recoded(grid, form, Wanted(only=frozenset()), [])
+        grid = read_grid(path_of(data), form, wanted, [])
+        renamed = recoded(grid, form, wanted, [])
     in_file, keys = (tuple(name_key(each.name(at)) for at in range(len(each.columns))) for each in (grid, renamed))
     columns, cells = Columns(grid, form, []), {}  # without recode, so that a new rule changes no row
     for place, key in enumerate(in_file):
