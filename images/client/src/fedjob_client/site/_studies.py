@@ -25,9 +25,13 @@ def received_study(wanted: ClientConfig) -> StudyParameters | None:
     """Return the study that a server has sent, without parsing any text; raise `ClientError`."""
     settings = wanted.site_algorithm
     has_text = any(isinstance(settings.parameters.get(name), str) for name in ("formula", "subset"))
-    if has_text and issubclass(STRATEGIES.get(settings.name, object), StudyParameters):
+    if has_text and _is_study(wanted):
         raise RefusedError("strict: a member takes a formula or subset only as a tree; start the job with fedjob")
     return study_in(wanted)
+
+
+def _is_study(wanted: ClientConfig) -> bool:
+    return issubclass(STRATEGIES.get(wanted.site_algorithm.name, object), StudyParameters)
 
 
 def in_words(study: StudyParameters) -> str:
@@ -46,11 +50,11 @@ def in_words(study: StudyParameters) -> str:
 
 def check_study(site: Site, wanted: ClientConfig) -> None:
     """Raise `ClientError` if a job has a formula that the policy does not allow."""
-    if (study := received_study(wanted)) is None:
-        return
-    if not site.strict:
+    if _is_study(wanted) and not site.strict:
         where = "the site's policy" if site.is_complete else "a policy, and start the client with --site"
         raise RefusedError(f"strict: a formula can single out a patient; to accept it, write `strict: true` in {where}")
+    if (study := received_study(wanted)) is None:
+        return
     if wanted.trainer is not None or wanted.model.name != "none":
         raise RefusedError("trainers: a study has the model none, and no trainer; correct the job")
     if wanted.privacy and wanted.privacy.differential:
