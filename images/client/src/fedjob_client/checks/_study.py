@@ -20,8 +20,9 @@ def study_lines(frame: Frame, survey: Iterable[str], privacy: Privacy | None) ->
     yield from (f"  {line}" for line, is_sent in _sums(frame).items() if is_sent)
     if secure := secure_aggregation(privacy):
         yield f"all but the number of complete rows is masked, in sums over at least {secure.min_parties} parties"
-        if any(each.is_constant(SITE) for term in selection.formula.terms for each in term):
-            yield f"  but with {SITE} as a term, the totals show this site's own sums of the outcome and of each column"
+        formula = selection.formula
+        if formula.has_random_intercept or any(each.is_constant(SITE) for term in formula.terms for each in term):
+            yield f"  but with {SITE} in the model, the totals show this site's own sums of outcome and columns"
 
 
 def _sums(frame: Frame) -> dict[str, object]:
