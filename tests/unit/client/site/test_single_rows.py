@@ -216,7 +216,8 @@ def test_a_guess_at_a_cell_does_not_make_its_row_the_header(tmp_path, name):
 @pytest.mark.parametrize("name", ["table", "csv"])
 def test_an_accepted_job_has_the_examples_of_a_client_without_a_policy(tmp_path, name):
     member = Member(tmp_path, "stage", entry={"name": name})
-    own = load_job(wanted(data={"name": name, "path": str(member.file)}, device="CPU"), Settings()).trainer
+    job = wanted(model={"name": "logistic"}, data={"name": name, "path": str(member.file)}, device="CPU")
+    own = load_job(job, Settings()).trainer
     offered = member.join({})
     assert rehearse(offered) == rehearse(own)
     np.testing.assert_array_equal(offered.dataset.train.x, own.dataset.train.x)
