@@ -37,8 +37,8 @@ def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) ->
     total, untold = products[-2], len(sites) - len(groups)
     if untold:  # they count as one site
         groups.append(total - sum(groups))
-    elif not np.allclose(sum(groups), total, atol=1e-3):
-        return None
+    if min(group[-2] for group in groups) < 0.5 or not np.allclose(sum(groups), total, atol=1e-3):
+        return None  # the survey describes other rows
     pooled = _least_squares(products, [total], [True] * len(preparation.terms))
     within = _least_squares(products, groups, [each.estimate is not None for each in pooled])
     changes = tuple(_changes(pooled, within, preparation))
@@ -94,7 +94,7 @@ def _least_squares(products: Floats, groups: Sequence[Floats], are_used: Sequenc
         are_own &= ~causes.any(axis=0)
     return [
         Effect(estimate=value, standard_error=error) if is_own else Effect()
-        for value, error, is_own in zip(step.change, errors, are_own, strict=True)
+        for value, error, is_own in zip(step.change, errors, np.asarray(are_own), strict=True)
     ]
 
 

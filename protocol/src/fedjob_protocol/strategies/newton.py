@@ -159,7 +159,7 @@ class Newton(NewtonParameters, Analysis):
         if gain < CONVERGED and length < LONG_STEP:
             covariance = np.linalg.inv(information).astype(np.float64)
             fit = _converged(at + step, covariance, sums, preparation)
-            fit = _penalised(fit, penalty * np.diagonal(covariance), sums, preparation) if self.ridge else fit
+            fit = _penalised(fit, self.ridge * np.diagonal(covariance), sums, preparation) if self.ridge else fit
         elif gain < FLAT and not self.ridge and before is not None and length > max(LONG_STEP, before.step / 2):
             fit = Fit(state=FitState.SEPARATED, message=fit.message)
         return Step(at + step, Accepted(coefficients=tuple(at), loss=loss, step=length), fit)
@@ -210,7 +210,7 @@ def _estimable_step(
 def _penalised(fit: Fit, shares: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
     """Mark the coefficients that the penalty decides, given its share in the information about each."""
     basis, names = _basis(sums, preparation), _names(preparation)[:-1]
-    is_open = (~basis["directions"].any(axis=1) | basis["causes"].any(axis=0))[: len(names)]
+    is_open = np.asarray(~basis["directions"].any(axis=1) | basis["causes"].any(axis=0))[: len(names)]
     if weak := [name[:60] for at, name in enumerate(names) if shares[at] > 0.5 and not is_open[at]]:
         doubt = f"the ridge penalty, more than the rows, decides the estimate of {shortened(weak, 6)}"
         fit = fit.model_copy(update={"doubt": "; ".join(filter(None, (doubt, fit.doubt)))})

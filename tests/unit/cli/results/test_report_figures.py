@@ -14,6 +14,7 @@ from scipy import stats
 from fedjob._results.report.characteristics import row_counts, table_one, without_row_counts
 from fedjob._results.report.document import Coefficient
 from fedjob._results.report.forest import WIDTH, axis_for
+from fedjob._results.report.methods import _intercepts
 from fedjob._results.report.performance import auc_interval, curves, overall_figures, overall_metrics, site_metrics
 from fedjob._results.report.suppression import hidden_cells, suppressed
 from fedjob_client.models.ranking import class_sums
@@ -21,6 +22,7 @@ from fedjob_protocol._study.distributions import critical_value, p_value
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from fedjob_protocol.sums import power_sums, to_fixed
 from fedjob_protocol.tables.mismatches import compare
+from fedjob_protocol.tables.pooling import pool
 from fedjob_protocol.tables.summary import (
     ColumnSummary,
     Design,
@@ -172,3 +174,9 @@ def test_the_curves_have_all_rows_and_no_small_step(counts):
     assert (corners[0], corners[-1], sum(group.rows for group in groups)) == ((0, 0), (yes, no), yes + no)
     assert not {high[at] - low[at] for low, high in pairwise(corners) for at in (0, 1)} & {1, 2, 3, 4}
     assert set(accumulate(group.rows for group in groups)) <= set(map(sum, corners))
+
+
+@pytest.mark.parametrize(("second", "words"), [([0, 30], "differ by X"), ([10, 20], "share one intercept")])
+def test_the_methods_claim_one_intercept_unless_a_column_is_the_site(second, words):
+    survey, preparation = pool([site("a", category([30]), [15, 15]), site("b", category(second), [15, 15])], "logistic")
+    assert words in _intercepts(SimpleNamespace(survey=survey), preparation)
