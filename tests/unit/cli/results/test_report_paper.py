@@ -122,6 +122,28 @@ def test_the_true_total_does_not_give_away_what_a_member_left_out_of_the_survey(
     assert total - sum(filter(None, sites)) >= 5
 
 
+@pytest.mark.slow
+def test_a_site_without_rows_is_no_cover_for_a_hidden_mean():
+    table = trial(sites=4)
+    table.loc[table.centre == 3, "ill"] = None
+    table["sex"] = 1 + np.where(table.centre == 0, first(table, table.centre == 0, 2), table.age % 2)
+    found = paper(table, "ill ~ sex").to_dict()
+    means = named(found["table1"])["sex"]["numbers"]["sites"]
+    assert [site for site, cell in means.items() if cell["mean"]] == ["site-2"]
+    assert "180 observations from 3 sites" in found["methods"]
+
+
+@pytest.mark.slow
+def test_a_site_whose_events_are_hidden_has_no_crude_estimate():
+    table = trial(400, sites=4)
+    table["ill"] = np.where(table.centre == 0, first(table, table.centre == 0, 2), table.ill)
+    found = paper(table, "ill ~ arm", by="arm", siteEstimates=True).to_dict()
+    events, effects = named(found["table1"])["ill"]["levels"][1]["sites"], found["siteEffects"][0]
+    shown = [site for site, item in effects["sites"].items() if item["estimate"] is not None]
+    assert [events[site]["count"] is not None for site in shown] == [True, True]
+    assert effects["test"]["degreesOfFreedom"] == 1
+
+
 @pytest.mark.parametrize(
     ("outside", "gaps", "expected"),
     [(10, 20, [240, 10, 230, 20, 210]), (10, 2, [None, 10, None, None, 228]), (1, 20, [None, None, 239, 20, 219])],
@@ -146,6 +168,7 @@ def test_curves_have_medians_and_numbers_at_risk_and_their_names_stay_text():
     assert {test["section"] for test in report.tests} == {"logRank", "proportionalHazards"}
 
 
+@pytest.mark.slow
 def test_a_group_of_few_rows_has_no_curve():
     table = trial()
     table.loc[:2, "arm"] = "both"
@@ -176,3 +199,11 @@ def test_many_sites_are_printed_as_a_range():
     table = pd.DataFrame({"centre": np.repeat(range(6), 20), "ill": np.arange(120) % 20 < np.repeat(range(5, 11), 20)})
     printed, folded = paper(table, "ill ~ 1").to_text().split("<details>")
     assert ("25.0 to 50.0 %" in printed, "<th>site-5" in printed, "<th>site-5" in folded) == (True, False, True)
+
+
+@pytest.mark.slow
+def test_the_unit_in_a_file_stands_beside_its_column():
+    units = pd.DataFrame({"centre": [0, 1], "crp": "mg/L", "pressure": "mmHg"})
+    report = paper(pd.concat([units, trial()[units.columns]]), "pressure ~ crp")
+    assert report.to_dict()["titles"] == {"crp": "mg/L", "pressure": "mmHg"}
+    assert "crp (mg/L)" in report.to_text()

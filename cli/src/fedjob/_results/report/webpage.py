@@ -56,5 +56,5 @@ def _span(row: Row) -> str:
     values = means or [cell.percent for cell in row.sites.values() if cell.percent is not None]
     if len(values) < 2:
         return "\N{EN DASH}"
-    span = " to ".join(number_text(end(values), row.decimals if means else 1) for end in (min, max))
+    span = " to ".join(dict.fromkeys(number_text(end(values), row.decimals if means else 1) for end in (min, max)))
     return span + " %" * (not means) + f" ({len(values)} sites)" * (len(values) < len(row.sites))

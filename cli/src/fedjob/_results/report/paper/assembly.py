@@ -23,8 +23,9 @@ def with_result(report: Report, study: Study, settings: StudyParameters, result:
     names, least, survival = Names(study, result), report.min_cell, result.survival or Survival()
     words, arms = Wording(study, settings, result, names), arm_table(result, settings.by, names, least)
     flow = row_flow(result.flow, arms.events.overall.count if arms.events else None, names, least)
-    table1, sizes = tuple(site_table(report.table1, arms, result, names, least)), _site_sizes(study)
-    tiny = [names.site(client) for client, rows in sizes.items() if rows < least]
+    sizes = {names.site(client): rows for client, rows in _site_sizes(study).items()}
+    table1 = tuple(site_table(report, arms, result, names, sizes))
+    tiny = [site for site, rows in sizes.items() if rows < least]
     parts = {
         "title": words.title,
         "time": words.time,
@@ -41,6 +42,7 @@ def with_result(report: Report, study: Study, settings: StudyParameters, result:
         "survival": tuple(group_curves(result, arms, names, least)),
         "log_rank": survival.log_rank,
         "proportional_hazards": survival.proportional_hazards,
+        "omissions": words.omissions if report.omissions else None,
         "warnings": (*map(names.text, result.warnings), *_without_figures(report.warnings, tiny)),
         "notes": (*map(names.text, result.notes), *_notes(result, arms, least), *report.notes),
     }

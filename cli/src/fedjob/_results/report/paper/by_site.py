@@ -3,9 +3,9 @@
 Members leave small counts out of the survey, but the study's totals have them.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 
-from fedjob._results.report.document import ArmCell, ArmRow, ArmTable, ArmVariable, Cell, Row, Variable
+from fedjob._results.report.document import ArmCell, ArmRow, ArmTable, ArmVariable, Cell, Report, Row, Variable
 from fedjob._results.report.paper.by_arm import tells_small_count
 from fedjob._results.report.paper.names import Names
 from fedjob_protocol._study.result import StudyResult
@@ -15,9 +15,10 @@ from fedjob_protocol.tables.summary import NO, YES, Kind
 
 
 def site_table(
-    table: Sequence[Variable], arms: ArmTable, result: StudyResult, names: Names, least: int
+    report: Report, arms: ArmTable, result: StudyResult, names: Names, sizes: Mapping[str, int]
 ) -> Iterator[Variable]:
-    """Yield the variables of the survey, in the order of the table by arm."""
+    """Yield the variables of the survey, in the order of the table by arm; ``sizes`` are the rows by site."""
+    table, least = report.table1, report.min_cell
     known = {each.name: each for each in (*_implied(arms, result, names), *arms.variables)}
     order = {name: at for at, name in enumerate([arms.by, *(each.name for each in arms.variables)])}
     for surveyed in sorted(table, key=lambda each: order.get(each.name, len(order))):
@@ -34,8 +35,8 @@ def site_table(
             if variable.numbers and part.counted
             if tells_small_count(part.counted, *spread([part], is_sample=True), least)
         }
-        sizes = {site: part.counted or sum(level.rows for level in part.levels) for site, part in column.items()}
-        yield _reconciled(variable, known.get(variable.name), few, sizes, least)
+        present = {site: sizes[site] for site, part in column.items() if sizes.get(site, 0) > part.missing}
+        yield _reconciled(variable, known.get(variable.name), few, present, least)
 
 
 def hidden_sites(variable: Variable) -> set[str]:
@@ -75,7 +76,7 @@ def _reconciled(
     covers = sorted((site for site in sizes if site not in few), key=sizes.__getitem__)
     for count in range(len(covers) + 1):
         rows = [_with_total(row, total, {*few, *covers[:count]}) for row, total in pairs]
-        if not any(_is_exposed(row, least) for row in rows):
+        if not any(_is_exposed(row, sizes, least) for row in rows):
             break
     parts = {"numbers": rows[0]} if variable.numbers else {"levels": tuple(rows[:-1])}
     return variable.model_copy(update={**parts, "missing": rows[-1]})
@@ -87,9 +88,9 @@ def _with_total(row: Row, total: ArmCell | None, hidden: Collection[str]) -> Row
     return row.model_copy(update={"sites": sites, "overall": overall})
 
 
-def _is_exposed(row: Row, least: int) -> bool:
+def _is_exposed(row: Row, present: Collection[str], least: int) -> bool:
     """Return whether the total less the cells that are shown is a single hidden cell, or a small count."""
-    hidden = sum(cell == Cell() for cell in row.sites.values())
+    hidden = sum(row.sites.get(site) == Cell() for site in present)  # a site without values covers no other
     if not hidden or row.overall.is_partial or row.overall == Cell() or row.overall.count == 0:
         return False
     return hidden == 1 or 0 < (row.overall.count or 0) - sum(cell.count or 0 for cell in row.sites.values()) < least

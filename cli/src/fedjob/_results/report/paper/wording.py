@@ -63,6 +63,11 @@ class Wording:
             return f"{self._model} of the time to {self.event}" if self.formula.terms else f"Time to {self.event}"
         return f"{self._model} of {self.event or self._name(self.formula.outcome)}"
 
+    @property
+    def omissions(self) -> tuple[str, ...]:
+        """The effects of secure sums on the report."""
+        return ("With secure sums, there is no table of characteristics by site.", *self._unmasked())
+
     def caveats(self, report: Report) -> Iterator[str]:
         """Yield what a reader needs beside the estimates."""
         if report.crude and len(self.formula.terms) > 1:
@@ -93,6 +98,11 @@ class Wording:
 
     def _values(self, keys: Iterable[str], joint: str) -> str:
         return joint.join(self.names.level(self.result.outcome.column, key) for key in keys)
+
+    def _unmasked(self) -> Iterator[str]:
+        has_term = any(node.is_constant(SITE) for term in self.formula.terms for node in term)
+        if has_term or self.result.heterogeneity:
+            yield "The study asked for effects of single sites, which masks do not hide."
 
     def _interactions(self, ratio: str | None) -> Iterator[str]:
         fitted = self.result.regression.coefficients if self.result.regression else ()
@@ -185,6 +195,8 @@ class Wording:
     def _software(self, report: Report) -> Iterator[str]:
         yield f"The analysis used fedjob {self.result.version}, which fits the pooled model from the sites' sums."
         yield from protection(self.study)
+        if report.omissions:
+            yield from self._unmasked()
         yield f"The tables omit counts below {report.min_cell}, and the cells that would reveal them."
 
 
