@@ -185,6 +185,7 @@ def test_a_group_of_few_rows_has_no_curve():
         ("pressure ~ arm + (1 | .site)", {}, None, "random intercepts: "),
         ("stage ~ .site", {"positive": ["late"]}, "odds ratio", "as opposed to early or middle"),
         ("crp ~ 1", {"parameters": {"recode": {"crp": {"factor": 10}}}}, None, "crp was harmonised (multiplied by 10)"),
+        ("ill ~ 0 + arm", {}, "odds ratio", "its own baseline, not a comparison"),
         ("ill ~ age + I(2 * age)", {}, "odds ratio", "No estimate of I(2 * age): "),
         ("ill ~ arm", {"by": "arm", "siteEstimates": True}, "odds ratio", "Random effects"),
     ],

@@ -75,6 +75,8 @@ class Wording:
         if any(item.reason == HIDDEN for item in report.crude or ()):
             yield f"It is hidden if it would give away a count below {report.min_cell}."
         yield from self._interactions(report.ratio)
+        if any(item.level and not item.reference and item.estimate is not None for item in report.coefficients):
+            yield "Without an intercept, a level that has no reference shows its own baseline, not a comparison."
         if any(item.is_spline for item in report.coefficients):
             yield "The coefficients of a spline have no meaning one by one."
         if self.result.model == ORDINAL:
@@ -124,6 +126,8 @@ class Wording:
         flow, count = report.flow, report.site_count
         kind = "simulated site" if all(site.summary.is_partition for site in self.study.survey.sites) else "site"
         yield f"We analysed {self.result.flow.analysed:,} observations from {count} {kind}{'s' * (count != 1)}."
+        if report.model and (clusters := report.model.clusters or 0) >= report.min_cell:
+            yield f"They formed {clusters:,} clusters; the tables count observations."
         if self.settings.subset:
             yield f"Observations were eligible if {self.settings.subset.text}."
         if flow and flow.incomplete != 0:
@@ -146,6 +150,9 @@ class Wording:
 
     def _fit(self) -> Iterator[str]:
         formula, is_linear = self.formula, model_traits(self.result.model).has_dispersion
+        if self.time and not formula.terms:
+            yield f"The formula {self.settings.formula.text} has no covariates."
+            return
         how = "least squares" if is_linear else "maximum likelihood"
         if formula.has_random_intercept:
             how = "restricted maximum likelihood" if is_linear else f"{how} with adaptive quadrature"
