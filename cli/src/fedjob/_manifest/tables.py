@@ -156,6 +156,7 @@ def _without_privacy(job: FederatedJob) -> FederatedJob:
 def group_names(tables: Sequence[Path]) -> list[str]:
     """Return distinct names of groups: those of the files, or of their folders if all files have the same."""
     tables = [path.with_suffix("") if path.suffix.lower() in _COMPRESSED else path for path in tables]
+    tables = [path.with_suffix("") if path.suffix == ".gz" else path for path in tables]
     are_alike = len({path.stem for path in tables}) == 1 < len({path.parent for path in tables})
     names: list[str] = []
     for path in tables:

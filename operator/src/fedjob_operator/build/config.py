@@ -19,6 +19,7 @@ from fedjob_protocol.config import (
 )
 from fedjob_protocol.group_data import effective_data, united_parameters
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
+from fedjob_protocol.tables.summary import TABLE
 
 
 def client_config(
@@ -86,6 +87,9 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
     """
     config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, as_host=False, **local)
     data = config.data if needs_evaluator(job) else client_config(job, role=PodRole.CLIENT, index=0).data
+    if data.name == TABLE and data.parameters.get("recode"):  # one site's units are not those of new rows
+        rules = job.spec.data.parameters.get("recode", {}) if job.spec.data else {}
+        data = data.model_copy(update={"parameters": {"recodeInputs": rules, **data.parameters}})
     update = {"role": Role.SERVER, "name": SERVER_ROLE, "group": SERVER_ROLE, "data": data, "model_url": model_url}
     columns = job.status.columns.model if job.status.columns else None
     return config.model_copy(update={**update, "columns": columns})
