@@ -49,7 +49,7 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
 
 def study_lines(source: Source) -> list[str]:
     """Return the estimates of a complete study. Its warnings were printed when they reached the status."""
-    return [line for line in estimate_lines(report_of(read_study(source))) if not line.startswith("warning: ")]
+    return [*estimate_lines(report_of(read_study(source)))]
 
 
 def _has_model(job: FederatedJob) -> bool:
