@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Final, cast
+from typing import cast
 
 import numpy as np
 from typing_extensions import override
@@ -27,10 +27,9 @@ from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._formula.values import Values
 from fedjob_protocol._study.frame import Consent, Family, model_frame
 from fedjob_protocol._study.parameters import Selection, StudyParameters
+from fedjob_protocol._study.table_parameters import contradictions
 from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
-
-_FOR_PREDICTIONS: Final = ("label", "time", "event", "positive", "classes", "classWeights", "heldOut", "testPath")
 
 
 class StudyTable(SiteTable):
@@ -72,13 +71,9 @@ class StudyTable(SiteTable):
     def _checked(self, settings: TableParameters) -> TableParameters:
         given = settings.model_dump(by_alias=True, exclude_unset=True)
         own = self._offer.own if self._offer else frozenset()
-        idle = [name for name in _FOR_PREDICTIONS if given.get(name) not in (None, 0.0) and name not in own]
-        idle += ["missing"] if given.get("missing") == "Fill" and "missing" not in own else []
-        if idle:
-            remedy = "move it to strategy.parameters" if idle[0] == "positive" else "remove it"
-            raise SettingsError(
-                f"data.parameters.{idle[0]}: a formula names the outcome and uses all complete rows; {remedy}"
-            )
+        for name, problem in contradictions(given):
+            if name not in own:
+                raise SettingsError(f"data.parameters.{name}: {problem}")
         return settings.model_copy(update={"held_out": given.get("heldOut", 0.0), "test_path": None})
 
     @override
