@@ -78,7 +78,8 @@ def test_a_linear_study_has_students_intervals_its_warning_and_names_as_text(tmp
     assert found[["low", "high", "p"]].to_numpy() == pytest.approx(np.c_[pooled.conf_int(), pooled.pvalues], rel=1e-6)
     assert ("filled" in report["methods"].lower(), "optimistic" in report["methods"]) == (False, True)
 
-    (warning,) = report["warnings"]
+    confounding, warning = report["warnings"]
+    assert (confounding.startswith("the site confounds"), output.count(confounding)) == (True, 1)
     page = (tmp_path / "study-report.html").read_text("utf-8")
     others = (invoke(command, "runs/study", cwd=tmp_path).stdout for command in ("describe", "watch"))
     assert [text.count(warning) for text in (output, html.unescape(page), *others)] == [1] * 4

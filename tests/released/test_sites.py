@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 import fedjob
+from fedjob._manifest.reading import read_document
 from tests.released.releases import SINCE_0_2
 from tests.released.serving import SITES, at_site, run_with_sites
 from tests.support.runs import PROGRAMS
@@ -42,6 +43,16 @@ def test_a_site_has_its_key_and_its_spending(release, folder):
 @MIXED
 def test_a_masked_study_gives_the_released_model(release, folder, old):
     today = run_again(release, folder, "masked", old).model()
+    for name, values in fedjob.open(folder / "masked").model().items():
+        np.testing.assert_allclose(today[name], values, rtol=1e-6)
+
+
+@pytest.mark.slow
+def test_released_members_take_the_steps_that_omit_inestimable_terms(release, folder):
+    document = read_document(folder / "masked.yaml")
+    document["spec"]["strategy"]["parameters"] = {"omitInestimable": True}
+    (folder / "omitting.yaml").write_text(json.dumps(document))
+    today = run_again(release, folder, "omitting", "north south").model()
     for name, values in fedjob.open(folder / "masked").model().items():
         np.testing.assert_allclose(today[name], values, rtol=1e-6)
 

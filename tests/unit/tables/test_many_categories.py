@@ -8,6 +8,7 @@ import pytest
 from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.local._simulation import run_rounds
 from fedjob_client.tables import preprocessing
+from fedjob_client.tables.prediction import predict_rows
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol.algorithms._averaging import as_algorithm
 from fedjob_protocol.strategies.fedavg import FedAvg
@@ -57,6 +58,8 @@ def test_memory_does_not_grow_with_rows_times_values(tmp_path):
     tracemalloc.start()
     try:
         trained(loaded, 256)
+        north = loaded["north"]
+        assert len(predict_rows(north, north.init(0), north.site.train.table)["outputs"]) == 30_000
         assert tracemalloc.get_traced_memory()[1] < 0.6 * 30_000 * 600 * 4
     finally:
         tracemalloc.stop()

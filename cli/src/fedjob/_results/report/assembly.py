@@ -1,20 +1,30 @@
 """Read a complete job, and build its report."""
 
+import re
 from collections.abc import Iterator
+from typing import Final
 
 from fedjob._errors import ResultError
 from fedjob._results.models import read_model
 from fedjob._results.privacy import privacy_document
-from fedjob._results.report.characteristics import min_cell, name_of, only_totals, row_counts, table_one
+from fedjob._results.report.characteristics import (
+    min_cell,
+    name_of,
+    only_totals,
+    row_counts,
+    table_one,
+    without_row_counts,
+)
 from fedjob._results.report.coefficients import coefficients
 from fedjob._results.report.document import Coefficient, Metrics, Report, Row, Variable
 from fedjob._results.report.methods import caveats, methods, title
 from fedjob._results.report.paper.assembly import with_result
-from fedjob._results.report.performance import curves, overall_metrics, site_metrics
+from fedjob._results.report.performance import auc_interval, curves, overall_figures, site_metrics
 from fedjob._results.report.protection import omissions
 from fedjob._results.report.study import Study
 from fedjob._results.source import Source
 from fedjob_operator.api.types import Phase
+from fedjob_operator.core._regression import regression_warnings
 from fedjob_operator.core.clients import client_name
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_protocol._provenance import Discrepancy
@@ -27,6 +37,9 @@ from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.preparation import preparation_of
 from fedjob_protocol.tables.summary import Basis, Outcome
 from fedjob_protocol.tensors import decode
+
+_FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ rows (are held out|to evaluate)")
+"""No fault of the data. Older sites speak of held-out rows even if they evaluate their training rows."""
 
 
 def read_study(source: Source) -> Study:
@@ -52,9 +65,9 @@ def read_study(source: Source) -> Study:
 
 def report_of(study: Study) -> Report:
     """Return the report of a job's final model."""
-    final, sites, sums = study.final, study.survey.sites, study.final.sums or {}
+    final, sites = study.final, study.survey.sites
     least, files = min_cell(sites), study.job.status.columns or study.survey
-    overall = overall_metrics(final.metrics or {}, final.evaluation_examples, sums, least)
+    overall, sums = overall_figures(study)
     evaluations = {_name(study, item.client): item for item in final.client_evaluations if not study.is_private}
     by_site = site_metrics(evaluations, sites, is_binary=study.is_binary)
     roc, calibration = curves(sums, least)
@@ -77,11 +90,16 @@ def report_of(study: Study) -> Report:
         has_model=study.model.outcome is not Outcome.NONE,
         coefficients=estimates,
         caveats=tuple(caveats(study)),
-        metrics=Metrics(measured_on=study.measured_on, overall=overall, sites=by_site),
+        metrics=Metrics(
+            measured_on=study.measured_on,
+            overall=overall,
+            sites=by_site,
+            auc_interval=auc_interval(overall.get("auc"), sums),
+        ),
         roc=roc,
         calibration=calibration,
         warnings=(*_warnings(study), *files.warnings),
-        notes=files.notes,
+        notes=without_row_counts(files.notes),
         methods=methods(study, overall),
         titles=_titles(study) or None,
         site_count=study.site_count,
@@ -98,7 +116,8 @@ def _description(study: Study) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
     sites, basis = study.survey.sites, study.survey.basis
     if basis is Basis.MANIFEST:
         return (), ()
-    rows, table1 = row_counts(sites), table_one(sites, is_evaluated=study.is_apparent)
+    rows = row_counts(sites, study.final.evaluation_examples)
+    table1 = table_one(sites, is_evaluated=study.is_apparent)
     return (rows, table1) if basis is None else only_totals(rows, table1, sites[0].summary)
 
 
@@ -119,8 +138,9 @@ def _warnings(study: Study) -> Iterator[str]:
         yield "the job stopped before the fit had converged, so there are no coefficients"
     if final.fit is None and best and best.round != final.round:
         yield f"this report describes the model of round {final.round}; the objective was best in round {best.round}"
+    yield from (message for record in study.records for _, message in regression_warnings(record))
     if final.evaluation_problem:
-        yield f"the evaluation is incomplete: {final.evaluation_problem}"
+        yield f"the evaluation is incomplete: {_FEW_ROWS.sub('too few rows to evaluate', final.evaluation_problem)}"
     yield from (each.message for each in study.job.status.warnings or () if each.reason in set(Discrepancy))
     if study.survey.basis is not None:
         yield from _private_warnings(study)

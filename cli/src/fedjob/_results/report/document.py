@@ -67,6 +67,8 @@ class Metrics(Answer):
     measured_on: str
     overall: dict[str, float]
     sites: dict[str, dict[str, float]]
+    auc_interval: tuple[float, float] | None = Field(default=None, exclude_if=is_absent)
+    """The 95 % interval of the overall AUC."""
 
 
 class RocPoint(Answer):

@@ -48,6 +48,8 @@ def _figures(report: Report) -> Iterator[Line]:
             yield from _fields(item, section, item.term)
     for site, metrics in (("", report.metrics.overall), *report.metrics.sites.items()):
         yield from (("metrics", report.metrics.measured_on, "", site, *metric) for metric in metrics.items())
+    for end in zip(("aucLow", "aucHigh"), report.metrics.auc_interval or (), strict=False):
+        yield "metrics", report.metrics.measured_on, "", "", *end
     for variable in report.table1:
         for row in filter(None, (variable.numbers, *variable.levels)):
             yield from _cells("table1", variable.name, "" if variable.numbers else row.name, row)

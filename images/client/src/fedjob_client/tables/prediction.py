@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 
@@ -16,6 +16,9 @@ from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Outcome
+
+_BLOCK_CELLS: Final = 1 << 21
+"""Inputs that are built at a time: a column with many values has as many indicators."""
 
 
 def read_rows(given: Any, files: Mapping[str, bytes], parameters: Mapping[str, Any], preparation: Preparation) -> Table:
@@ -63,10 +66,13 @@ def predict_rows(trainer: TableTrainer, params: Params, table: Table) -> dict[st
     """Return the fields of the answer for some rows."""
     preparation = trainer.preparation
     assert preparation is not None
-    x = inputs(table, np.arange(table.rows), preparation)
-    x = x.astype(np.float32) if preparation.design.outcome is Outcome.CLASSES else x
+    dtype = np.float32 if preparation.design.outcome is Outcome.CLASSES else np.float64
+    blocks = np.array_split(np.arange(table.rows), 1 + table.rows * len(preparation.terms) // _BLOCK_CELLS)
+    outputs = [np.asarray(trainer.predict(params, inputs(table, rows, preparation).astype(dtype))) for rows in blocks]
     notes = [*table.notes, *substitutions(table, preparation)]
-    return _answer(np.asarray(trainer.predict(params, x)), preparation) | ({"notes": notes} if notes else {})
+    return _answer(np.concatenate(outputs) if outputs[1:] else outputs[0], preparation) | (
+        {"notes": notes} if notes else {}
+    )
 
 
 def predict_held_out(trainer: TableTrainer, params: Params, count: int) -> dict[str, Any]:
