@@ -3574,10 +3574,11 @@ spec:
                     reason:
                       description: WeightLimited, MetricWeightLimited, NoExamples,
                         Rounded, SecretNoise, TensorsMissing, BudgetRestarted, StateNotKept,
-                        StateNotStorable, StateLost, DataChanged, CodeChanged, CodeDiffers,
-                        WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored,
-                        UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-                        UpdateNotDelivered, EvaluationNotDelivered or Study.
+                        StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
+                        DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
+                        ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
+                        NegativeVariance, UpdateNotDelivered, EvaluationNotDelivered
+                        or Study.
                       maxLength: 1024
                       type: string
                     round:

@@ -28,6 +28,8 @@ FEW_ROWS: Final = 0.05
 def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) -> tuple[str, ...] | None:
     """Describe each such change, given the state and the totals of round 1; ``None`` if they cannot tell."""
     sites, preparation = [site.summary for site in survey.sites], state.preparation
+    if not sums.keys() >= {"rows", "loss", "score", "information"}:  # the user's algorithm may ask for others
+        return None
     if preparation is None or "b" not in state.model or as_vector(state.model).any():
         return None
     if len(sites) < 2 or all(site.is_partition for site in sites):

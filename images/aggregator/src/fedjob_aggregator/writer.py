@@ -39,7 +39,6 @@ from fedjob_protocol.description import description_of
 from fedjob_protocol.errors import ErrorCode, Refusal, shortened
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.routes import __version__
-from fedjob_protocol.strategies.newton import Newton
 from fedjob_protocol.strategies.strategy import Strategy
 
 FINGERPRINT: Final = {
@@ -237,7 +236,7 @@ class Writer:
         checkpoint = self._step.finish(totals)
         is_only_masked = seeds is not None and not (spec.privacy and spec.privacy.differential)
         negative = negative_variances(self._store.possible_variances, self._step.state, totals, checkpoint.model)
-        first = self._store.log.record(0) if attempt.round == 1 and type(self._step.algorithm) is Newton else None
+        first = self._store.log.record(0) if attempt.round == 1 and traits.fits_regression else None
         return checkpoint, {
             "confounded": confounded(first.survey, self._step.state, totals.values) if first and first.survey else None,
             "is_zero_total": is_only_masked and is_zero_total(totals),

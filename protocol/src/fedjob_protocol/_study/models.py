@@ -7,7 +7,6 @@ from fedjob_protocol._study.ordinal import OrdinalModel
 from fedjob_protocol._study.parameters import COX, ORDINAL
 from fedjob_protocol._study.plan import Plan
 from fedjob_protocol._study.survival.cox import CoxModel
-from fedjob_protocol.algorithms import AlgorithmError
 
 
 def model_of(plan: Plan) -> Model:

@@ -54,10 +54,14 @@ class Glm(Family):
         A study reports twice the loss as the deviance, so it should be 0 for a perfect prediction.
         """
 
+    def _newton_likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
+        """Return `likelihood` with the rounding on which the released digests of Newton depend."""
+        return self.likelihood(predictors, y)
+
     @override
     def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
         x = np.column_stack([x, np.ones(len(y))])
-        losses, scores, curvatures = self.likelihood(x @ at, y)
+        losses, scores, curvatures = self._newton_likelihood(x @ at, y)
         weights = np.array(class_weights)[y] if class_weights else np.ones(len(y))
         scores = weights * scores
         information = (x.T * (weights * curvatures)) @ x

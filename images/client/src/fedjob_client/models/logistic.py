@@ -33,6 +33,13 @@ class LogisticRegression(Glm):
     @override
     def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
         signs = 2.0 * y - 1
+        odds, shortfall = np.exp(-np.abs(predictors)), np.maximum(-signs * predictors, 0)
+        larger = 1 / (1 + odds)
+        return np.log1p(odds) + shortfall, signs * np.maximum(odds, shortfall > 0) * larger, odds * larger * larger
+
+    @override
+    def _newton_likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
+        signs = 2.0 * y - 1
         own, other = np.logaddexp(0, -signs * predictors), np.logaddexp(0, signs * predictors)
         return own, signs * np.exp(-other), np.exp(-own - other)
 
