@@ -17,8 +17,8 @@ _STOCK: Final = """
     PIL aiohappyeyeballs aiohttp aiosignal annotated_doc annotated_types anyio attr attrs certifi cffi
     charset_normalizer click cryptography cyclopts docstring_parser fastapi fedjob_client fedjob_protocol filelock
     frozenlist h11 httptools idna llvmlite markdown_it mdurl multidict narwhals numba numpy obstore opentelemetry
-    packaging platformdirs pooch prometheus_client propcache pyarrow pycparser pydantic pydantic_core pygments pyreadstat
-    python_calamine pythonjsonlogger requests rich rich_rst safetensors starlette tenacity threadpoolctl
+    packaging platformdirs pooch prometheus_client propcache pyarrow pycparser pydantic pydantic_core pygments
+    pyreadstat python_calamine pythonjsonlogger requests rich rich_rst safetensors starlette tenacity threadpoolctl
     typing_extensions typing_inspection urllib3 uvicorn uvloop xxhash yaml yarl
 """
 """Modules of requirements/image-client.txt; a test compares them."""
