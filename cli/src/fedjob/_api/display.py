@@ -11,6 +11,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._results.description import describe_source, facts
 from fedjob._results.progress import rounded
 from fedjob._results.source import Source
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.rules import local_notes
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -95,7 +96,7 @@ def run_view(source: Source, job: FederatedJob, curves: Mapping[str, Mapping[int
         written = job.model_dump(mode="json", by_alias=True, exclude={"status"}, exclude_defaults=True)
         lines += [("note", str(note)) for note in local_notes(FederatedJob.from_document(written))]
     rows = "".join(f"<tr><th>{name}</th><td {_TEXT}>{html.escape(value)}</td></tr>" for name, value in lines)
-    last = job.status.rounds.committed if job.status.phase in TERMINAL else job.spec.rounds
+    last = job.status.rounds.committed if job.status.phase in TERMINAL or has_formula(job.spec) else job.spec.rounds
     charts = "".join(_chart(name, curves[name], last) for name in sorted(curves)[:MAX_CURVES])
     return f"{heading(f'Run {job.metadata.name}: {source.target}')}<table>{rows}</table><div>{charts}</div>"
 

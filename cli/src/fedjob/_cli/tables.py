@@ -16,6 +16,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
 from fedjob._results.privacy import epsilon_text
 from fedjob._results.progress import rounded
+from fedjob_operator.api.resolve import rounds_text
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import is_finished
@@ -59,7 +60,7 @@ def show_runs(paths: Sequence[Path]) -> None:
         (
             row["run"],
             row["phase"],
-            f"{max(row['committed'], 0)}/{row['rounds']}",
+            rounds_text(jobs[Path(row["run"])].spec, max(row["committed"], 0)),
             " ".join(f"{name} {rounded(value)}" for name, value in row["metrics"].items()) or "-",
             " ".join(f"{name}={json.dumps(value)}" for name, value in row["differs"].items() if value is not None)
             or "-",

@@ -15,7 +15,7 @@ from fedjob._results.privacy import epsilon_text, privacy_line
 from fedjob._results.report.assembly import read_study, report_of
 from fedjob._results.report.webpage import as_html
 from fedjob._results.source import Source
-from fedjob_operator.api.resolve import client_privacy
+from fedjob_operator.api.resolve import client_privacy, has_formula
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import client_indices, client_name
@@ -81,7 +81,7 @@ class JobPage:
                 "uid": self._uid,
                 "target": source.target,
                 **asdict(with_operator(source, job, found)),
-                "total": job.spec.rounds,
+                "total": None if has_formula(job.spec) else job.spec.rounds,
                 "committed": max(status.rounds.committed, 0),
                 "objective": dump(job.spec.objective) if job.spec.objective else None,
                 "summary": dump(status.summary) if status.summary else {},

@@ -117,14 +117,15 @@ function charts() {
 function show() {
   const { data, rounds } = jobs[chosen];
   document.title = `${data.name}: ${data.state}`;
-  $("title").textContent = `${jobs.length > 1 ? data.target : data.name}: ${data.state}${data.state === "Running" ? `, round ${data.committed + 1} of ${data.total}` : ""}`;
+  $("title").textContent = `${jobs.length > 1 ? data.target : data.name}: ${data.state}${data.state === "Running" ? `, round ${data.committed + 1}${data.total ? ` of ${data.total}` : ""}` : ""}`;
   $("cause").textContent = data.cause;
   withCommands($("remedy"), data.remedy);
   $("problem").textContent = data.problem ? `The rounds cannot be read: ${data.problem}` : "";
   $("problem").hidden = !data.problem;
   $("warnings").textContent = data.warnings.map((line) => `Warning: ${line}`).join("\n");
   $("warnings").hidden = !data.warnings.length;
-  $("progress").max = data.total;
+  $("progress").hidden = !data.total;  // a study ends when it has its results
+  $("progress").max = data.total ?? 1;
   $("progress").value = data.committed;
   facts(data);
   charts();

@@ -16,7 +16,7 @@ from fedjob._results.privacy import privacy_line
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
-from fedjob_operator.api.resolve import group_size, has_formula
+from fedjob_operator.api.resolve import group_size, has_formula, rounds_text
 from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -279,7 +279,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("cause", found.cause),
         ("next", found.remedy),
         ("strategy", "" if job.spec.strategy.name == "FedAvg" else job.spec.strategy.name),
-        ("rounds", f"{summary.rounds or f'0/{job.spec.rounds}'}{left}"),
+        ("rounds", f"{summary.rounds or rounds_text(job.spec, 0)}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("privacy", privacy_line(job)),
         ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),

@@ -8,7 +8,9 @@ import urllib.request
 import pytest
 
 from fedjob import FedjobError
+from fedjob._api.display import run_view
 from fedjob._cli.page import stop_run
+from fedjob._cli.tables import show_runs
 from fedjob._local.folder import RunFolder
 from fedjob._page.data import Rounds
 from fedjob._page.serve import PageServer
@@ -147,3 +149,13 @@ def test_file_contents_never_cause_a_process_to_be_stopped(page, tmp_path):
         folder.page_file.write_text("http://127.0.0.1:1/x/")
         with pytest.raises(FedjobError, match="press Ctrl-C where it runs"):
             stop_run(folder)
+
+
+def test_a_study_shows_no_total_of_rounds(page, tmp_path, capsys):
+    strategy = {"name": "Study", "parameters": {"formula": "ill ~ age"}}
+    job = a_job().having(rounds=1000, model={"name": "none"}, strategy=strategy).build()
+    (tmp_path / "run" / "job.json").write_text(json.dumps(dump(job)))
+    assert json.loads(read(f"{page.url}jobs/0")[1])["total"] is None
+    assert ">0</td>" in run_view(RunFolder(tmp_path / "run"), job, {})
+    show_runs([tmp_path / "run"])
+    assert "0" in capsys.readouterr().out.split()
