@@ -1,12 +1,15 @@
 """``fedjob survey`` and ``report``."""
 
+import re
+import sys
 from pathlib import Path
 
 from fedjob._api.job import Job
 from fedjob._api.run import Run
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
-from fedjob._errors import EXIT_FAILED, FedjobError
+from fedjob._errors import EXIT_FAILED, FedjobError, UsageError
+from fedjob._local.folder import RunFolder
 from fedjob._local.locations import Location
 from fedjob._results.source import results_of
 from fedjob._results.survey import contents, findings
@@ -26,10 +29,14 @@ def show_survey(file: Path, overrides: tuple[str, ...]) -> int:
 
 
 def write_report(
-    target: str, cluster: Cluster | None, *, kind: str, file: Location | None, figures: str | None
+    target: str, cluster: Cluster | None, *, kind: str | None, file: Location | None, figures: str | None
 ) -> None:
     """Write the report of a job: HTML to a file; JSON and CSV to standard output, unless there is a ``file``."""
-    report = Run(results_of(target, cluster)).report()
+    kind = kind or _format_of(file)
+    source = results_of(target, cluster)
+    report = Run(source).report()
+    if isinstance(source, RunFolder) and (later := _later_run(Path(target))):
+        say(f"note: this is the report of {target}; there is a later run in {later}", stream=sys.stderr)
     drawn = [] if figures is None else report.save_figures(figures)
     if file is None and kind != "html":
         say(report.to_text(kind))
@@ -37,3 +44,23 @@ def write_report(
         say(f"wrote {report.save(file or f'{Path(target).resolve().name}-report.html', format=kind)}")
         if figures is not None:
             say(f"wrote {', '.join(drawn)}" if drawn else "the report has no figures")
+
+
+def _format_of(file: Location | None) -> str:
+    ending = Path(file or "").suffix.lower().removeprefix(".")
+    if ending in ("docx", "odt", "pdf", "xlsx"):
+        remedy = "use html, json or csv. A browser prints the page as a PDF, and pandoc converts it for Word"
+        raise UsageError(f"a report has no format {ending!r}; {remedy}")
+    return ending if ending in ("json", "csv") else "html"
+
+
+def _later_run(folder: Path) -> Path | None:
+    """Find a rerun. A corrected job goes to ``study-2``, while the shell's history still reports on ``study``."""
+    files = [RunFolder(path).job_file for path in folder.parent.glob("*-[0-9]*") if _is_rerun(path, folder)]
+    own = RunFolder(folder).job_file
+    newest = max([own, *filter(Path.is_file, files)], key=lambda file: file.stat().st_mtime)
+    return None if newest == own else folder.with_name(newest.parent.name)
+
+
+def _is_rerun(path: Path, folder: Path) -> bool:
+    return re.fullmatch(rf"{re.escape(folder.name)}-[0-9]+", path.name) is not None

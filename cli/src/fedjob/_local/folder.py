@@ -205,7 +205,7 @@ class RunFolder:
             self.check_format()
         try:
             return JobFile(self.job_file).load()
-        except FileNotFoundError:
+        except (FileNotFoundError, NotADirectoryError):
             message = f"has no run; use the folder of a run, or the name of a job with {option('--namespace')}"
             if sessions := sorted(self.path.glob(SESSIONS), key=lambda file: len(file.parts[-2])):
                 message = f"is the folder of a server; use that of a session, such as {sessions[-1].parent}"

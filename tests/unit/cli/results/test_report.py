@@ -1,6 +1,7 @@
 """``fedjob report`` for jobs without tables, and for jobs without results."""
 
 import json
+import os
 import shutil
 
 import pytest
@@ -51,3 +52,26 @@ def test_an_earlier_round_is_not_taken_for_the_final_one(tmp_path):
         log.write_text("".join(log.read_text().splitlines(keepends=True)[:-1]))
     done = invoke("report", "run", cwd=tmp_path)
     assert (done.exit_code, "lacks its final model" in done.stderr) == (1, True)
+
+
+def test_the_ending_of_the_file_chooses_the_format(tmp_path):
+    stored(tmp_path)
+    for name, start in {"a.JSON": "{", "a.csv": '"section"', "a.htm": "<"}.items():
+        invoke("report", "run", "--file", name, cwd=tmp_path)
+        assert (tmp_path / name).read_text("utf-8-sig").startswith(start)
+    assert "no format 'docx'" in invoke("report", "run", "--file", "a.docx", cwd=tmp_path).stderr
+    assert not (tmp_path / "a.docx").exists()
+
+
+def test_a_later_run_is_pointed_out(tmp_path):
+    stored(tmp_path)
+    shutil.copytree(tmp_path / "run", tmp_path / "run-2")
+    os.utime(tmp_path / "run" / "job.json", (1, 1))
+    assert "a later run in run-2" in invoke("report", "run", cwd=tmp_path).stderr
+    os.utime(tmp_path / "run-2" / "job.json", (0, 0))
+    assert not invoke("report", "run", cwd=tmp_path).stderr
+
+
+def test_a_manifest_is_no_run(tmp_path):
+    (tmp_path / "job.yaml").touch()
+    assert "use the folder of a run" in invoke("report", "job.yaml", cwd=tmp_path).stderr

@@ -208,3 +208,15 @@ def test_the_unit_in_a_file_stands_beside_its_column():
     report = paper(pd.concat([units, trial()[units.columns]]), "pressure ~ crp")
     assert report.to_dict()["titles"] == {"crp": "mg/L", "pressure": "mmHg"}
     assert "crp (mg/L)" in report.to_text()
+
+
+def test_warnings_spell_levels_as_the_tables_do(table):
+    ward = np.where(first(table, table.ill == 0, 20), "North (B)", np.where(table.index % 2, "North", "East"))
+    warnings = paper(table.assign(ward=ward), "ill ~ ward").to_dict()["warnings"]
+    assert any("no estimate of ward=North (B): " in line for line in warnings)
+
+
+def test_the_codes_of_an_event_have_no_mean(table):
+    found = paper(table.assign(code=np.where(table.ill, 2, table.index % 2)), "Surv(age, code == 2) ~ arm").to_dict()
+    assert {*named(found["baseline"]["variables"])} == {*named(found["table1"])} == {"age", "arm"}
+    assert found["baseline"]["events"]["overall"]["count"] == table.ill.sum()

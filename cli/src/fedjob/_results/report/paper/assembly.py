@@ -26,6 +26,9 @@ def with_result(report: Report, study: Study, settings: StudyParameters, result:
     sizes = {names.site(client): rows for client, rows in _site_sizes(study).items()}
     table1 = tuple(site_table(report, arms, result, names, sizes))
     tiny = [site for site, rows in sizes.items() if rows < least]
+    # In Surv(time, status == 2), the mean of the codes means nothing. They still decide which estimates are hidden.
+    codes = {each.name for each in arms.variables if words.time and each.role == "Outcome" and each.numbers}
+    codes -= {names.variable(key) for key in (words.formula.time.columns if words.formula.time else ())}
     parts = {
         "title": words.title,
         "time": words.time,
@@ -37,8 +40,8 @@ def with_result(report: Report, study: Study, settings: StudyParameters, result:
         "model": _model(words, flow),
         "flow": flow,
         "rows": _rows(report.rows, flow),
-        "table1": table1,
-        "baseline": arms,
+        "table1": tuple(each for each in table1 if each.name not in codes),
+        "baseline": arms.model_copy(update={"variables": tuple(at for at in arms.variables if at.name not in codes)}),
         "survival": tuple(group_curves(result, arms, names, least)),
         "log_rank": survival.log_rank,
         "proportional_hazards": survival.proportional_hazards,

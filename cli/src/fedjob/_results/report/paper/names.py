@@ -1,5 +1,6 @@
 """Spell the keys of a study's result as the files and the manifest do."""
 
+import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -23,13 +24,19 @@ class Names:
         self._sites = {site.client: site.name for site in study.survey.sites if study.survey.basis is None}
         described = result.baseline.characteristics if result.baseline else ()
         self._worded = {each.column for each in described if each.column and each.levels == (*_WORDS.values(),)}
+        fitted = result.regression.coefficients if result.regression else ()
+        self._levels = {
+            term_name([at]): self.term([at]) for each in fitted for at in each.parts if at.level is not None
+        }
 
     def site(self, client: int) -> str:
         """Return the name of a site. A survey of totals has none."""
         return self._sites.get(client) or site_name(self._job, client)
 
     def text(self, line: str) -> str:
-        """Return a message with the names of its sites."""
+        """Return a message with the names of its sites, and with the levels of its terms as the tables have them."""
+        if keys := "|".join(map(re.escape, sorted(self._levels, key=len, reverse=True))):
+            line = re.sub(rf"(?<![\w.])(?:{keys})(?!\w)", lambda match: self._levels[match[0]], line)
         return with_site_names(line, self.site)
 
     def variable(self, label: str) -> str:
@@ -41,7 +48,7 @@ class Names:
         """Return a value of a column, of an expression, or of ``.site``."""
         if any(part.kind is Kind.CATEGORY for part in self.columns.get(column or "", {}).values()):
             return spelling(self.columns[column or ""], key)
-        return _WORDS.get(key, key) if column in self._worded else self.text(key)
+        return _WORDS.get(key, key) if column in self._worded else with_site_names(key, self.site)
 
     def term(self, parts: Sequence[Part]) -> str:
         """Return the name of a coefficient."""
