@@ -10,13 +10,22 @@ from pydantic.alias_generators import to_camel
 
 from fedjob._cli.output import answer, say
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
-from fedjob._manifest.tables import Request, draft
+from fedjob._manifest.tables import Request, draft, site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
 from fedjob_protocol.yaml_files import YamlError, read_documents
 
 _OF_STUDY: Final = ("formula", "subset", "by", "robust", "site_estimates", "time_grid")
 _OF_DATA: Final = ("label", "time", "event", "positive", "columns", "ignore", "categorical")
+_USAGES: Final = {
+    r"\brecode\b": "--recode (as in 'SITE:crp={from: CRP_mgdl, below: Half}')",
+    r"\bpositive\b": "--positive A,B",
+    r"\bsubset\b": "--subset CONDITION",
+    r"\bthe model\b": "--model NAME",
+    r"\bcategorical\b": "--categorical COLUMN",
+    r"\bignore\b": "--ignore COLUMN",
+    r"parameters\.columns\b": "--columns A,B",
+}
 _RECODE: Final = re.compile(r"(?:(?P<site>[^:={]*):)?(?P<column>.+?)=\s*(?P<rules>\{.*)", re.DOTALL)
 
 
@@ -27,26 +36,26 @@ def init_tables(file: Path, options: Mapping[str, Any]) -> None:
         FedjobError: If the file exists, or the tables cannot be used. Nothing is written then.
     """
     if file.exists():
-        raise UsageError(f"{file} already exists; use another file, or remove it")
+        is_manifest = file.suffix.lower() in (".yaml", ".yml", ".json")
+        advice = "name a new one, as in `fedjob init other.yaml …`, or remove it"
+        raise UsageError(
+            f"{file} already exists; {advice if is_manifest else 'if it is a table, put --table before it'}"
+        )
     if not (folder := file.parent.resolve()).is_dir():
         raise UsageError(f"there is no folder {file.parent}; create it first")
     request = _request(options, folder)
-    examples = "--positive, --categorical, --recode" if request.study else "--ignore"
-    remedy = (
-        f"{file} was not written; set parameters by options such as {examples}, or --set spec.data.parameters.NAME=…"
-    )
     try:
         found = draft(request)
     except FedjobError as error:
         if error.exit_code == EXIT_USAGE:
             raise
-        raise FedjobError(f"{error.message}\n{remedy}") from error
+        raise FedjobError(f"{error.message}\n{_remedy(file, error.message)}") from error
     survey = found.rehearsal.survey
     for line in findings(survey):
         say(line)
     if survey.errors:
         answer({"files": [], "errors": survey.errors})
-        raise FedjobError(remedy)
+        raise FedjobError(_remedy(file, " ".join(survey.errors)))
     choices = [f"note: {choice}" for choice in found.choices]
     above = ["A study of tables. Check changes with `fedjob survey FILE`, and run it with `fedjob run FILE`.", *choices]
     below = [f"Found in the {'analysed' if request.study else 'training'} rows:", *contents(survey), *findings(survey)]
@@ -62,6 +71,12 @@ def init_tables(file: Path, options: Mapping[str, Any]) -> None:
     )
 
 
+def _remedy(file: Path, problem: str) -> str:
+    """Show the options for the parameters that a problem names. Its text is written for a manifest."""
+    found = [usage for pattern, usage in _USAGES.items() if re.search(pattern, problem)]
+    return f"{file} was not written; set parameters with {' or '.join([*found, '--set spec.data.parameters.NAME=…'])}"
+
+
 def _request(options: Mapping[str, Any], folder: Path) -> Request:
     study = {to_camel(name): options[name] for name in _OF_STUDY if options[name] is not None}
     study |= {"describe": _listed(options["describe"])} if options["describe"] else {}
@@ -72,7 +87,7 @@ def _request(options: Mapping[str, Any], folder: Path) -> Request:
     }
     sites: dict[str, dict[str, Any]] = {}
     for site, column, rules in map(_recoding, options["recode"]):
-        recoded = (sites.setdefault(site, {}) if site else data).setdefault("recode", {})
+        recoded = (sites.setdefault(site_of(site, options["tables"]), {}) if site else data).setdefault("recode", {})
         if column in recoded:
             raise UsageError(f"--recode names {column!r} twice for {site or 'all sites'}; put its rules in one {{…}}")
         recoded[column] = rules

@@ -19,6 +19,12 @@ def has_single_effect(study: StudyParameters) -> bool:
     return [variable.key for term in terms for variable in term] == [by.key]
 
 
+def has_ordered_outcome(study: StudyParameters) -> bool:
+    """Return whether the formula itself asks for an ordinal model."""
+    formula = study.selection().formula
+    return formula.time is None and formula.outcome.is_call("ordered")
+
+
 def census_notes(study: StudyParameters, found: Rehearsal) -> Iterator[str]:
     """Yield the model, the coding of its outcome, and the flow of rows."""
     if (census := found.census) is None:
@@ -27,7 +33,7 @@ def census_notes(study: StudyParameters, found: Rehearsal) -> Iterator[str]:
     if study.model or census.model == COX:
         yield f"the model is {census.model}"
     else:
-        reason = "is an event" if census.events else "has numbers"
+        reason = "is an event" if census.events else "has an order" if census.model == ORDINAL else "has numbers"
         yield f"the model is {census.model}, as {outcome} {reason}; {option('--model')} sets another"
     parts = by_column(found.survey.sites).get(census.outcome.column or "", {}).values()
     names = {level.key: level.name for part in reversed([*parts]) for level in part.levels}
@@ -36,6 +42,8 @@ def census_notes(study: StudyParameters, found: Rehearsal) -> Iterator[str]:
     events, others = ([names.get(key, key) for key in keys] for keys in (census.events, census.other_levels))
     if census.model == ORDINAL:
         yield f"the order of {outcome} is {shortened(others, 12, ' < ')}"
+    elif events == ["TRUE"] and census.outcome.column is None:
+        yield f"the event is {outcome}"
     elif events:
         against = f", against {shortened(others, 8)}" if others else ""
         is_guessed = not study.positive and study.selection().formula.outcome.kind == "Column"

@@ -16,7 +16,7 @@ from fedjob._local.locations import Location
 from fedjob._manifest.checks import check_objects
 from fedjob._manifest.declared_columns import declare, declare_for_formula
 from fedjob._manifest.fields import merged
-from fedjob._manifest.formula import census_notes, has_single_effect
+from fedjob._manifest.formula import census_notes, has_ordered_outcome, has_single_effect
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.rehearsal import Rehearsal, rehearse, with_parties
@@ -67,7 +67,7 @@ class Request:
     study: Mapping[str, Any] = field(default_factory=dict)
     """The formula, and the parameters that only a formula has."""
     sites: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """Further parameters of the data set, by the name of a group."""
+    """Further parameters of the data set, by the name of a group or of its file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +88,7 @@ def draft(request: Request) -> Draft:
     Raises:
         FedjobError: If the request is incomplete, or a table cannot be read.
     """
+    request = _with_group_names(request)
     _check(request)
     check_objects(table for table in request.tables if isinstance(table, str))
     return _for_formula(request) if request.study else _for_label(request)
@@ -107,6 +108,8 @@ def _for_formula(request: Request) -> Draft:
         )
     if problems := [*builtin_problems(spec), *table_problems(spec)]:
         raise ManifestError(problems)
+    if study.model is None and has_ordered_outcome(study):
+        document["spec"]["strategy"]["parameters"]["model"] = ORDINAL
     is_open = "site_estimates" not in study.model_fields_set
     if is_open and not privacy and len(request.tables) > 1 and has_single_effect(study):
         document["spec"]["strategy"]["parameters"]["siteEstimates"] = True
@@ -165,6 +168,21 @@ def group_names(tables: Sequence[Path]) -> list[str]:
         stem = (words if words[:1].isalpha() else f"site-{words}")[:MAX_STEM].rstrip("-")
         names.append(next(name for at in count(1) if (name := stem if at == 1 else f"{stem}-{at}") not in names))
     return names
+
+
+def site_of(name: str, tables: Sequence[Location]) -> str:
+    """Return the group of the one file that has this name, such as ``koln`` for ``Köln.csv``; otherwise the name."""
+    paths = [*map(Path, tables)]
+    groups = dict(zip(group_names(paths), paths, strict=True))
+    found = [group for group, path in groups.items() if name in (path.stem, path.name, str(path))]
+    return found[0] if len(found) == 1 and name not in groups else name
+
+
+def _with_group_names(request: Request) -> Request:
+    sites = {site_of(name, request.tables): own for name, own in request.sites.items()}
+    if len(sites) < len(request.sites):
+        raise UsageError(f"two of {shortened([*request.sites], 20)} are the same site; join their parameters")
+    return replace(request, sites=sites)
 
 
 def _check(request: Request) -> None:

@@ -24,7 +24,8 @@ def contents(survey: TableSurvey) -> Iterator[str]:
         yield from (f"site {site.name}: {site.summary.rows} training rows" for site in survey.sites)
         return
     for site in survey.sites:
-        yield f"site {site.name}: {site.summary.rows} training rows, {site.summary.held_out} held out"
+        use = "analysed rows" if site.summary.design.has_formula else f"training rows, {site.summary.held_out} held out"
+        yield f"site {site.name}: {site.summary.rows} {use}"
     yield from (f"label {_column(label)}" for label in _labels(survey))
     yield from (f"column {_column(column)}" for column in by_column(survey.sites).values() if not is_left_out(column))
 
@@ -32,7 +33,9 @@ def contents(survey: TableSurvey) -> Iterator[str]:
 def survey_rows(survey: TableSurvey) -> list[dict[str, Any]]:
     """Return a row for each column of the files, with a cell for each site."""
     rows: list[dict[str, Any]] = []
-    for title, field in (("training rows", "rows"), ("held out", "held_out")):
+    has_formula = any(site.summary.design.has_formula for site in survey.sites)
+    fields = {"analysed rows": "rows"} if has_formula else {"training rows": "rows", "held out": "held_out"}
+    for title, field in fields.items():
         counts = {site.name: getattr(site.summary, field) for site in survey.sites}
         rows.append({"column name": f"({title})", **counts, "all sites": sum(counts.values())})
         if survey.basis is Basis.MANIFEST:

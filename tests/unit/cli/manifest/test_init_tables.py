@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
 from fedjob._manifest.formula import has_single_effect
-from fedjob._manifest.tables import group_names
+from fedjob._manifest.tables import group_names, site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob_operator.api.types import Label
 from fedjob_protocol._study.parameters import StudyParameters
@@ -75,7 +75,9 @@ def test_text_stays_text_in_values_and_comments(texts):
         ("--table a.csv --table ./a.csv --label y", "twice"),
         ("--table a.csv --table b.csv --label y --clients 3", "divides one table"),
         ("--table c.csv --label y", "does not exist"),
-        ("--table a.csv b.csv --label y", "b.csv already exists"),
+        ("--table a.csv b.csv --label y", "b.csv already exists; if it is a table, put --table before it"),
+        ("--table a.csv b.csv c.csv --label y", "put --table before each table"),
+        ("--table a.csv --formula y~x --recode a:x={} --recode a.csv:x={}", "twice"),
         ("--table a.csv --label y absent/job.yaml", "no folder absent"),
         ("--table a.csv --label y --flower .", "cannot be combined"),
     ],
@@ -86,3 +88,27 @@ def test_wrong_usage_writes_nothing(tmp_path, arguments, message):
     done = invoke("init", *arguments.split(), cwd=tmp_path)
     assert (done.exit_code, message in done.stderr) == (2, True), done.stderr
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"a.csv": "", "b.csv": ""}
+
+
+def test_a_site_can_be_named_as_its_file_unless_that_is_ambiguous():
+    tables = [*map(Path, ["in/Köln.csv", "A.csv", "A.xlsx", "a.sav"])]
+    names = {"Köln": "koln", "Köln.csv": "koln", "in/Köln.csv": "koln", "A.xlsx": "a-2", "A": "A", "a": "a"}
+    assert {name: site_of(name, tables) for name in names} == names
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("outcome", "expected"),
+    [
+        ("ordered(pain)", "the model is ordinal, as "),
+        ("I(pain == 2)", "the event is I(pain == 2)\n"),
+        ("ache", "set parameters with --recode (as in"),
+    ],
+)
+def test_init_explains_the_outcome(tmp_path, outcome, expected):
+    (tmp_path / "Köln.csv").write_text("Schmerz,dose\n" + "".join(f"{at % 3},{at % 11}\n" for at in range(60)))
+    options = ("--table", "Köln.csv", "--recode", "Köln:pain={from: Schmerz}")
+    done = invoke("init", "--formula", f"{outcome} ~ dose", *options, cwd=tmp_path)
+    assert expected in done.stdout + done.stderr
+    if outcome != "ache":
+        assert "site koln: 60 analysed rows" in (tmp_path / "job.yaml").read_text()

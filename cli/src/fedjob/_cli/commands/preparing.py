@@ -83,7 +83,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     answer({"name": name, "folder": str(fetch_data(name, folder, base=base))})
 
 
-@cli.command("init")
+@cli.command("init", context_settings={"allow_extra_args": True})
 @click.argument("file", metavar="[FILE]", required=False, type=FILE)
 @click.option(
     "--flower",
@@ -133,6 +133,8 @@ def init_command(file: Path | None, flower: Path | None, *, substitute: bool, **
     With --table, read the tables, choose a model for them, and write what was found as comments. --formula
     estimates effects from all complete rows; --label builds a model to predict.
     """
+    if extra := click.get_current_context().args:
+        raise click.UsageError(f"unexpected argument {extra[0]!r}; put --table before each table, and quote a formula")
     if substitute and flower is None:
         raise click.UsageError("--replace-aggregation needs --flower")
     overrides = study.pop("overrides") if flower else ()
