@@ -59,3 +59,8 @@ def test_too_many_levels_are_refused():
     table = trial(2, (400,)).assign(grade=np.arange(400) % 51)
     with pytest.raises(AlgorithmError, match="has 51 values; join them to at most 50"):
         study(table, "grade ~ arm", model="ordinal")
+
+
+def test_the_advice_on_an_order_is_a_formula_that_states_one():
+    with pytest.raises(AlgorithmError, match=r"as in ordered\(pain, levels"):
+        study(TABLE.assign(pain=TABLE.grade.map("abcde".__getitem__)), "ordered(pain) ~ age", model="ordinal")

@@ -90,7 +90,8 @@ def _events(selection: Selection, levels: Levels) -> Levels:
 
 def _ordinal(variable: Node, levels: Levels | None) -> Outcome:
     if levels is None or (source_column(variable) and not all(map(is_number, levels))):
-        remedy = f'state its order, as in ordered({variable.text}, levels = c("low", "middle", "high"))'
+        name = next((node for node in variable.walk() if node.kind == "Column"), variable).text
+        remedy = f'state its order, as in ordered({name}, levels = c("low", "middle", "high"))'
         raise FormulaError(f"the outcome {variable.text} has {shortened(levels or ['no levels'], 8)}; {remedy}")
     if len(levels) < 3:
         raise FormulaError(f"the outcome {variable.text} has only {len(levels)} values; use the model logistic")
