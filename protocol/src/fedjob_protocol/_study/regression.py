@@ -23,6 +23,8 @@ from fedjob_protocol.algorithms import AlgorithmError
 MAIN: Final = "model"
 NULL: Final = "null"
 WITHIN_SITES: Final = "within-sites"
+MAX_REFITTED: Final = 1 << 20
+"""Entries in the matrices of all fits without one term. Every site sends and receives them at each step."""
 
 
 class RegressionSection(Section):
@@ -57,6 +59,8 @@ class RegressionSection(Section):
     def notes(self) -> Iterator[str]:
         if (cluster := self.plan.formula.cluster) and cluster.columns and len(self.plan.sites) > 1:
             yield f"clusters lie within sites: the same value of {cluster.text} at two sites counts as two clusters"
+        if self._is_wide:
+            yield "the joint tests are Wald's, since the model is too wide to be fitted again without each term"
 
     @cached_property
     def _crude(self) -> list[Term]:
@@ -79,8 +83,12 @@ class RegressionSection(Section):
         return positions
 
     @property
+    def _is_wide(self) -> bool:
+        return len(self._tested) * len(self.plan.design) ** 2 > MAX_REFITTED
+
+    @property
     def _compares_deviances(self) -> bool:
-        return self.model.has_comparable_deviances and not self.is_robust
+        return self.model.has_comparable_deviances and not self.is_robust and not self._is_wide
 
     def _others(self, term: Term) -> list[Term]:
         return [other for other in self.plan.formula.terms if other != term]

@@ -24,6 +24,8 @@ from fedjob_protocol.tables.summary import NO, YES
 MOMENTS: Final = "moments"
 QUARTILES: Final = "quartiles"
 MAX_GROUPS: Final = 20
+MAX_SUMMARIES: Final = 800
+"""Variables times columns of the table. With more, the results of a wide model would not fit into a record."""
 
 
 class BaselineSection(Section):
@@ -54,7 +56,9 @@ class BaselineSection(Section):
     def notes(self) -> Iterator[str]:
         rows = {each.variable: len(table) for each, table in self._tables.items() if not each.outcome}
         cause = "a site has too few rows in some cell (statistics.allowSmallGroups)"
-        if lacking := [node.text for node in self._described if not rows.get(node)]:
+        if rest := [node.text for node in self._described[self._room :]]:
+            yield f"Table 1 has no room for {shortened(rest, 10)}"
+        if lacking := [node.text for node in self._described[: self._room] if not rows.get(node)]:
             yield f"Table 1 lacks {shortened(lacking, 10)}, since {cause}"
         if whole := [node.text for node, count in rows.items() if count == 1 and self._groups]:
             yield f"Table 1 does not divide {shortened(whole, 10)} by group, since {cause}"
@@ -72,6 +76,10 @@ class BaselineSection(Section):
         if by.key not in self.plan.level_rows or len(self.plan.level_rows[by.key]) > MAX_GROUPS:
             raise FormulaError(f"by: {by.text} has dates, or more than {MAX_GROUPS} values; name a column of groups")
         return self.plan.level_rows[by.key]
+
+    @property
+    def _room(self) -> int:
+        return MAX_SUMMARIES // (1 + len(self._groups))
 
     @cached_property
     def _described(self) -> list[Node]:
@@ -93,7 +101,8 @@ class BaselineSection(Section):
     @cached_property
     def _moments(self) -> Moments:
         plan, by, groups = self.plan, self.plan.selection.by, tuple(self._groups)
-        known = [node for node in self._described if node.key not in plan.factors or plan.level_rows.get(node.key)]
+        shown = self._described[: self._room]
+        known = [node for node in shown if node.key not in plan.factors or plan.level_rows.get(node.key)]
         variables = [Samples(node, tuple(plan.level_rows.get(node.key, ())), by, groups) for node in known]
         events = [Samples(plan.formula.outcome, (NO, YES), by, groups, plan.outcome)] if plan.outcome.events else []
         return Moments([*variables, *events])
