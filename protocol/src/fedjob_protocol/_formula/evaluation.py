@@ -12,6 +12,7 @@ from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._formula.values import Values
 from fedjob_protocol.strategies.strategy import Floats
 from fedjob_protocol.tables._keys import is_number, name_key, value_key
+from fedjob_protocol.tables.summary import NO, YES
 
 _CONSTANTS: Final = {"TRUE": 1.0, "FALSE": 0.0, "Inf": np.inf, "NA": np.nan}
 _UNARY: Final[Mapping[str, Callable[[Floats], Floats]]] = {
@@ -102,6 +103,11 @@ def _arithmetic(call: Node, first: _Operand, *others: _Operand) -> Values:
 
 
 def _compare(call: Node, left: _Operand, right: _Operand) -> Values:
+    for one, other in ((left, right), (right, left)):
+        if one.node.kind == "Column" and np.isnan(one.values.data).all():  # an empty column does not show its kind
+            return Values(one.values.data, "Logical")
+        if call.name in ("==", "!=") and other.node.kind in ("Text", "Number"):
+            _check_answers(call, one, functions.literals(other.node))
     if left.is_date or right.is_date:
         first, second = left.days, right.days
     elif call.name in ("==", "!=") and "Category" in (left.values.kind, right.values.kind):
@@ -129,8 +135,25 @@ def _check_codes(call: Node, operand: _Operand, keys: tuple[str, ...]) -> None:
         raise FormulaError(f"{call.text}: {operand.node.text} has words, not numbers; use them, or recode it")
 
 
+def _check_answers(call: Node, operand: _Operand, wanted: list[float | str]) -> None:
+    """Yes is read as 1, which among the codes 1 and 2 may mean no."""
+    values, keys = operand.values, {*map(value_key, wanted)}
+    if operand.node.kind != "Column" or operand.is_date:
+        return
+    has_codes = any(map(is_number, keys - {NO, YES}))
+    has_answers = any(str(each).isalpha() and value_key(each) in (NO, YES, "y", "n") for each in wanted)
+    if values.is_worded:
+        if has_codes and not has_answers and not any(map(is_number, {*values.levels} - {NO, YES})):
+            raise FormulaError(f"{call.text}: {operand.node.text} has yes and no, not codes; use them, or recode it")
+    elif has_answers:
+        levels = {*values.as_category(operand.node).levels}
+        if all(map(is_number, levels)) and not levels <= {NO, YES}:
+            raise FormulaError(f"{call.text}: {operand.node.text} has codes, not yes and no; use them, or recode it")
+
+
 def _among(call: Node, operand: _Operand) -> Values:
     wanted = functions.literals(call.arguments[1])
+    _check_answers(call, operand, wanted)
     _check_codes(call, operand, tuple(map(value_key, wanted)))
     return Values(1.0 - np.isnan(operand.values.positions(operand.node, wanted)), "Logical")
 

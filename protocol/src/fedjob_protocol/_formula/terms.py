@@ -75,7 +75,8 @@ def expand(tree: Node, columns: Iterable[str] = ()) -> Formula:
     terms = [tuple(node for key, node in known.items() if key in keys) for keys in sets]
     for term in terms:
         _check_term(term, left)
-    removed = [node for key, node in known.items() if not any(key in keys for keys in sets)]
+    # Sorted, since only the sites know where the dot would have put them.
+    removed = [node for key, node in sorted(known.items()) if not any(key in keys for keys in sets)]
     if lost := [node for node in removed if node.is_call(*_SPECIALS)]:
         raise FormulaError(f"{lost[0].text} is subtracted; leave it out instead")
     special = {name: [term[0] for term in terms if term[0].is_call(name)] for name in _SPECIALS}

@@ -9,7 +9,8 @@ import numpy as np
 
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol.strategies.strategy import Floats
-from fedjob_protocol.tables._keys import key_among, value_key
+from fedjob_protocol.tables._keys import is_number, key_among, value_key
+from fedjob_protocol.tables.summary import NO, YES
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,11 +50,16 @@ class Values:
         is_gap = np.isnan(self.numbers(node))
         numbers = np.unique(self.data[~is_gap])
         codes = np.where(is_gap, np.nan, np.searchsorted(numbers, self.data))
-        return Values(codes, "Category", tuple(map(value_key, numbers.tolist())))
+        return Values(codes, "Category", tuple(map(value_key, numbers.tolist())), self.is_worded)
 
     def positions(self, node: Node, names: Sequence[float | str]) -> Floats:
         """Return each row's position among some values; NaN for a gap, and for any other value."""
         category = self.as_category(node)
-        own = set(category.levels)
-        places = {key_among(value_key(name), own): at for at, name in enumerate(names)}
-        return category.mapped([places.get(key_among(level, places), np.nan) for level in category.levels])
+        own, places = set(category.levels), {value_key(name): at for at, name in enumerate(names)}
+        # A letter may be an answer that another site has read as 1 or 0, but also a code beside them, or F for female.
+        has_codes = any(map(is_number, places.keys() - {NO, YES}))
+        letters = {key for key in places if self.is_worded or (key in ("y", "n") and not has_codes)}
+        answers = set() if own >= {"f", "m"} else places.keys() - (() if self.is_worded else own)
+        places |= {key_among(key, own): at for key, at in places.items() if key in letters}
+        meant = (level if level in places else key_among(level, answers) for level in category.levels)
+        return category.mapped([places.get(key, np.nan) for key in meant])

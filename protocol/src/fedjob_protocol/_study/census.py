@@ -16,7 +16,9 @@ from fedjob_protocol._study.outcome import OUTCOME_CODES, outcome_codes
 from fedjob_protocol._study.parameters import Selection
 from fedjob_protocol._study.task import Memory
 from fedjob_protocol.algorithms import Sum
+from fedjob_protocol.tables._keys import key_among
 from fedjob_protocol.tables.preparation import OTHER, Preparation
+from fedjob_protocol.tables.summary import NO, YES
 
 
 class Census:
@@ -32,6 +34,7 @@ class Census:
         selection, candidates = self.selection, {}
         needed = {node.key for node in (*selection.formula.variables, selection.by) if node}
         for node in selection.variables:
+            _check_position(node, selection.parameters.subset)
             levels = functions.levels(node, self._surveyed.get)
             if levels and OTHER in levels and node.key in needed:
                 remedy = "list all its values, as in factor(x, levels = c(…)), or join them with recode"
@@ -52,6 +55,7 @@ class Census:
         required, variables = len(self.selection.required), len(self.selection.variables)
         return {
             "rows": Sum(3, about="the numbers of rows in the file, in the subset, and without gaps"),
+            "partial": Sum(about="whether some rows of the file are held out"),
             "gaps": Sum((2, required), about="for each variable, the rows in which it is missing or undefined"),
             "kinds": Sum((3, variables), about="whether each variable has categories, yes and no, or dates"),
             "levels": Sum(sum(map(len, self.candidates.values())), about="the rows of each category"),
@@ -62,6 +66,9 @@ class Census:
 
     def contribute(self, frame: Frame) -> dict[str, Any]:
         """Return a site's part of them."""
+        own = {node.key for node in frame.selection.required}
+        if empty := [node.text for node in self.selection.required if node.key not in own]:
+            raise FormulaError(f"{empty[0]} is empty at some site, so the dot cannot stand for it; list the terms")
         values = [frame.values[node.key] for node in self.selection.variables]
         counts = (
             np.bincount(frame.codes(node, levels) + 1, minlength=len(levels) + 1)[1:]
@@ -70,6 +77,7 @@ class Census:
         kinds = [(each.kind in ("Category", "Logical"), each.is_worded, each.kind == "Date") for each in values]
         return {
             "rows": [frame.offered, frame.eligible, len(frame)],
+            "partial": float(frame.is_partial),
             "gaps": [frame.missing, frame.undefined],
             "kinds": np.array(kinds, dtype=float).T,
             "levels": np.concatenate([np.zeros(0), *counts]),
@@ -80,16 +88,34 @@ class Census:
 
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:
         """Keep of the flags only whether a site has raised them, so that the digest does not count sites."""
-        flags = {name: np.sign(totals[name]) for name in ("kinds", "codes", "words", "refusals")}
+        flags = {name: np.sign(totals[name]) for name in ("partial", "kinds", "codes", "words", "refusals")}
         return {**totals, **flags, "clients": sorted(weights), "sites": sorted(at for at in weights if weights[at])}
 
     def level_rows(self, memory: Memory) -> dict[str, dict[str, int]]:
         """Return the rows of each level that occurs, by the key of its variable."""
         begins, counts = accumulate(map(len, self.candidates.values()), initial=0), memory["levels"].tolist()
         return {
-            node.key: {level: int(rows) for level, rows in zip(levels, counts[begin:], strict=False) if rows}
+            node.key: _occurring(node, dict(zip(levels, map(int, counts[begin:]), strict=False)))
             for (node, levels), begin in zip(self.candidates.items(), begins, strict=False)
         }
+
+
+def _occurring(node: Node, rows: dict[str, int]) -> dict[str, int]:
+    """A site with N but no Y keeps its letter, and the others count their no under it. No must stay before yes."""
+    if functions.source_column(node) and rows.keys() >= {NO, YES}:
+        moved, counted, rows = [answer for answer in (NO, YES) if not rows[answer]], rows, {}
+        for level, count in counted.items():
+            key = key_among(level, moved)
+            rows[key] = rows.get(key, 0) + count
+    return {level: count for level, count in rows.items() if count}
+
+
+def _check_position(node: Node, subset: Node | None) -> None:
+    """R counts the levels before it takes the subset, but the survey has only those within it."""
+    if subset and node.is_call("relevel") and functions.source_column(node) in subset.columns:
+        reference, *_ = functions.literals(functions.bound(node)["ref"])
+        if not isinstance(reference, str):
+            raise FormulaError(f"{node.text}: ref is a position, which the subset may move; name the level in quotes")
 
 
 def _compared_words(node: Node) -> Iterator[tuple[Node, str]]:

@@ -3,7 +3,9 @@
 from collections.abc import Iterator
 from typing import Final
 
+from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.fit import SEPARATED
 from fedjob_protocol._study.parameters import COX
 from fedjob_protocol._study.plan import Plan
 from fedjob_protocol._study.result import Coefficient, Effect, Regression, term_name
@@ -24,6 +26,7 @@ def doubts(plan: Plan, regression: Regression) -> Iterator[str]:
         if each.adjusted.reason:
             by_reason.setdefault(each.adjusted.reason, []).append(term_name(each.parts))
     yield from (f"there is no estimate of {shortened(names, 6)}: {reason}" for reason, names in by_reason.items())
+    yield from _separation(plan, regression)
     if plan.outcome.model == "linear" and 0 <= regression.deviance < PERFECT * (regression.null_deviance or 0):
         yield "the terms give the outcome exactly, so errors and p values are rounding noise; check the formula"
     else:
@@ -37,6 +40,24 @@ def doubts(plan: Plan, regression: Regression) -> Iterator[str]:
             yield "the outcome has fractions, so it is no count and the intervals do not hold; set robust"
         elif not plan.outcome.events and regression.deviance > OVERDISPERSED * (plan.rows - regression.parameters + 10):
             yield "the counts vary more than the model assumes, so the intervals are too narrow; set robust"
+
+
+def _separation(plan: Plan, regression: Regression) -> Iterator[str]:
+    """Name the causes that the user can remove, for each variable that has lost all its estimates."""
+    pairs, numbers = [*zip(plan.design.columns, regression.coefficients, strict=True)], []
+    for term in dict.fromkeys(column.term for column, each in pairs if each.adjusted.reason == SEPARATED):
+        own = [each for column, each in pairs if column.term == term]
+        if len(term) != 1 or not all(each.adjusted.reason for each in own):
+            continue
+        (part,) = own[0].parts
+        if part.reference is not None and len(own) > 1:
+            remedy = "list another site first" if term[0].key == SITE else 'name another with relevel(x, ref = "…")'
+            found = f"no level of {part.variable} can be compared with the reference {part.reference}"
+            yield f"{found}; if that has no events, or only events, {remedy}"
+        elif part.level is None and plan.design.only({term}).columns[0].scale > 1:
+            numbers.append(part.variable)  # a column of 0 and 1 has a smaller spread
+    if numbers:
+        yield f"an extreme value such as 9999999 looks like separation too; check the range of {shortened(numbers, 6)}"
 
 
 def _confounding(plan: Plan, regression: Regression) -> Iterator[str]:

@@ -48,6 +48,8 @@ class FlowSection(Section):
         yield from self._event_doubts()
         if empty := [site_level(int(client)) for client in plan.counts["clients"] if client not in plan.sites]:
             yield f"{shortened(empty, 5)}: no complete row is in the subset; check the codes, units and gaps there"
+        if plan.counts["partial"]:
+            yield "a site offers only a part of its file (heldOut or maxTrainSamples); the flow of rows lacks the rest"
         if flow.analysed < MOST_ROWS * flow.eligible:
             yield f"most rows are left out for their gaps, above all in {self._worst}; the rest may not be typical"
         used = {node.key for node in (*plan.formula.variables, plan.formula.cluster) if node}

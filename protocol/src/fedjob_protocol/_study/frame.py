@@ -12,6 +12,7 @@ from fedjob_protocol._formula.values import Values
 from fedjob_protocol._study.parameters import Selection
 from fedjob_protocol.strategies.strategy import Floats
 from fedjob_protocol.tables._keys import name_key
+from fedjob_protocol.tables.summary import NO, YES
 
 _Cached = TypeVar("_Cached")
 
@@ -49,6 +50,8 @@ class Frame:
     clusters: Any
     """A number from 0 for each row, or ``None`` without ``cluster()``."""
     offered: int
+    is_partial: bool = False
+    """True if the file has rows that no client offers."""
     eligible: int
     """The rows of the subset, with their gaps."""
     missing: tuple[int, ...]
@@ -141,9 +144,9 @@ def _subset(condition: Node | None, columns: Mapping[str, Values]) -> Any:
     if condition is None:
         return np.ones(len(next(iter(columns.values())).data), dtype=bool)
     values = evaluate(condition, columns)
-    if values.kind != "Logical" and not (values.kind == "Number" and values.is_worded):
+    if values.kind != "Logical" and not (values.is_worded and {*values.levels} <= {NO, YES}):
         raise FormulaError(f"the subset {condition.text} is no condition; compare it, as in age >= 18")
-    return values.data == 1
+    return values.numbers(condition) == 1
 
 
 def _check_values(selection: Selection, values: Mapping[str, Values]) -> None:

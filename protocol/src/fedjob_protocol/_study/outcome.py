@@ -14,6 +14,7 @@ from fedjob_protocol._study.parameters import COX, ORDINAL, Selection
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.strategies.strategy import Floats
 from fedjob_protocol.tables._keys import is_number, key_among, value_key
+from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import NO, YES
 
 OUTCOME_CODES: Final = ("0", "1", "2", "other", "negative", "fraction")
@@ -95,4 +96,6 @@ def _ordinal(variable: Node, levels: Levels | None) -> Outcome:
         raise FormulaError(f"the outcome {variable.text} has {shortened(levels or ['no levels'], 8)}; {remedy}")
     if len(levels) < 3:
         raise FormulaError(f"the outcome {variable.text} has only {len(levels)} values; use the model logistic")
-    return Outcome(variable, ORDINAL, levels)
+    # The survey puts a level of data.parameters.reference first.
+    is_sorted = source_column(variable) and not variable.is_call("relevel")
+    return Outcome(variable, ORDINAL, in_order(levels) if is_sorted else levels)

@@ -1,6 +1,6 @@
 """A site's table as a formula reads it. Survey and analyses then see the same rows, and only the columns in use."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache
@@ -29,6 +29,8 @@ from fedjob_protocol._study.frame import Consent, Family, model_frame
 from fedjob_protocol._study.parameters import Selection, StudyParameters
 from fedjob_protocol._study.table_parameters import contradictions
 from fedjob_protocol.config import ClientConfig, ModelConfig
+from fedjob_protocol.privacy.settings import DeclaredColumn
+from fedjob_protocol.tables._keys import is_number
 from fedjob_protocol.tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 
 
@@ -46,26 +48,46 @@ class StudyTable(SiteTable):
         self._study = study
         declared = declared_kinds(config.privacy.columns) if config.privacy else None
         super().__init__(config.data, config.model.name, declared, shared)
-        table, rows = self.train.table, self.train.numbers
-        useless = UNUSABLE if declared else UNUSABLE | {Kind.EMPTY}
+        table, rows = self.train.table, self._own_rows()
+        listed = declared.categorical | declared.numeric if declared else frozenset()
+        useless = {key for key, each in table.columns.items() if each.kind in UNUSABLE | {Kind.EMPTY}}
+        useless -= {key for key in useless & listed if table.columns[key].kind is Kind.EMPTY}
         with _refusing():
-            selection = study.selection(key for key, each in table.columns.items() if each.kind not in useless)
+            selection = study.selection(table.columns.keys() - useless)
             columns = {key: _values(table, key, rows) for key in sorted(selection.read)}
             groups = {key: _groups(table, key, rows) for key in sorted(selection.grouping)}
             if screen:  # first, since an error of the frame could answer a guess at a value
                 screen(table, selection, columns)
-            self.frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
+            frame = model_frame(selection, columns, groups, client=config.index, consent=consent, family=_family)
+        is_cut = (config.data.max_train_samples or table.rows) < table.rows
+        self.frame = replace(frame, is_partial=self.holds_out or is_cut)
         self.train = replace(self.train, numbers=rows[self.frame.rows])
         self.features = [*_surveyed(table, selection)]
         # A policy sets references for all jobs. One that the file lacks stays, so that the survey refuses it.
         idle = {*filter(self.offers, table.keys)} - selection.surveyed
         reference = {key: level for key, level in self.design.reference.items() if key not in idle}
         self.design = self.design.model_copy(update={"reference": reference})
-        if declared:
-            self.features = [column for column in self.features if column.kind not in UNUSABLE]
+        if declared and config.privacy:
+            self.features = [column for column in self.features if column.key not in useless]
             _check_declared(self.features, selection, declared)
+            _check_slopes(config.privacy.columns or (), selection.plain - selection.categorical - self._factors)
         table = replace(table, columns={**table.columns, **{column.key: column for column in self.features}})
         self.train = replace(self.train, table=table)
+
+    def _own_rows(self) -> Array:
+        """If clients share a file, each cluster goes to the one that has its first row."""
+        table, rows, cluster = self.train.table, self.train.numbers, self._study.selection().formula.cluster
+        if self.config.partition is None or cluster is None or not cluster.columns:
+            return rows
+        every = self._all_rows(table)[0].numbers
+        codes = _groups(table, name_key(cluster.name), every).data
+        _, first, places = np.unique(codes, return_index=True, return_inverse=True)
+        return np.asarray(every[np.isin(every[first], rows)[places]])
+
+    @property
+    def _factors(self) -> frozenset[str]:
+        """The columns that the parameters make factors, whatever the formula says."""
+        return frozenset(map(name_key, (*self.settings.categorical, *self.settings.reference)))
 
     @override
     def _checked(self, settings: TableParameters) -> TableParameters:
@@ -86,8 +108,8 @@ class StudyTable(SiteTable):
         stated = (functions.bound(node)["x"] for node in self._study.formula.walk() if node.is_call(*functions.FACTORS))
         factors = named.categorical.union(filter(None, map(functions.source_column, stated)))
         # The kind of a column in a term must not change because `by` or `factor` also needs its levels.
-        natural = factors - named.formula.outcome.columns if has_dot else factors & named.plain
-        categorical = listed | ((factors | kinds.categorical) - natural)
+        natural = factors - (named.formula.outcome.columns - named.plain) if has_dot else factors & named.plain
+        categorical = self._factors | ((factors | kinds.categorical) - natural)
         declared = kinds.categorical | kinds.numeric
         only = named.read | declared if has_dot else named.read
         wanted = Wanted(
@@ -131,7 +153,8 @@ def _values(table: Table, key: str, rows: Array) -> Values:
         remedy = "to use it, list it in data.parameters.categorical or numeric (a member does that in its policy)"
         raise ColumnError(f"column {key!r} seems to have identifiers, times or free text; {remedy}")
     elif column.kind is Kind.CATEGORY:
-        is_worded = {*column.levels} <= {NO, YES} and any(map(str.isalpha, column.spellings))
+        spelt = zip(column.levels, column.spellings, strict=True)
+        is_worded = any(level in (NO, YES) and spelling.isalpha() for level, spelling in spelt)
         values = Values(np.where(column.values < 0, np.nan, column.values), "Category", column.levels, is_worded)
     else:
         values = Values(column.values, is_worded=column.is_worded)
@@ -152,7 +175,22 @@ def _surveyed(table: Table, selection: Selection) -> Iterator[Column]:
             if key not in selection.read | selection.grouping:
                 yield column
         elif key in selection.surveyed:
-            yield as_category(column) if key in selection.categorical else column
+            yield _with_levels(column) if key in selection.categorical else column
+
+
+def _with_levels(column: Column) -> Column:
+    category = as_category(column)
+    words = tuple("yes" if level == YES else "no" for level in category.levels)
+    return replace(category, spellings=words) if column.is_worded else category
+
+
+def _check_slopes(declared: Iterable[DeclaredColumn], keys: Collection[str]) -> None:
+    """Without masks, such a column would have one slope."""
+    for column in declared:
+        levels = {*map(value_key, column.categories or ())}
+        if name_key(column.name) in keys and all(map(is_number, levels)) and not levels <= {NO, YES}:
+            found = f"privacy.columns lists categories of {column.name!r}, but the formula uses its numbers"
+            raise ColumnError(f"{found}; write factor() of it, or remove the categories")
 
 
 def _check_declared(features: Collection[Column], selection: Selection, declared: Wanted) -> None:
