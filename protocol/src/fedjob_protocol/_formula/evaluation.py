@@ -81,8 +81,9 @@ def evaluate(node: Node, columns: Mapping[str, Values]) -> Values:
             operands = [_Operand(each, evaluate(each, columns)) for each in functions.operands(node)]
             with np.errstate(all="ignore"):  # as in R, the result is NaN or infinite
                 return _FUNCTIONS.get(node.name, _arithmetic)(node, *operands)
-    number = _CONSTANTS[node.name] if node.kind == "Constant" else node.number
-    return Values(np.array(number), "Logical" if node.name in functions.LOGICAL_LEVELS else "Number")
+        case _:
+            number = _CONSTANTS[node.name] if node.kind == "Constant" else node.number
+            return Values(np.array(number), "Logical" if node.name in functions.LOGICAL_LEVELS else "Number")
 
 
 def _arithmetic(call: Node, first: _Operand, *others: _Operand) -> Values:
