@@ -8,7 +8,7 @@ from fedjob._api.job import Job
 from fedjob._api.run import Run
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
-from fedjob._errors import EXIT_FAILED, FedjobError, UsageError
+from fedjob._errors import EXIT_FAILED, FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._local.locations import Location
 from fedjob._results.source import results_of
@@ -32,7 +32,7 @@ def write_report(
     target: str, cluster: Cluster | None, *, kind: str | None, file: Location | None, figures: str | None
 ) -> None:
     """Write the report of a job: HTML to a file; JSON and CSV to standard output, unless there is a ``file``."""
-    kind = kind or _format_of(file)
+    kind = kind or _default_format(file)
     source = results_of(target, cluster)
     report = Run(source).report()
     if isinstance(source, RunFolder) and (later := _later_run(Path(target))):
@@ -46,12 +46,13 @@ def write_report(
             say(f"wrote {', '.join(drawn)}" if drawn else "the report has no figures")
 
 
-def _format_of(file: Location | None) -> str:
+def _default_format(file: Location | None) -> str:
+    """Return html whatever the file's ending, as in 0.2.0, but warn of one that promises something else."""
     ending = Path(file or "").suffix.lower().removeprefix(".")
-    if ending in ("docx", "odt", "pdf", "xlsx"):
-        remedy = "use html, json or csv. A browser prints the page as a PDF, and pandoc converts it for Word"
-        raise UsageError(f"a report has no format {ending!r}; {remedy}")
-    return ending if ending in ("json", "csv") else "html"
+    if ending in ("json", "csv", "docx", "odt", "pdf", "xlsx"):
+        remedy = f"add -o {ending}" if ending in ("json", "csv") else "print it in a browser, or convert it with pandoc"
+        say(f"warning: {file} gets HTML; for {ending}, {remedy}", stream=sys.stderr)
+    return "html"
 
 
 def _later_run(folder: Path) -> Path | None:

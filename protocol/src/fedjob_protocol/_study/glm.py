@@ -8,7 +8,7 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._models import model_traits
-from fedjob_protocol._study.design import Design
+from fedjob_protocol._study.design import BLOCK_ROWS, Design
 from fedjob_protocol._study.fit import Estimator, Likelihood, NewtonFit
 from fedjob_protocol._study.frame import Frame
 from fedjob_protocol._study.model import Model
@@ -95,8 +95,12 @@ def own_intercept(frame: Frame, outcome: Outcome, predictors: Floats) -> float |
         return None
 
     def derivatives(intercept: float) -> tuple[float, float]:
-        _, scores, weights = family.likelihood(predictors + intercept, y)
-        return scores.sum(), weights.sum()
+        blocks = (slice(begin, begin + BLOCK_ROWS) for begin in range(0, len(y), BLOCK_ROWS))  # they fit the cache
+        sums = [
+            [part.sum() for part in family.likelihood(predictors[rows] + intercept, y[rows])[1:]] for rows in blocks
+        ]
+        score, information = np.sum(sums, axis=0)
+        return score, information
 
     return root_of_score(derivatives, -float(predictors.mean()))
 

@@ -54,13 +54,11 @@ def test_an_earlier_round_is_not_taken_for_the_final_one(tmp_path):
     assert (done.exit_code, "lacks its final model" in done.stderr) == (1, True)
 
 
-def test_the_ending_of_the_file_chooses_the_format(tmp_path):
+def test_an_ending_that_promises_another_format_draws_a_warning(tmp_path):
     stored(tmp_path)
-    for name, start in {"a.JSON": "{", "a.csv": '"section"', "a.htm": "<"}.items():
-        invoke("report", "run", "--file", name, cwd=tmp_path)
-        assert (tmp_path / name).read_text("utf-8-sig").startswith(start)
-    assert "no format 'docx'" in invoke("report", "run", "--file", "a.docx", cwd=tmp_path).stderr
-    assert not (tmp_path / "a.docx").exists()
+    for name, remedy in {"a.json": "add -o json", "a.docx": "pandoc"}.items():
+        assert remedy in invoke("report", "run", "--file", name, cwd=tmp_path).stderr
+        assert (tmp_path / name).read_text("utf-8").startswith("<")
 
 
 def test_a_later_run_is_pointed_out(tmp_path):

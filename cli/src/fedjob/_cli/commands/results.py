@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     "--output",
     "kind",
     type=click.Choice(["html", "json", "csv"]),
-    help="Output format. Without --file, json and csv are printed.  [default: by the ending of --file, or html]",
+    help="Output format. Without --file, json and csv are printed.  [default: html]",
 )
 @click.option("--figures", metavar="DIR", help="Also write each figure as an SVG file to this folder or URL.")
 @ON_CLUSTER

@@ -29,7 +29,7 @@ HELD_OUT: Final = (0, 0.2)
 def declared_format(site: Site, name: str) -> str:
     """Return the data set that the policy alone gives an entry, or its own name for a trainer that reads it."""
     entry = site.data[name]
-    if site.strict and entry.name is None and getattr(entry, "offer", ()):
+    if site.strict and entry.name is None and getattr(entry, "offer", None):
         return TABLE
     reader = entry.name or FORMATS.get(PurePath(entry.path or "").suffix, name)
     is_named = name == TABLE and site.statistics is not None

@@ -34,7 +34,7 @@ def _outlying_rows(blocks: Callable[[], Iterable[Array]]) -> Array:
     """Return the longest rows of an orthonormal basis of the columns, the longest first."""
     triangle: list[Array] = []
     for block in blocks():
-        triangle = [np.linalg.qr(np.vstack([*triangle, block]), mode="r")]
+        triangle = [np.asarray(np.linalg.qr(np.vstack([*triangle, block]), mode="r"))]
     scales = np.abs(triangle[0]).max(axis=0)
     scales[scales == 0] = 1
     _, sizes, directions = np.linalg.svd(triangle[0] / scales, full_matrices=False)
