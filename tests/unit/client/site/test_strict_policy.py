@@ -20,8 +20,19 @@ from fedjob_client.site._studies import allows_site_estimates
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol._study.frame import Consent
 from fedjob_protocol.aggregator_api import StrategySettings
+from fedjob_protocol.privacy.settings import Privacy
+from fedjob_protocol.tables.preparation import Feature, Preparation
 from fedjob_protocol.tables.summary import Question
 from tests.unit.client.site.strict_member import ACCEPTED, Member, patients, study, training
+
+
+def demand(*allow):
+    return {"secureAggregation": {"parties": {name: f"ed25519:{name * 64}" for name in "abc"}, "allow": allow}}
+
+
+def masked(formula, **parameters):
+    privacy = Privacy.model_validate({"secureAggregation": {}, "columns": [{"name": "ill"}, {"name": "age"}]})
+    return study(formula, **parameters).model_copy(update={"privacy": privacy})
 
 
 def test_a_formula_needs_strict_and_comes_as_a_tree(tmp_path):
@@ -61,8 +72,7 @@ def test_the_consents_follow_the_policy(tmp_path):
     consent = member.join(study("Surv(age, ill) ~ arm")).trainer.site.frame.consent
     assert consent == Consent(min_cell=5, event_times=True, site_estimates=False, quantiles=False)
     assert member.answer("ill ~ arm * .site").startswith("statistics.allowSiteEstimates: ")
-    masks = {"secureAggregation": {"parties": {name: f"ed25519:{name * 64}" for name in "abc"}}}
-    assert not allows_site_estimates(Member(tmp_path, require=masks).site)
+    assert not allows_site_estimates(Member(tmp_path, require=demand()).site)
 
 
 @pytest.mark.parametrize(
@@ -122,6 +132,8 @@ def test_a_folder_of_parquet_files_is_a_table(tmp_path):
     for part in range(2):
         pq.write_table(table.slice(80 * part, 80), tmp_path / "export" / f"part-{part}.parquet")
     assert Member(tmp_path, entry={"name": None, "path": "export"}).join(study("ill ~ age")).trainer.num_examples == 160
+    released = Member(tmp_path, entry={"name": None, "path": "export"}, trainers=["builtin:logistic"], strict=False)
+    assert "is a folder" in released.answer(training(label="ill", ignore=["diagnoses"]))
 
 
 def test_a_site_with_three_rows_takes_part_with_the_exception_that_its_refusal_names(tmp_path):
@@ -146,6 +158,13 @@ def test_check_and_the_audit_log_describe_a_study(tmp_path):
     assert line["analysis"]["algorithm"]["parameters"]["subset"] == "age >= 40"
 
 
+def test_the_audit_log_says_what_masks_do_not_hide(tmp_path):
+    job, auditor = masked("ill ~ age + .site"), Auditor(tmp_path / "audit.jsonl")
+    auditor.begin(job, Member(tmp_path).join(job))
+    auditor.write(Outgoing(task="join"), "server")
+    assert "this site's own sums" in json.loads((tmp_path / "audit.jsonl").read_text())["analysis"]["sends"][-1]
+
+
 def test_the_policy_that_the_coordinator_is_shown_accepts_the_study(tmp_path):
     spec = {
         "rounds": 50,
@@ -159,3 +178,59 @@ def test_the_policy_that_the_coordinator_is_shown_accepts_the_study(tmp_path):
     policy = yaml.safe_load(algorithm_hints(job)[0].partition(": ")[2].replace("FILE", "rows.csv"))
     assert Member(tmp_path, **{"strict": False, "statistics": None} | policy).answer("ill ~ age") == ACCEPTED
     assert join_command(job, "URL").endswith("fedjob-client --site site.yaml")
+
+
+@pytest.mark.parametrize("term", [".site", "(1 | .site)"])
+def test_only_a_stated_refusal_of_site_estimates_covers_the_baseline(tmp_path, term):
+    refusing = Member(tmp_path, statistics={"allowSiteEstimates": False})
+    assert refusing.answer(f"ill ~ age + {term}").startswith(f"statistics.allowSiteEstimates: {term} ")
+    assert refusing.answer("Surv(age, ill) ~ arm + strata(.site)") == ACCEPTED
+    assert Member(tmp_path, require=demand()).answer(masked(f"ill ~ age + {term}")) == ACCEPTED
+
+
+@pytest.mark.parametrize("entry", [{"ignore": ["ward"]}, {"offer": ["ill", "age"]}])
+def test_a_guess_at_a_withheld_name_is_answered_like_a_wrong_one(tmp_path, entry):
+    member = Member(tmp_path, entry=entry, trainers=["builtin:logistic"])
+
+    def told(name):
+        jobs = [training(label="ill", **{key: [name]}) for key in ("ignore", "categorical", "numeric")]
+        guesses = ({"ignore": [name]}, {"numeric": [name]}, {"numeric": [name], "ignore": [name]})
+        jobs += [study("ill ~ age").model_copy(update={"data": training(**each).data}) for each in guesses]
+        for job in (*jobs, training(label=name)):
+            if (answer := member.answer(job)) == ACCEPTED:
+                answer = member.join(job).trainer.summary(Question()).model_dump_json()
+            yield answer.replace(name, "NAME")
+
+    assert [*told("ward")] == [*told("wing")]
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_the_position_of_a_withheld_column_does_not_give_its_name(tmp_path, is_strict):
+    member = Member(tmp_path, entry={"ignore": ["ward", "ill"]}, trainers=["builtin:logistic"], strict=is_strict)
+    for job in (training(label=5), training()):
+        assert member.answer(job) == "its table has no usable column at the position of the label; name another"
+
+
+@pytest.mark.parametrize("key", ["age", "admitted"])
+def test_the_server_cannot_make_a_group_of_each_value(tmp_path, key):
+    trainer = Member(tmp_path).join(study("ill ~ age", describe=["admitted"])).trainer
+    feature = Feature(key=key, levels=tuple(map(str, range(30, 70))))
+    with pytest.raises(RefusedError, match=f"categories for column '{key}'"):
+        trainer.prepare(Preparation(design=trainer.site.design, features=(feature,)))
+
+
+def test_a_site_that_allows_small_groups_may_have_no_row(tmp_path):
+    job, statistics = masked("ill ~ age", subset="age > 90"), {"allowSmallGroups": True}
+    assert Member(tmp_path).answer(job).startswith("statistics.minRows: ")
+    member = Member(tmp_path, statistics=statistics, trainers=["builtin:linear"])
+    assert member.join(study("weight ~ arm * log(crp)", subset="age > 90", by="arm")).trainer.num_examples == 0
+    assert member.answer("weight ~ arm", subset="age > 68").startswith("statistics.minRows: ")
+    assert "ChangingRoster" in Member(tmp_path, statistics=statistics, require=demand()).answer(job)
+    assert Member(tmp_path, statistics=statistics, require=demand("ChangingRoster")).answer(job) == ACCEPTED
+    tiny = Member(tmp_path, patients(3), remembers=True, statistics=statistics | {"minRows": 1, "maxParameterRatio": 9})
+    assert tiny.answer("ill ~ age") == tiny.answer(job) == tiny.answer("ill ~ age") == ACCEPTED
+
+
+def test_the_exception_that_a_refusal_names_is_a_valid_policy(tmp_path):
+    (exception,) = re.findall("`(.*)`", Member(tmp_path).answer("ill ~ I(age > 68)"))
+    assert Member(tmp_path, **yaml.safe_load(exception)).answer("ill ~ I(age > 68)") == ACCEPTED

@@ -8,7 +8,6 @@ from typing import Final
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.checks._channels import channel_lines
 from fedjob_client.checks._rehearsal import rehearse
-from fedjob_client.checks._study import study_lines
 from fedjob_client.checks.spending import read_plan, spending
 from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.errors import RefusedError
@@ -18,6 +17,7 @@ from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site import Site
 from fedjob_client.site.records import record_demand
+from fedjob_client.tables._strict.description import study_lines
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.statistics import summarise
 from fedjob_client.tables.trainer import TableTrainer

@@ -18,6 +18,7 @@ class StrictTerms(Message):
     """The policy's name for the file."""
     withheld: frozenset[str] = frozenset()
     """Keys of the columns in the policy's ``ignore``."""
+    ignored_by_job: frozenset[str] = frozenset()
     offered: frozenset[str] | None = None
     """Keys of the columns in its ``offer``."""
     trainers: tuple[str, ...] = ()

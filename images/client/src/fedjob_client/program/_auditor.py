@@ -14,6 +14,7 @@ from fedjob_client.errors import ClientError
 from fedjob_client.site import BUILT_IN, AuditLog, Entry
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.site._studies import in_words, received_study
+from fedjob_client.tables._strict.description import sent_in_rounds
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.transfer import TransferError
@@ -64,6 +65,7 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
     if isinstance(trainer, TableTrainer) and isinstance(trainer.site, StudyTable):
         selection = trainer.site.frame.selection
         subject["analysis"]["namedOnly"] = [column.key for column in trainer.site.features if column.kind in UNUSABLE]
+        subject["analysis"]["sends"] = [*sent_in_rounds(trainer.site.frame, asked.privacy)]
         return subject | {"columns": sorted(selection.read | selection.grouping)}
     if (label := data.parameters.get("label")) is not None:
         subject["outcome"] = str(label)

@@ -10,8 +10,10 @@ from fedjob_client.data.csv_table import _rows
 from fedjob_client.data.dataset import Split
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.options import FileFormat
+from fedjob_client.errors import RefusedError
 from fedjob_client.site import Site
 from fedjob_client.site.offers import CSV
+from fedjob_client.site.policy import Allowance
 from fedjob_client.site.records import record_demand
 from fedjob_client.tables._strict.examples import check_examples
 from fedjob_client.tables._strict.history import RowHistory
@@ -36,6 +38,10 @@ def guard_rows(
         folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial
     )
     if isinstance(trainer, TableTrainer):
+        rule = site.require.secure_aggregation
+        if rule and trainer.num_examples == 0 and Allowance.CHANGING_ROSTER not in rule.allow:
+            remedy = "widen the subset, or add `allow: [ChangingRoster]` to this rule at all sites"
+            raise RefusedError(f"require.secureAggregation: a listed site has no row for the study; {remedy}")
         if history:
             trainer._keep_history(history)  # noqa: SLF001 - no part of the released class
     elif config.data.name != TABLE:  # a trainer that does not ask for its table reads the file itself

@@ -17,6 +17,7 @@ from fedjob_client.site.offers import (
     CSV,
     OUTCOME,
     _reserved,
+    _table_parameters,
     check_csv_parameters,
     format_for,
     merged_parameters,
@@ -94,7 +95,10 @@ def _data(site: Site, wanted: ClientConfig) -> DataConfig:
     if site.strict and reader in (CSV, TABLE):  # the site compares the rows of all jobs, so it reads them one way
         for key in sorted(_offer(site, wanted).chosen & {"columns", "delimiter", "decimal", "encoding"}):
             raise _reserved(key, data.name)
-    merge = table_parameters if reader == TABLE and site.statistics is not None else merged_parameters
+    merge = merged_parameters
+    if reader == TABLE and site.statistics is not None:
+        # The reader refuses a withheld label like an absent one, but a site's own trainer may not use it.
+        merge = _table_parameters if site.strict and wanted.trainer is None else table_parameters
     parameters = merge(data.name, data.parameters, entry.model_extra or {})
     update = {"name": reader, "path": entry.path, "parameters": parameters}
     if reader in (CSV, TABLE) or (site.strict and reader in DATA_SETS and entry.path is not None):
@@ -117,14 +121,15 @@ def _offer(site: Site, wanted: ClientConfig) -> Offer:
         label_place=label if type(label) is int else None,
         min_cell=_min_cell(site, name),
         has_custom_trainer=wanted.trainer is not None,
-        strict=_strict_terms(site, name, own.get("ignore", ())) if site.strict else None,
+        strict=_strict_terms(site, name, own.get("ignore", ()), asked.get("ignore")) if site.strict else None,
     )
 
 
-def _strict_terms(site: Site, name: str, ignored: Iterable[Cell]) -> StrictTerms:
+def _strict_terms(site: Site, name: str, ignored: Iterable[Cell], by_job: object) -> StrictTerms:
     return StrictTerms(
         data=name,
         withheld=frozenset(map(name_key, ignored)),
+        ignored_by_job=frozenset(map(name_key, by_job if isinstance(by_job, list) else ())),
         offered=frozenset(map(name_key, getattr(site.data[name], "offer", ()))) or None,
         trainers=site.trainers,
         allows_site_estimates=allows_site_estimates(site),

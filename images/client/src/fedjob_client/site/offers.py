@@ -51,7 +51,8 @@ def format_for(site: Site, wanted: ClientConfig) -> str:
     given = [*wanted.data.parameters, *(entry.model_extra or {})]
     if entry.name is None and entry.path is not None and reader not in DATA_SETS:
         is_folder = entry.path.endswith("/") or Path(entry.path).is_dir()
-        if is_folder and not (site.statistics and _has_parquet(entry.path)):
+        # Without strict, the policy may be from a release in which only the site's own trainer could read a folder.
+        if is_folder and not (site.strict and site.statistics and _has_parquet(entry.path)):
             raise RefusedError(f"data: {name} is a folder; in the site's policy, give a file or the data set's `name`")
         other = CSV if site.statistics is None or _only_of(CSV, TABLE, given) else TABLE
         reader = FORMATS.get(PurePath(entry.path).suffix.lower(), other)
@@ -94,6 +95,14 @@ def table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]
     Raises:
         RefusedError: The job sets what only the site may, or predicts a column that the site withholds.
     """
+    parameters = _table_parameters(name, asked, own)
+    for key in OUTCOME:
+        if asked.get(key) is not None and name_key(asked[key]) in map(name_key, own.get("ignore") or ()):
+            raise RefusedError(f"data: the site does not offer the column that is the {key} of {name}; choose another")
+    return parameters
+
+
+def _table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
     asked, own = ({to_camel(key): value for key, value in each.items() if value is not None} for each in (asked, own))
     allowed = {*ANALYSIS, *own}
     if asked.get("heldOut") in HELD_OUT:
@@ -107,9 +116,6 @@ def table_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any]
     withheld, ignored = own.pop("ignore", []), asked.get("ignore", [])
     if not isinstance(withheld, list) or not isinstance(ignored, list):
         raise RefusedError(f"data: ignore of {name} must be a list of columns")
-    for key in OUTCOME:
-        if key in asked and name_key(asked[key]) in map(name_key, withheld):
-            raise RefusedError(f"data: the site does not offer the column that is the {key} of {name}; choose another")
     return merged_parameters(name, asked, own) | ({"ignore": [*withheld, *ignored]} if withheld else {})
 
 

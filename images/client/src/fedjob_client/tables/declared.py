@@ -22,7 +22,8 @@ from fedjob_protocol.tables.totals import COUNTS, SUMS, places
 def declared_kinds(columns: Sequence[DeclaredColumn] | None) -> Wanted:
     """Return the kinds with which a file is read."""
     if not columns:
-        raise ColumnError("privacy.columns is missing; list the model's inputs there, since no site tells its columns")
+        remedy = "list the model's inputs there, and the outcome of a formula"
+        raise ColumnError(f"privacy.columns is missing; {remedy}, since no site tells its columns")
     categorical = frozenset(name_key(column.name) for column in columns if column.categories)
     return Wanted(categorical=categorical, numeric=frozenset(name_key(each.name) for each in columns) - categorical)
 

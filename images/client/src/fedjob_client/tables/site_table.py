@@ -280,8 +280,8 @@ def _keys(names: Iterable[Cell | None]) -> frozenset[str]:
 
 def _unmatched(settings: TableParameters, table: Table, offer: Offer | None) -> list[str]:
     known = {*table.keys}
-    if offer and offer.strict:  # a job must not find the columns outside the offer by guessing
-        known = {*filter(offer.strict.shows, known), *offer.strict.withheld}
+    if offer and offer.strict:  # a job must not find the withheld columns by guessing
+        known = {*filter(offer.strict.shows, known), *(offer.strict.withheld - offer.strict.ignored_by_job)}
     return sorted(_keys(settings.ignore) - known)
 
 
@@ -329,6 +329,10 @@ def _with_label(
     if named is None or (isinstance(named, int) and name_key(named) not in table.keys and 0 <= named < len(table.keys)):
         key = table.keys[-1 if named is None else named]
         table = read(key)
+        if key not in table.columns:  # the server must not learn its name
+            problem = f"has no column {key!r} for the {role}; remove it from data.parameters.ignore, or name another"
+            public = f"its table has no usable column at the position of the {role}; name another"
+            raise ColumnError(f"{table.source}: {problem}", public)
         table = replace(table, notes=(*table.notes, f"the label is column {key!r} (data.parameters.label)"))
     else:
         key = name_key(named)

@@ -197,6 +197,8 @@ class TableTrainer:
             return
         if self._declared and self.config.role is Role.TRAINER:
             self._check_declared(preparation)
+        if self._guard and isinstance(self.site, StudyTable):
+            self._guard.check_levels(self.site.frame, preparation)
         has_classes = preparation.design.outcome is Outcome.CLASSES
         dtype = np.float32 if has_classes and self.traits.trains else np.float64
         rows = cache(lambda: self._fitting(preparation).used(feature.key for feature in preparation.features))
@@ -228,12 +230,16 @@ class TableTrainer:
         data, settings = self.config.data, table_settings(self.config.data)
         self._whole_file = file = read_whole(data, settings, offer)
         file.check_names(terms)
+        for name in sorted(offer.chosen & {"categorical", "numeric"}):
+            file.check_listed(map(name_key, getattr(settings, name)), terms)
         self._guard = StudyGuard(offer, self.limits, settings)
         if isinstance(site := self.site, StudyTable):
             try:
                 self._guard.check(site.frame, small_groups(site, site.train, usable(site), offer))
             except FormulaError as error:
                 raise ColumnError(str(error)) from None
+            if not len(site.frame):
+                self.limits = self.limits.model_copy(update={"min_rows": 0})
 
     def _keep_history(self, history: RowHistory) -> None:
         """Record the job's rows, now and whenever the server chooses other columns, whose gaps may drop other rows."""
@@ -241,7 +247,7 @@ class TableTrainer:
         self._remember(column.key for column in usable(self.site))
 
     def _remember(self, keys: Iterable[str]) -> None:
-        if self._history is None or self._whole_file is None:
+        if self._history is None or self._whole_file is None or self.num_examples == 0:
             return
         table = self.site.train.table
         if table.rows != self._whole_file.rows:
@@ -270,6 +276,8 @@ class TableTrainer:
         return self.site
 
     def _check_own_columns(self) -> None:
+        if not self.num_examples:
+            return
         columns = usable(self.site)
         train, _ = self.site.used(column.key for column in columns)
         preparation = own_preparation(self.summary(Question()), self.model_name)

@@ -12,7 +12,7 @@ from fedjob_client.tables._strict.leverage import EXACT, concealment
 from fedjob_protocol._study.design import BLOCK_ROWS
 from fedjob_protocol.tables.fit import MAX_PARAMETERS
 
-_EXCEPTION: Final = "or write `allowSmallGroups: true` below `statistics` in the site's policy"
+_EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
 
 
 def check_examples(split: Split, cell: int, *, has_classes: bool) -> None:

@@ -73,7 +73,8 @@ class RowHistory:
                     raise RefusedError(
                         f"statistics.allowSimilarRows: the job's rows, or a group of them, differ from earlier ones by "
                         f"fewer than {cell}, which a subtraction would show; use the same file, subset, thresholds and "
-                        "columns with gaps as before, or write `allowSimilarRows: true` in the site's policy"
+                        "columns with gaps as before, or write `statistics: {allowSimilarRows: true}` in the site's "
+                        "policy"
                     )
 
     def _store(self, database: sqlite3.Connection, columns: str, usage: Usage) -> None:

@@ -25,13 +25,14 @@ from fedjob_protocol._study.frame import Frame
 from fedjob_protocol._study.parameters import Selection
 from fedjob_protocol._study.survival.consent import objections
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.preparation import Preparation
 
-_EXCEPTION: Final = "or write `allowSmallGroups: true` in the site's policy"
+_EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
 
 
 @dataclass(frozen=True, slots=True)
 class StudyGuard:
-    """Both checks raise `RefusedError`, or `FormulaError` if the study cannot be computed."""
+    """The checks raise `RefusedError`, or `FormulaError` if the study cannot be computed."""
 
     offer: Offer
     limits: Disclosure
@@ -45,6 +46,8 @@ class StudyGuard:
             _refuse_singling(singling_subset(subset, sample), sample.cell)
             sample = sample.of(np.nan_to_num(sample.values(subset).data) != 0)
         self._check_rows(len(sample))
+        if not len(sample):
+            return
         _check_dates(formula.variables, sample)
         _refuse_singling(
             singling_variables((at for at in selection.required if at.kind == "Call"), sample), sample.cell
@@ -58,11 +61,13 @@ class StudyGuard:
     def check(self, frame: Frame, small: Collection[str]) -> None:
         """Check the columns that are built. ``small`` are the keys of the file's columns that have small groups."""
         self._check_rows(len(frame))
+        if not len(frame):  # all its sums are zero
+            return
         self._check_model(frame)
         model, ratio = ModelColumns(frame), self.limits.max_parameter_ratio
         if len(frame) < frame.eligible:
             _refuse_singling(singling_variables(frame.selection.formula.variables, model.sample), model.sample.cell)
-        rules = [*objections(frame), *_site_estimates(frame)]
+        rules = [*objections(frame), *_site_estimates(frame, self.limits)]
         if model.parameters > ratio * len(frame):
             excess = f"the model has more than {ratio:g} parameters for each row of this site"
             rules.append(f"statistics.maxParameterRatio: {excess}; use fewer terms, or raise it in the site's policy")
@@ -71,7 +76,19 @@ class StudyGuard:
         if rules:
             raise RefusedError("; ".join(rules))
 
+    def check_levels(self, frame: Frame, preparation: Preparation) -> None:
+        """Refuse levels for a column that was checked as numbers: the server writes them, and could list each value."""
+        for key in sorted({each.key for each in preparation.features if each.levels} & frame.columns.keys()):
+            own = frame.columns[key].of(frame.rows)
+            is_checked = own.kind == "Category" or key in frame.selection.categorical
+            is_harmless = is_checked or self.offer.min_cell == 1 or is_binary(own.data[~np.isnan(own.data)])
+            if own.kind == "Date" or not is_harmless:
+                found = f"the model has categories for column {key!r}, which has none at this site"
+                raise RefusedError(f"strict: {found}; list it in data.parameters.categorical")
+
     def _check_rows(self, rows: int) -> None:
+        if not rows and self.offer.min_cell == 1:  # otherwise, accepting none but not one would confirm a guess
+            return
         if rows < (least := max(self.limits.min_rows, self.offer.min_cell)):
             raise RefusedError(
                 f"statistics.minRows: this site has fewer than {least} complete rows for the study; widen the subset, "
@@ -132,11 +149,16 @@ def _is_stated_date(node: Node, sample: Sample) -> bool:
     return not has_dates or (any(each.kind == "Text" for each in node.walk()) and len({*sample.finite(node)}) == 1)
 
 
-def _site_estimates(frame: Frame) -> Iterator[str]:
-    terms = [term for term in frame.selection.formula.terms if len(term) > 1 and any(at.key == SITE for at in term)]
-    if terms and not frame.consent.site_estimates:
-        remedy = "remove the term, or write `allowSiteEstimates: true` in the site's policy"
-        yield f"statistics.allowSiteEstimates: {_named(map(label, terms))} gives this site's own estimate; {remedy}"
+def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
+    """A site's own baseline is refused only where the policy says so, since most studies need one."""
+    formula, with_baseline = frame.selection.formula, limits.allow_site_estimates is False
+    terms = (term for term in formula.terms if any(at.key == SITE for at in term))
+    names = [label(term) for term in terms if len(term) > 1 or with_baseline]
+    if formula.has_random_intercept and with_baseline:
+        names.append(f"(1 | {SITE})")
+    if names and not frame.consent.site_estimates:
+        remedy = "remove the term, or write `statistics: {allowSiteEstimates: true}` in the site's policy"
+        yield f"statistics.allowSiteEstimates: {_named(names)} gives this site's own estimate; {remedy}"
 
 
 def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> str | None:
@@ -146,7 +168,8 @@ def _small_groups(frame: Frame, model: ModelColumns, small: Collection[str]) -> 
         if frame.clusters.max() + 1 < cell:
             return f"{_named([cluster.text])} gives fewer than {cell} clusters; remove cluster()"
     if names := sorted(small) or [*model.small_tables()]:
-        return f"fewer than {cell} {unit} have some value of {_named(names)}; join values, use fewer terms"
+        remedy = "join values, use fewer terms" + (", widen the subset" if frame.selection.parameters.subset else "")
+        return f"fewer than {cell} {unit} have some value of {_named(names)}; {remedy}"
     if model.isolates_rows():
         return f"together, the columns single out fewer than {cell} rows; remove one that nearly follows from others"
     return None

@@ -1,6 +1,6 @@
 """A site's file as the policy alone describes it, whatever a job reads of it."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -13,7 +13,7 @@ from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.options import FileFormat, Wanted
 from fedjob_client.data.reading.reader import naming
 from fedjob_client.data.reading.table import Column
-from fedjob_client.errors import DataError, RefusedError
+from fedjob_client.errors import ColumnError, DataError, RefusedError
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables._keys import is_number
@@ -43,6 +43,12 @@ class WholeFile:
             if lacking := sorted(keys - {*self.keys, *self.keys_in_file}):
                 found = f"the site's {rule} names {shortened(lacking, 3)}, which the file of {terms.data} lacks"
                 raise RefusedError(f"strict: {found}; if the column has a new name, write that in the site's policy")
+
+    def check_listed(self, keys: Iterable[str], terms: StrictTerms) -> None:
+        """Raise `ColumnError` if a job sets the kind of a column that is absent or withheld, alike for both."""
+        if lacking := sorted({*keys} - {*filter(terms.shows, self.keys)}):
+            found = f"its table has no column {lacking[0]!r} that categorical or numeric lists"
+            raise ColumnError(f"{found}; correct the name, or ask the site to offer it")
 
 
 def read_whole(data: DataConfig, form: FileFormat, offer: Offer) -> WholeFile:

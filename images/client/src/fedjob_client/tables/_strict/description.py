@@ -17,19 +17,24 @@ def study_lines(frame: Frame, survey: Iterable[str], privacy: Privacy | None) ->
     yield "sent before round 1, about the complete rows:"
     yield from survey
     yield "sent in the rounds:"
-    yield from (f"  {line}" for line, is_sent in _sums(frame).items() if is_sent)
+    yield from (f"  {line}" for line in sent_in_rounds(frame, privacy))
+
+
+def sent_in_rounds(frame: Frame, privacy: Privacy | None) -> Iterator[str]:
+    """Yield what the rounds send, and how far masks hide it."""
+    yield from (line for line, is_sent in _sums(frame).items() if is_sent)
     if secure := secure_aggregation(privacy):
         yield f"all but the number of complete rows is masked, in sums over at least {secure.min_parties} parties"
-        formula = selection.formula
+        formula = frame.selection.formula
         if formula.has_random_intercept or any(each.is_constant(SITE) for term in formula.terms for each in term):
-            yield f"  but with {SITE} in the model, the totals show this site's own sums of outcome and columns"
+            yield f"but with {SITE} in the model, the totals show this site's own sums of outcome and columns"
 
 
 def _sums(frame: Frame) -> dict[str, object]:
     study, formula, consent = frame.selection.parameters, frame.selection.formula, frame.consent
     groups = f", also by {study.by} unless a cell is small" if study.by else ""
     return {
-        "the numbers of rows above, of gaps in each variable, and of rows in each category": True,
+        "the numbers of rows offered and used, of gaps in each variable, and of rows in each category": True,
         f"for Table 1: counts, sums and squares{groups}": True,
         "for quartiles: the numbers of values up to thresholds that the server chooses": consent.quantiles,
         "for each step of each fit: the deviance, a sum for each coefficient, and one for each pair of them": True,
