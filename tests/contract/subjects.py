@@ -41,6 +41,7 @@ def _study(formula, *columns, cohort="logistic", **parameters):
 
 
 SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
+    "Newton": Subject("Newton", TRAITS["Newton"], warnings={"SiteConfounds"}),  # one site has its weights in grams
     "Study": _study("ill ~ smoker + ward + weight + .site", {"name": "ill"}, _SMOKER, by="smoker", subset="age > 50"),
     "Study of survival": _study(
         "Surv(days, died) ~ smoker + weight + cluster(age)",

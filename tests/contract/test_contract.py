@@ -54,5 +54,7 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
         assert re.search(r"spec\.strategy.* secure", outcome.output)
         assert outcome.folder.committed() == -1
     else:
+        if cell.sums == "masked":  # Newton's check needs the sites' own means, as docs/prediction.md says
+            expected = expected | {"warnings": expected["warnings"] - {("SiteConfounds", 1)}}
         assert promised(outcome) == expected | {"loss": pytest.approx(expected["loss"], abs=1e-9)}
         assert outcome.kills == (2 if cell.fate == "killed" else 0)

@@ -60,6 +60,7 @@ def test_expressions_have_the_precedence_and_the_gaps_of_r(text, expected):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
+        ("smoker == 1", "has yes and no, not codes"),
         ("sex == 1", "has words, not numbers"),
         ("x == 'male'", "has numbers, not words"),
         ("log(sex)", "words where numbers are needed"),

@@ -103,3 +103,12 @@ def test_the_tails_are_those_of_scipy(degrees):
             stats.chi2.sf(x * degrees, degrees), abs=0, rel=1e-9
         )
         assert f_test("", x, degrees, 650).p == pytest.approx(stats.f.sf(x, degrees, 650), abs=0, rel=1e-9)
+
+
+def test_genotypes_are_refused_until_their_letter_case_is_recoded():
+    table = trial()
+    table["snp"] = table.grade.map({1: "AA", 2: "Aa", 3: "aa"})
+    with pytest.raises(ClientError, match="differ only in letter case"):
+        studied(table, "pressure ~ age", subset="snp == 'AA'")
+    result = studied(table, "pressure ~ snp", parameters={"recode": {"snp": {"values": {"AA": 0, "Aa": 1, "aa": 2}}}})
+    assert_equal(effects(result)["snp"], smf.ols("pressure ~ grade", table).fit(), "grade")

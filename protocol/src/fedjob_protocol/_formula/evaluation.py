@@ -138,14 +138,16 @@ def _check_codes(call: Node, operand: _Operand, keys: tuple[str, ...]) -> None:
 
 def _check_answers(call: Node, operand: _Operand, wanted: list[float | str]) -> None:
     """Yes is read as 1, which among the codes 1 and 2 may mean no."""
-    values, keys = operand.values, {*map(value_key, wanted)}
+    values = operand.values
     if operand.node.kind != "Column" or operand.is_date:
         return
-    has_codes = any(map(is_number, keys - {NO, YES}))
+    has_codes = any(is_number(str(each)) for each in wanted)
     has_answers = any(str(each).isalpha() and value_key(each) in (NO, YES, "y", "n") for each in wanted)
     if values.is_worded:
         if has_codes and not has_answers and not any(map(is_number, {*values.levels} - {NO, YES})):
-            raise FormulaError(f"{call.text}: {operand.node.text} has yes and no, not codes; use them, or recode it")
+            raise FormulaError(
+                f"{call.text}: {operand.node.text} has yes and no, not codes; compare it with 'yes' or 'no'"
+            )
     elif has_answers:
         levels = {*values.as_category(operand.node).levels}
         if all(map(is_number, levels)) and not levels <= {NO, YES}:

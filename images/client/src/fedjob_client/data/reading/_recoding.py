@@ -120,6 +120,12 @@ def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool
         new = {key: value for key, value in new.items() if key not in (YES, NO) or key in spelt}
     by_label = {key: spelt.get(_answer(label)) for key, label in labels.items() if not is_number(_answer(label))}
     given = [new.get(key, by_label.get(key)) for key in keys]
+    # Rules for AA, Aa and aa have one key.
+    words = (labels.get(key, text).strip() for key, text in zip(keys, texts, strict=True))
+    given = [
+        value if value in (None, "") or is_number(value_key(word)) else rule.values.get(word, value)
+        for word, value in zip(words, given, strict=True)
+    ]
     rest = {key for key, value in zip(keys, given, strict=True) if key and value is None}
     is_labelled = uses_labels and len(labels) > 1 and bool(rest) and rest <= labels.keys()
     kept = texts if is_text(cells) else [float(text) if text else "" for text in texts]

@@ -1,6 +1,7 @@
 """Interpret the cells of a column as numbers or as categories."""
 
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -27,6 +28,7 @@ _MAX_SPELLINGS: Final = 10 * MAX_LEVELS
 """Of more different texts, only these are looked at: they cannot be categories."""
 _THREADED_ROWS: Final = 50_000
 _THREADS: Final = 2
+_ALLELES: Final = re.compile(r"([a-z])[/|]?\1")
 _WITH_UNIT: Final = re.compile(r"[-+<>]? ?[0-9][0-9.,]* ?([^0-9]{1,10})")
 
 
@@ -147,6 +149,7 @@ class Columns:
                 f"column {column.name} has {len(levels) + unseen:,} different values, the limit for a category is "
                 f"{MAX_LEVELS:,}; group them, or list the column in data.parameters.ignore"
             )
+        _refuse_alleles(column.name, spellings, keys)
         positions = {key: position for position, key in enumerate(in_order(levels))}
         # The most frequent spelling, since a rare one would point to its rows.
         usual = {key: text for _, text, key in sorted(zip(np.bincount(codes).tolist(), spellings, keys, strict=True))}
@@ -195,6 +198,17 @@ def _runs(cells: Arrow) -> Array | None:
             if (numbers[1:] >= numbers[:-1]).all():
                 return np.append(0, np.cumsum(numbers[1:] != numbers[:-1]))
     return None
+
+
+def _refuse_alleles(name: str, spellings: Sequence[str], keys: Sequence[str]) -> None:
+    """Refuse the one usual coding in which letter case has a meaning, but not the stages II and ii among others."""
+    pairs = {text: key for text, key in zip(spellings, keys, strict=True) if _ALLELES.fullmatch(key)}
+    most = max(Counter(pairs.values()).values(), default=0)
+    if most > 2 or (most == 2 and len({*keys} - {""}) == 1):
+        raise DataError(
+            f"column {name} seems to have genotypes that differ only in letter case, and would count as one value; "
+            "give each a name in data.parameters.recode, as in values: {AA: common, Aa: mixed, aa: rare}"
+        )
 
 
 def _are_measurements(texts: Arrow, counts: Array, sample: Sequence[str]) -> bool:
