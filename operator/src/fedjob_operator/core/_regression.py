@@ -1,4 +1,4 @@
-"""What the operator has to say about a regression on a label."""
+"""Warnings and limits of a regression on a label."""
 
 from collections.abc import Iterator
 

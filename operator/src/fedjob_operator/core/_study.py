@@ -1,4 +1,4 @@
-"""What the status says of a study: its warnings, and the errors that no further attempt would repair."""
+"""A study's warnings in the status, and the errors that no further attempt would repair."""
 
 from collections.abc import Sequence
 from functools import partial

@@ -1,4 +1,4 @@
-"""What makes a fitted formula doubtful, although R would give the same figures."""
+"""Warnings about a fitted formula, for which R would print the same figures without comment."""
 
 from collections.abc import Iterator
 from typing import Final

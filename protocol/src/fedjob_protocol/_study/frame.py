@@ -26,7 +26,7 @@ class Family(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Consent:
-    """What a site's policy allows. The defaults are those of a client that the job starts."""
+    """The permissions in a site's policy. The defaults are those of a client that the job starts."""
 
     min_cell: int = 1
     """The fewest rows that a group may have."""

@@ -18,7 +18,7 @@ from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.summary import NO, YES
 
 OUTCOME_CODES: Final = ("0", "1", "2", "other", "negative", "fraction")
-"""What a site's numbers are like. It tells the first three only if it has no other number."""
+"""Flags for the numbers of an outcome. A site raises the first three only if it has no other number."""
 
 
 @dataclass(frozen=True, slots=True)

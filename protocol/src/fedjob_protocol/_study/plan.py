@@ -1,4 +1,4 @@
-"""What a study knows after its census, and the sections that it then works through."""
+"""The state of a study after its census, and the sections that it then works through."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping

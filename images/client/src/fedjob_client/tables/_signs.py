@@ -1,4 +1,4 @@
-"""What only a site can see in its rows: codes among numbers, and repeated patients. It tells flags, and no cell."""
+"""Detect codes among numbers, and repeated patients. Only flags leave the site."""
 
 import logging
 from collections.abc import Iterator

@@ -18,7 +18,7 @@ from fedjob_protocol.strategies.strategy import Floats
 class Moments(Task):
     """Asks what the sites withhold; then for counts and sums; then for the squares about the means.
 
-    What one site withholds, none is asked for. Otherwise a subtraction would isolate that site in spite of the masks.
+    If one site withholds a figure, no site sends it. Otherwise a subtraction would isolate that site despite the masks.
     """
 
     variables: Sequence[Samples]

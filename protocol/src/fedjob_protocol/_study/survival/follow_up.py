@@ -1,4 +1,4 @@
-"""What the survival analyses need to know of the rows, without any sum by time."""
+"""Summarise the follow-up of the rows, without any sum by time."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

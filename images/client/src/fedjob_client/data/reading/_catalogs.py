@@ -1,4 +1,4 @@
-"""Where SAS keeps the value labels of a table. Must not import pyarrow."""
+"""Find the SAS catalogue with the value labels of a table. Must not import pyarrow."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""What the XML of a workbook says besides the values, which calamine reads.
+"""Read the layout and formulas of a workbook from its XML; calamine reads the values.
 
 calamine allocates the rectangle around all cells, and aborts if it cannot. So each sheet is measured first, and one
 with a stray cell far away is handed over without the empty rows between.

@@ -23,7 +23,7 @@ _UNCALCULATED: Final = "#uncalculated"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Facts:
-    """What the file and ``recode`` say about a column besides its cells."""
+    """A column's metadata, from the file and from ``recode``."""
 
     title: str = ""
     notes: tuple[str, ...] = ()
