@@ -46,7 +46,7 @@ class Moments(Task):
             for group in range(rows):
                 values = samples.values(frame, group)
                 if samples.levels:
-                    cells.append(np.bincount(values.astype(int), minlength=width) * 1.0)
+                    cells.append(np.bincount(values.astype(int), minlength=width).astype(np.float64))
                 else:
                     mean = earlier[at][group, 1] / max(earlier[at][group, 0], 1) if earlier else values
                     cells.append(np.array([len(values), values.sum(), np.square(values - mean).sum()]))
