@@ -146,7 +146,7 @@ def _check_answers(call: Node, operand: _Operand, wanted: list[float | str]) -> 
     if values.is_worded:
         if has_codes and not has_answers and not any(map(is_number, {*values.levels} - {NO, YES})):
             raise FormulaError(
-                f"{call.text}: {operand.node.text} has yes and no, not codes; compare it with 'yes' or 'no'"
+                f"{call.text}: {operand.node.text} has yes and no, not codes; write 'yes' or 'no', or recode it"
             )
     elif has_answers:
         levels = {*values.as_category(operand.node).levels}
