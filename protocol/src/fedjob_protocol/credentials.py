@@ -95,6 +95,11 @@ def member_holder(boot_id: str) -> str:
     return f"{_MEMBER}{boot_id}"
 
 
+def site_token(key: str, site: str) -> str:
+    """Return the token with which a hub registers the member of a site, under the aggregators' key."""
+    return _mac(key, f"registration/{site}\n")  # no header can hold this text, so it is no holder's credential
+
+
 def member_boot_id(holder: str) -> str | None:
     """Return the boot id in the holder name of a member; ``None`` for other holders."""
     return holder.removeprefix(_MEMBER) if holder.startswith(_MEMBER) else None

@@ -10,7 +10,7 @@ from typing import Annotated, Final
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from fedjob_protocol.wire import Answer, ClientIndex, Message, Name, ShortText, Url
+from fedjob_protocol.wire import Answer, ClientIndex, Message, Name, ShortText, Url, is_absent
 
 POLL_SECONDS: Final = 25.0
 """Longest time that a member waits for requests before it asks again. Many proxies cut a connection after 60 s."""
@@ -43,6 +43,8 @@ class ExternalGroup(Message):
     count: Annotated[int, Field(ge=1, le=10_000)]
     members: Annotated[tuple[Name, ...], Field(max_length=10_000)] = ()
     """Names of the clients, in the order of their indices, if each has a token of its own."""
+    has_hub: bool = Field(default=False, exclude_if=is_absent)
+    """True for the sites of a federation, whose tokens are derived with ``site_token``."""
 
 
 class ExternalGroups(Message):

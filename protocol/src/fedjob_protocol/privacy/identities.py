@@ -27,6 +27,10 @@ class IdentityKey:
         """Return a statement with this party's signature."""
         return ready.model_copy(update={"signature": self._signing.sign(signed_part(ready)).hex()})
 
+    def sign(self, statement: str) -> str:
+        """Return the signature of a digest from ``digest_of``, whose label says what it is for."""
+        return self._signing.sign(statement.encode()).hex()
+
     def tag(self, digest: str, data: bytes) -> str:
         """Return a tag of an input, and of a digest that describes it. Without the key, guesses cannot be tested."""
         mac = hmac.HMAC(self._tagging, hashes.SHA256())
@@ -37,9 +41,14 @@ class IdentityKey:
 
 def is_signed(ready: Ready) -> bool:
     """Return whether a statement was signed by the identity that it names."""
+    return is_signed_by(ready.identity, signed_part(ready).decode(), ready.signature)
+
+
+def is_signed_by(identity: str, statement: str, signature: str) -> bool:
+    """Return whether a public key has signed a digest."""
     try:
-        key = Ed25519PublicKey.from_public_bytes(bytes.fromhex(ready.identity.removeprefix(_PREFIX)))
-        key.verify(bytes.fromhex(ready.signature), signed_part(ready))
+        key = Ed25519PublicKey.from_public_bytes(bytes.fromhex(identity.removeprefix(_PREFIX)))
+        key.verify(bytes.fromhex(signature), statement.encode())
     except (InvalidSignature, ValueError):
         return False
     return True

@@ -3,7 +3,6 @@
 import os
 import re
 import secrets
-from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
 from typing import Final, Literal
@@ -13,11 +12,11 @@ from pydantic import Field, ValidationError
 
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.secure.inputs import Input
+from fedjob_protocol._durable import write_durably
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.privacy.settings import Spending
 from fedjob_protocol.reasons import Reason
-from fedjob_protocol.system import IS_UNIX, retry_while_busy
 from fedjob_protocol.wire import Message
 
 KEY_FILE: Final = "party.key"
@@ -50,7 +49,7 @@ def kept_secret(folder: Path) -> bytes:
     file = folder / KEY_FILE
     try:
         if not file.exists():
-            _write(file, [secrets.token_hex(32).encode()])
+            write_durably(file, [secrets.token_hex(32).encode()])
         text = file.read_bytes().strip()
     except OSError as error:
         raise SettingsError(f"{file}: {error.strerror or error}; secure sums need a writable --state-dir") from error
@@ -76,7 +75,7 @@ class PartyFolder:
         self.check_seal(purpose, number, seal)
         name = f"{purpose} {number}"
         if not self._seals_file.exists():
-            _write(self._seals_file, [])
+            write_durably(self._seals_file, [])
         with self._seals_file.open("r+b") as stream:
             if name not in self._seals:
                 stream.seek(sum(len(f"{key} {value}\n") for key, value in self._seals.items()))  # over a torn line
@@ -93,7 +92,7 @@ class PartyFolder:
             context=given.context, terms=given.terms, examples=dict(given.examples), form=given.form,
             spending=given.spending, checksum=checksum, wide_bytes=given.wide_bytes, reports=dict(given.reports),
         )  # fmt: skip
-        _write(self._update_file, [head.model_dump_json(exclude_defaults=True).encode(), b"\n", given.data])
+        write_durably(self._update_file, [head.model_dump_json(exclude_defaults=True).encode(), b"\n", given.data])
 
     def update(self, context: str, terms: str | None) -> Input | None:
         """Return the stored input, if it is whole and belongs to a context and to a site's terms."""
@@ -126,21 +125,3 @@ class PartyFolder:
         if not all(lines):
             raise SealError("the list of seals in this party's state folder is damaged; restore it, or start a new job")
         return {line[1]: line[2] for line in lines if line}
-
-
-def _write(file: Path, parts: Iterable[bytes]) -> None:
-    """Replace a file durably, readable by the owner only."""
-    created = [folder for folder in file.parents if not folder.exists()]
-    file.parent.mkdir(parents=True, exist_ok=True)
-    new = file.with_name(f"{file.name}.new")
-    with open(new, "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as stream:
-        stream.writelines(parts)
-        stream.flush()
-        os.fsync(stream.fileno())
-    retry_while_busy(lambda: new.replace(file))
-    for folder in (file.parent, *(each.parent for each in created)) if IS_UNIX else ():
-        descriptor = os.open(folder, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)

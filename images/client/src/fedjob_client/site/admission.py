@@ -45,6 +45,8 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     """
     if wanted.role is not Role.TRAINER or wanted.trainer_path is not None or wanted.model_file is not None:
         raise RefusedError("trainers: a member only trains, and accepts neither trainerPath nor modelFile")
+    if site.require.federation_rule:
+        raise RefusedError("require.secureAggregation: it names a federation; start the site with fedjob-client join")
     if site.require.secure_aggregation and not secure_aggregation(wanted.privacy):
         hint = "add spec.privacy.secureAggregation; if the manifest has it, the cluster's CRD or operator is too old"
         raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")

@@ -5,10 +5,21 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated, Any, ClassVar, Final, Literal
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, StrictBool, field_validator
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    StrictBool,
+    field_validator,
+    model_validator,
+)
 
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.options import Cells
+from fedjob_protocol._federation.catalogue import ApprovalMode
+from fedjob_protocol._federation.names import Label
 from fedjob_protocol._study.parameters import STUDY
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.builtin import TRAITS
@@ -71,6 +82,8 @@ class Limits(Message):
 
     max_model_bytes: Annotated[int, BeforeValidator(_bytes), Field(ge=1)] = DEFAULT_MAX_MODEL_BYTES
     epochs_per_round: Annotated[int, Field(ge=1)] | None = None
+    jobs: Annotated[int, Field(ge=1)] | None = None
+    """Most jobs that the agent of a federation runs at once."""
 
 
 class Reported(Message):
@@ -104,6 +117,13 @@ class SecureRule(Message):
         return parties
 
 
+class _FederationRule(Message):
+    """A demand for secure sums with the sites of a federation, whose keys the site confirms."""
+
+    federation: Label
+    allow: tuple[Literal[Allowance.CHANGING_ROSTER, Allowance.UNEQUAL_WEIGHTS], ...] = ()
+
+
 class RecordRule(Message):
     """The budget of one data set, across all jobs and servers."""
 
@@ -118,6 +138,16 @@ class Required(Message):
     secure_aggregation: SecureRule | None = None
     record_privacy: Mapping[str, RecordRule] = Field(default={})
     """By the name of a data set."""
+    federation_rule: _FederationRule | None = None
+    """Set in place of `secure_aggregation` if that names a federation. Such a policy alone accepts no job."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _by_federation(cls, given: Any) -> Any:
+        rule = given.get("secureAggregation") if isinstance(given, dict) else None
+        if not isinstance(rule, dict) or "federation" not in rule:
+            return given
+        return {key: value for key, value in given.items() if key != "secureAggregation"} | {"federationRule": rule}
 
     @field_validator("secure_aggregation", mode="before")
     @classmethod
@@ -143,6 +173,10 @@ class Site(Message):
     require: Required = Required()
     strict: StrictBool = False
     """Accept formulas, and hold every job to the rules on small groups and similar rows."""
+    approval: ApprovalMode | None = None
+    """In a federation: who approves a job. Default: a person."""
+    code: Literal["Never", "Ask"] = "Never"
+    """In a federation: whether jobs may bring code, which a person has to approve."""
 
     is_complete: ClassVar[bool] = False
     """True if everything that is not listed is refused, also built-in models and data."""

@@ -1,0 +1,66 @@
+"""What the sites offer. Apart from a rounded number of rows, all of it comes from their policies, not their files."""
+
+from enum import StrEnum
+from typing import Annotated, TypeAlias
+
+from pydantic import Field
+
+from fedjob_protocol._federation.names import Label
+from fedjob_protocol.tables.summary import MAX_COLUMNS, Kind
+from fedjob_protocol.wire import Answer, Identifier, Name
+
+_Names: TypeAlias = Annotated[tuple[Name, ...], Field(max_length=1000)]
+
+
+class ApprovalMode(StrEnum):
+    """Who approves a job that a site's policy allows."""
+
+    ASK = "Ask"
+    """A person."""
+    POLICY = "Policy"
+    """The agent, unless the job brings code."""
+
+
+class OfferedColumn(Answer):
+    """A column, under the name that jobs use."""
+
+    name: Name
+    kind: Kind | None = None
+    """``None`` if the policy does not say."""
+    unit: Name | None = None
+    categories: _Names | None = None
+
+
+class OfferedDataSet(Answer):
+    """An entry of a policy's ``data``."""
+
+    format: Name | None = None
+    """The built-in data set that reads it, such as ``table``."""
+    rows: int | None = Field(default=None, ge=0)
+    """Rounded; ``None`` if the site does not tell."""
+    columns: tuple[OfferedColumn, ...] | None = Field(default=None, max_length=MAX_COLUMNS)
+    """``None`` if the policy lists none."""
+    requires_record_privacy: bool = False
+
+
+class SiteOffer(Answer):
+    """One site's part of the catalogue. Body of ``PUT /v1/site/offer``."""
+
+    data: dict[Identifier, OfferedDataSet] = Field(default={}, max_length=100)
+    trainers: _Names = ()
+    algorithms: _Names = ()
+    approval: ApprovalMode = ApprovalMode.ASK
+    accepts_code: bool = False
+    requires_secure_aggregation: bool = False
+    allow: _Names = ()
+    """As in ``require.secureAggregation``."""
+    consents: _Names = ()
+    """The keys of ``statistics`` that are true, such as ``allowEventTimes``."""
+
+
+class Catalogue(Answer):
+    """Answer of ``GET /v1/catalogue``."""
+
+    federation: Label
+    sites: dict[Label, SiteOffer | None] = Field(default={})
+    """All sites that are invited or have joined, in their order; ``None`` for one that has not sent its offer."""

@@ -1,0 +1,69 @@
+"""The states of a job at a hub, the sites' decisions on it, and its files."""
+
+from enum import StrEnum
+
+from pydantic import Field
+
+from fedjob_protocol.wire import Answer, Sha256Digest, ShortText
+
+
+class JobState(StrEnum):
+    """State of a job, as far as the sites need it. A job that is resumed becomes active again."""
+
+    ACTIVE = "Active"
+    PAUSED = "Paused"
+    """It is suspended, or nobody has announced it for the time of the lease. It holds no site."""
+    COMPLETE = "Complete"
+    FAILED = "Failed"
+
+
+class Verdict(StrEnum):
+    """Where a site stands on a job."""
+
+    # An agent reports these.
+    AWAITING_APPROVAL = "AwaitingApproval"
+    AWAITING_KEYS = "AwaitingKeys"
+    """Approved, but the site has not confirmed the list of keys."""
+    APPROVED = "Approved"
+    REJECTED = "Rejected"
+    """By a person."""
+    REFUSED = "Refused"
+    """By the policy, or for a missing library; the site may still change that."""
+    # The hub adds these.
+    NOT_JOINED = "NotJoined"
+    UNANSWERED = "Unanswered"
+    """The site has not decided on this analysis and this list of keys."""
+    REMOVED = "Removed"
+    """The site was removed or has left; or it has another key than the job's secure sums need."""
+
+
+class Decision(Answer):
+    """A site's answer to a job. It never depends on the rows."""
+
+    verdict: Verdict
+    analysis: Sha256Digest
+    """The one that it is about."""
+    keys: Sha256Digest
+    """The list that it is about."""
+    message: ShortText = ""
+    has_results: bool = False
+    """True once the site has stored all files of the complete job."""
+
+
+class JobFile(StrEnum):
+    """The files that a hub keeps for a job's sites."""
+
+    CODE = "code.tar.gz"
+    MODEL = "model.safetensors"
+    REPORT = "report.html"
+    REPORT_JSON = "report.json"
+    REPORT_CSV = "report.csv"
+
+
+class FileInfo(Answer):
+    """A file that the hub has whole."""
+
+    name: ShortText
+    """A member of `JobFile`; a site ignores others."""
+    digest: Sha256Digest
+    size: int = Field(ge=0)

@@ -1,0 +1,142 @@
+"""The public keys of a hub and its sites, their changes, and the code by which the sites compare them.
+
+Each kind of signature covers a digest with a label of its own, so none can stand for another, or for that of a sum.
+"""
+
+from base64 import b32encode
+from collections.abc import Iterable
+from typing import Final, Self
+
+from pydantic import Field, model_validator
+
+from fedjob_protocol._federation.names import MAX_SITES, Certificate, Label, Signature
+from fedjob_protocol.privacy.identities import is_signed_by
+from fedjob_protocol.privacy.secure_api import Identity, digest_of
+from fedjob_protocol.wire import Answer, Url
+
+CODE_BYTES: Final = 20
+"""A hub can vary two lists until their codes collide, which takes 2^80 tries."""
+MAX_SUCCESSIONS: Final = 100
+
+
+class HubIdentity(Answer):
+    """The facts by which a site recognises its hub."""
+
+    federation: Label
+    id: Identity
+    """The hub's first key, which names the federation in all signatures."""
+    url: Url
+    key: Identity
+    authority: Certificate | None = None
+    """Of the certificate at `url`; ``None`` if another authority signs it, or without TLS."""
+    number: int = Field(default=1, ge=1)
+    signature: Signature | None = None
+    """Of `statement`, by the key of the number before."""
+
+    @property
+    def statement(self) -> str:
+        """The digest that the previous key signs."""
+        return digest_of("hub", self.federation, self.id, self.url, self.key, self.authority, self.number)
+
+    def followed(self, history: Iterable["HubIdentity"]) -> "HubIdentity":
+        """Return the newest identity that an unbroken chain of signatures leads to."""
+        known = self
+        for each in history:
+            is_next = (each.federation, each.id, each.number) == (known.federation, known.id, known.number + 1)
+            if is_next and is_signed_by(known.key, each.statement, each.signature or ""):
+                known = each
+        return known
+
+
+class Succession(Answer):
+    """A site's planned change of key. Body of ``PUT /v1/site/key``, which may be repeated."""
+
+    old: Identity
+    new: Identity
+    signature: Signature
+    """Of `succession_statement`, by the old key."""
+    proof: Signature
+    """Of the same, by the new one."""
+
+    def is_valid(self, hub: Identity, site: str) -> bool:
+        """Return whether both keys have signed it for this site of this federation."""
+        statement = succession_statement(hub, site, self.old, self.new)
+        return is_signed_by(self.old, statement, self.signature) and is_signed_by(self.new, statement, self.proof)
+
+
+class SiteKey(Answer):
+    """An entry of the list."""
+
+    name: Label
+    key: Identity
+    successions: tuple[Succession, ...] = Field(default=(), max_length=MAX_SUCCESSIONS)
+    """The latest changes since the site used an invitation, oldest first."""
+
+    def descends_from(self, key: Identity, hub: Identity) -> bool:
+        """Return whether this is that key, or follows from it by signed changes."""
+        for each in self.successions:
+            if each.old == key and each.is_valid(hub, self.name):
+                key = each.new
+        return key == self.key
+
+
+class KeyList(Answer):
+    """The sites that have joined, in the order of their invitations. Answer of ``GET /v1/site/keys``."""
+
+    hub: Identity
+    """`HubIdentity.id`."""
+    number: int = Field(ge=0)
+    """Rises with each change."""
+    sites: tuple[SiteKey, ...] = Field(default=(), max_length=MAX_SITES)
+
+    @model_validator(mode="after")
+    def _distinct(self) -> Self:
+        if len(set(self.parties.values())) < len(self.sites):
+            raise ValueError("two sites have the same name or key")
+        return self
+
+    @property
+    def parties(self) -> dict[str, Identity]:
+        """The keys by name, as a rule for secure sums lists them."""
+        return {site.name: site.key for site in self.sites}
+
+    @property
+    def digest(self) -> str:
+        """The digest of federation, number, names and keys, in their order."""
+        return digest_of("keys", self.hub, self.number, list(self.parties.items()))
+
+    @property
+    def code(self) -> str:
+        """The start of the digest, in eight groups that people can read aloud."""
+        letters = b32encode(bytes.fromhex(self.digest.removeprefix("sha256:"))[:CODE_BYTES]).decode()
+        return "-".join(letters[start : start + 4] for start in range(0, len(letters), 4))
+
+    def has_code(self, typed: str) -> bool:
+        """Compare a code without letter case and separators. Base 32 has no 0, 1 or 8, so these mean O, I and B."""
+        return typed.upper().translate(str.maketrans("018", "OIB", "- ")) == self.code.replace("-", "")
+
+    def follows(self, confirmed: "KeyList") -> bool:
+        """Return whether this is a later list of the same sites, which have signed every change of their keys."""
+        if self.hub != confirmed.hub or self.number < confirmed.number or [*self.parties] != [*confirmed.parties]:
+            return False
+        return all(new.descends_from(old.key, self.hub) for new, old in zip(self.sites, confirmed.sites, strict=True))
+
+
+def succession_statement(hub: Identity, site: str, old: Identity, new: Identity) -> str:
+    """Return the digest that both keys of a change sign."""
+    return digest_of("succession", hub, site, old, new)
+
+
+def join_statement(hub: Identity, site: str, secret: str) -> str:
+    """Return the digest by which a site shows that it holds the key that it registers."""
+    return digest_of("join", hub, site, secret)
+
+
+def challenge_statement(hub: Identity, nonce: str, challenge: str) -> str:
+    """Return the digest by which a hub shows its key, before a site tells it anything."""
+    return digest_of("challenge", hub, nonce, challenge)
+
+
+def login_statement(hub: HubIdentity, site: str, challenge: str) -> str:
+    """Return the digest that a site signs to log in. It names the hub, so no other hub can pass it on."""
+    return digest_of("login", hub.id, hub.url, site, challenge)

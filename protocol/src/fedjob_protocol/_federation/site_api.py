@@ -1,0 +1,115 @@
+"""Messages between an agent and its hub. They ignore unknown fields, since each site upgrades when it likes."""
+
+from datetime import timedelta
+from typing import Final, Literal
+
+from pydantic import AwareDatetime, Field
+
+from fedjob_protocol._federation.jobs import Decision, FileInfo, JobState
+from fedjob_protocol._federation.keys import HubIdentity
+from fedjob_protocol._federation.names import Label, Secret, Signature
+from fedjob_protocol.privacy.secure_api import Identity
+from fedjob_protocol.wire import Answer, Identifier, Name, Sha256Digest, ShortText
+
+INVITATION_TIME: Final = timedelta(days=14)
+MAX_JOBS: Final = 200
+"""Most jobs in a poll and in its answer. The hub lists active ones first, then those whose results the site lacks."""
+
+
+class Invitation(Answer):
+    """The file that a site joins with, as JSON. Answer of ``POST /v1/sites/{site}/invitation``."""
+
+    format: Literal[1] = 1
+    hub: HubIdentity
+    site: Label
+    secret: Secret = Field(repr=False)
+    expires_at: AwareDatetime
+
+
+class ChallengeRequest(Answer):
+    """Body of ``POST /v1/site/challenge``, with which joining and logging in begin."""
+
+    nonce: Secret
+
+
+class Challenge(Answer):
+    """Its answer."""
+
+    challenge: Secret
+    """For one login, within a minute."""
+    history: tuple[HubIdentity, ...] = Field(max_length=1000)
+    """All identities of the hub, oldest first."""
+    signature: Signature
+    """Of ``challenge_statement``, by the newest."""
+
+
+class Join(Answer):
+    """Body of ``POST /v1/site/join``. The same key may repeat it, since the answer can be lost."""
+
+    site: Label
+    secret: Secret = Field(repr=False)
+    key: Identity
+    signature: Signature
+    """Of ``join_statement``."""
+
+
+class Login(Answer):
+    """Body of ``POST /v1/site/login``."""
+
+    site: Label
+    challenge: Secret
+    signature: Signature
+    """Of ``login_statement``."""
+
+
+class Session(Answer):
+    """Its answer. After ``bad-token`` an agent logs in again; ``forbidden`` means that it is no member any more."""
+
+    credential: Secret = Field(repr=False)
+
+
+class AgentPoll(Answer):
+    """Body of ``PUT /v1/site?wait=``: an agent tells its state, and waits for a `Notice` that it does not have."""
+
+    boot_id: Name
+    """If another agent of the site has begun to poll since, this one gets ``replaced``."""
+    version: Name
+    seen: Name | None = None
+    """The tag of the last notice."""
+    confirmed: Sha256Digest | None = None
+    """The newest list of keys that the site accepts."""
+    max_jobs: int | None = Field(default=None, ge=1)
+    decisions: dict[Identifier, Decision] = Field(default={}, max_length=MAX_JOBS)
+    """By job. The hub keeps the earlier decisions on other jobs."""
+    is_stopping: bool = False
+
+
+class JobNotice(Answer):
+    """A job that lists a site."""
+
+    uid: Identifier
+    name: Name
+    announced_at: AwareDatetime
+    state: JobState
+    message: ShortText = ""
+    """Why it has ended."""
+    analysis: Sha256Digest
+    keys: Sha256Digest
+    """The newest list; once the job has been admitted, the list of that time."""
+    member_pass: Secret | None = Field(default=None, repr=False)
+    """Set while the site is to run its member. It stays the same when the hub starts again."""
+    files: tuple[FileInfo, ...] = Field(default=(), max_length=16)
+    """Those that this site may fetch: the code if it accepts code, and the results if it has approved the job."""
+
+
+class Notice(Answer):
+    """Answer of ``PUT /v1/site``."""
+
+    tag: Name
+    hub: int
+    """The number of the hub's identity. An agent with a lower one logs in again to get it."""
+    keys: Sha256Digest
+    """The newest list."""
+    invited: tuple[Label, ...] = Field(default=(), max_length=1000)
+    """Sites whose joining will change that list."""
+    jobs: tuple[JobNotice, ...] = Field(default=(), max_length=MAX_JOBS)
