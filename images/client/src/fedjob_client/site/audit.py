@@ -1,5 +1,6 @@
 """The audit log: the requests of servers to a site, and what it sent."""
 
+import fcntl
 import json
 import logging
 import os
@@ -15,7 +16,19 @@ _log = logging.getLogger(__name__)
 
 
 TaskKind: TypeAlias = Literal[
-    "join", "survey", "init", "train", "newton", "analyse", "evaluate", "reveal", "status", "other"
+    "join",
+    "survey",
+    "init",
+    "train",
+    "newton",
+    "analyse",
+    "evaluate",
+    "reveal",
+    "status",
+    "other",
+    "federation",
+    "catalogue",
+    "decision",
 ]
 Proof: TypeAlias = dict[str, JsonValue]
 
@@ -92,7 +105,8 @@ class AuditLog:
             return
         line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode() + b"\n"
         with self._file.open("a+b") as stream:
-            stream.seek(max(stream.tell() - 1, 0))
+            fcntl.flock(stream, fcntl.LOCK_EX)  # an agent and its members share the file
+            stream.seek(max(stream.seek(0, os.SEEK_END) - 1, 0))
             if stream.read(1) not in {b"", b"\n"}:  # the disk was full in the middle of a line
                 line = b"\n" + line
             stream.write(line)
