@@ -1,0 +1,101 @@
+"""The lists of keys that a site has seen and confirmed, and the rules for a new one. No I/O."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import Final, Self
+
+from fedjob_protocol._federation.keys import KeyList
+from fedjob_protocol.wire import Answer
+
+KEPT_LISTS: Final = 50
+"""Most accepted lists that are stored. Running jobs need the older ones."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyTrust:
+    """The lists that jobs may use."""
+
+    newest: KeyList | None = None
+    """``None`` before the first list, and while the hub's is refused."""
+    accepted: Mapping[str, KeyList] = field(default_factory=dict)
+    """By digest: those that a person has confirmed, or that follow from one by signed changes."""
+    without_secure_sums: frozenset[str] = frozenset()
+    """Digests of those that are too short for secure sums, and for which the site does without."""
+
+
+class AcceptedList(Answer):
+    """A list that the site trusts."""
+
+    keys: KeyList
+    lacks_secure_sums: bool = False
+
+
+class KeyRecord(Answer):
+    """The stored form."""
+
+    newest: KeyList | None = None
+    accepted: tuple[AcceptedList, ...] = ()
+    """Oldest first."""
+    previous: KeyList | None = None
+    """The last accepted list. Unlike the others it outlasts a new invitation, to show what has changed."""
+    alarm: str | None = None
+    """Why the hub's latest list was refused."""
+
+    @property
+    def trust(self) -> KeyTrust:
+        """The lists that jobs may use."""
+        return KeyTrust(
+            None if self.alarm else self.newest,
+            {each.keys.digest: each.keys for each in self.accepted},
+            frozenset(each.keys.digest for each in self.accepted if each.lacks_secure_sums),
+        )
+
+    @property
+    def is_confirmed(self) -> bool:
+        """True if the newest list is accepted."""
+        last = self.accepted[-1].keys.digest if self.accepted else None
+        return not self.alarm and self.newest is not None and self.newest.digest == last
+
+    def receiving(self, keys: KeyList, *, hub: str, site: str, own: Collection[str]) -> Self:
+        """Return the record after the hub has sent a list; ``own`` are the site's public keys."""
+        if alarm := self._objection(keys, hub, site, own):
+            return self.model_copy(update={"alarm": alarm})
+        record = self.model_copy(update={"newest": keys, "alarm": None})
+        # Only the last list counts: an earlier one may have a key that was stolen since.
+        if self.accepted and not record.is_confirmed and keys.follows(self.accepted[-1].keys):
+            return record.accepting(keys, lacks_secure_sums=self.accepted[-1].lacks_secure_sums)
+        return record
+
+    def accepting(self, keys: KeyList, *, lacks_secure_sums: bool) -> Self:
+        """Return the record with a further accepted list."""
+        sites = tuple(site.model_copy(update={"successions": ()}) for site in keys.sites)
+        new = AcceptedList(keys=keys.model_copy(update={"sites": sites}), lacks_secure_sums=lacks_secure_sums)
+        others = (each for each in self.accepted if each.keys.digest != keys.digest)
+        return self.model_copy(update={"accepted": (*others, new)[-KEPT_LISTS:], "previous": new.keys})
+
+    def _objection(self, keys: KeyList, hub: str, site: str, own: Collection[str]) -> str | None:
+        if keys.hub != hub:
+            return "the hub has sent the list of keys of another federation"
+        if self.newest and keys.number < self.newest.number:
+            return f"the hub has sent list {keys.number} of the keys, which is older than list {self.newest.number}"
+        if site not in keys.parties:
+            return f"the hub's list of keys lacks this site, {site}"
+        if keys.parties[site] not in own:
+            return f"the hub's list has a key for {site} that is not this site's, so somebody else may act in its name"
+        if self.newest and keys.number == self.newest.number and keys.digest != self.newest.digest:
+            return f"the hub has sent two different lists of keys with the number {keys.number}"
+        return None
+
+
+def differences(old: KeyList, new: KeyList) -> list[str]:
+    """Describe the changes between two lists."""
+    before, after = old.parties, new.parties
+    lines = [f"{name} has joined" for name in after if name not in before]
+    lines += [f"{name} has left or was removed" for name in before if name not in after]
+    for site in new.sites:
+        if before.get(site.name, site.key) != site.key:
+            is_signed = site.descends_from(before[site.name], new.hub)
+            lines.append(f"{site.name} has a new key, which its old key has {'signed' if is_signed else 'not signed'}")
+    if not lines and [*before] != [*after]:
+        lines.append("the sites have another order")
+    return lines
