@@ -1,0 +1,100 @@
+"""The folder of a federation on the coordinator's machine. The hub owns all of it but ``serve/``."""
+
+import os
+from pathlib import Path
+from typing import Final
+
+from filelock import FileLock, Timeout
+from pydantic import TypeAdapter, ValidationError
+
+from fedjob._errors import FedjobError, UsageError, file_errors
+from fedjob._local.folder import LOOK_SECONDS
+from fedjob._observer import option
+from fedjob_protocol._federation.admin_api import ACCESS_FILE, HubAccess
+from fedjob_protocol._federation.names import Label
+from fedjob_protocol.system import retry_while_busy
+
+PARENT: Final = "federations"
+PARENT_VARIABLE: Final = "FEDJOB_FEDERATIONS"
+NO_HUB: Final = "HubUnavailable"
+"""Reason of an error that passes once the hub runs."""
+_LABEL: Final = TypeAdapter[str](Label)
+
+
+def check_name(name: str, kind: str) -> None:
+    """Raise `UsageError` unless a text can name a site or a federation."""
+    try:
+        _LABEL.validate_python(name)
+    except ValidationError:
+        rule = "use up to 40 lower-case letters, digits and inner hyphens, and begin with a letter"
+        raise UsageError(f"{name!r} cannot be the name of a {kind}; {rule}") from None
+
+
+class FederationFolder:
+    """The folder ``federations/NAME``."""
+
+    def __init__(self, path: Path) -> None:
+        self.path, self.name = path, path.name
+        self.lock_file = path / "serve" / "lock"
+        self.options_file = path / "serve" / "options.json"
+        self.log_file = path / "serve" / "hub.log"
+        self.queue = path / "serve" / "submitted"
+
+    def is_served(self) -> bool:
+        """Return whether `fedjob federation serve` runs."""
+        if not self.lock_file.exists():  # taking the lock would create it
+            return False
+        try:
+            with FileLock(self.lock_file, timeout=LOOK_SECONDS):
+                return False
+        except OSError as error:
+            return isinstance(error, Timeout)
+
+    def access(self) -> HubAccess:
+        """Return address and token of the hub's latest start; raise `FedjobError` if there was none."""
+        try:
+            with file_errors(self.path):
+                file = self.path / ACCESS_FILE
+                return HubAccess.model_validate_json(retry_while_busy(file.read_bytes) if file.exists() else b"")
+        except ValidationError:
+            raise self.no_hub() from None
+
+    def no_hub(self) -> FedjobError:
+        """Return the error for a hub that does not answer."""
+        if self.is_served():
+            return FedjobError(f"the hub of {self.name} does not answer; see {self.log_file}", reason=NO_HUB)
+        remedy = f"start it with: fedjob federation serve {self.name}"
+        return FedjobError(f"the hub in {self.path} is not running; {remedy}", reason=NO_HUB)
+
+
+def candidates(name: str, near: Path | None = None) -> list[Path]:
+    """Return the places of a federation's folder, nearest first; ``near`` is the folder of a manifest."""
+    check_name(name, "federation")
+    if parent := os.environ.get(PARENT_VARIABLE):
+        return [Path(parent).resolve() / name]
+    starts = [start.resolve() for start in (near, Path.cwd()) if start]
+    return [above / PARENT / name for start in starts for above in (start, *start.parents)]
+
+
+def find_folder(name: str, near: Path | None = None) -> FederationFolder:
+    """Return the nearest folder of a federation; raise `UsageError` if there is none."""
+    places = candidates(name, near)
+    if found := next((path for path in places if _is_own(path)), None):
+        return FederationFolder(found)
+    others = sorted({other.name for path in places if _is_own(path.parent) for other in path.parent.glob("*/")})
+    where = f"{places[0].parent}{' or above' if len(places) > 1 else ''}"
+    known = f" (there is {', '.join(others)})" if others else ""
+    remedy = (
+        f"create it with `fedjob federation serve {name} --url URL`, name its parent folder in {PARENT_VARIABLE}, "
+        f"or choose a cluster with {option('--namespace')}"
+    )
+    raise UsageError(f"there is no federation {name} in {where}{known}; {remedy}", reason=NO_HUB)
+
+
+def _is_own(path: Path) -> bool:
+    """Pass over another user's folder, such as one in /tmp, unless it is named: its hub would get jobs and code."""
+    try:
+        is_trusted = os.environ.get(PARENT_VARIABLE) or not hasattr(os, "getuid") or path.stat().st_uid == os.getuid()
+        return bool(is_trusted) and path.is_dir()
+    except OSError:
+        return False

@@ -1,0 +1,144 @@
+"""The coordinator's requests to a hub, on this machine or on a cluster."""
+
+import time
+from collections.abc import Sequence
+from http import HTTPStatus
+from pathlib import Path
+from typing import Final, Protocol, TypeVar
+
+import urllib3
+from pydantic import BaseModel, ValidationError
+
+from fedjob._cluster.client import Cluster
+from fedjob._errors import FedjobError, ProgramError, UsageError
+from fedjob._federation.folder import NO_HUB, FederationFolder, check_name, find_folder
+from fedjob._local.http import error_detail
+from fedjob._observer import observer
+from fedjob_protocol._federation import routes
+from fedjob_protocol._federation.admin_api import FederationView
+from fedjob_protocol._federation.catalogue import Catalogue
+from fedjob_protocol._federation.site_api import Invitation
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
+
+ANSWER_SECONDS: Final = 30.0
+LAUNCH_SECONDS: Final = 3.0
+"""Time for a `serve` that was started together with this command to take its folder."""
+START_SECONDS: Final = 60.0
+"""Time for the hub of a running `serve` to answer."""
+POLL_SECONDS: Final = 0.05
+_Answer = TypeVar("_Answer", bound=BaseModel)
+
+
+class Transport(Protocol):
+    """The way to a hub, and to its list of sites. Methods raise `FedjobError`."""
+
+    def request(self, method: str, path: str, body: bytes | None, /) -> bytes:
+        """Return the body of a successful answer."""
+
+    def add_members(self, names: Sequence[str], /) -> None:
+        """Allow invitations for some names."""
+
+    def remove_members(self, names: Sequence[str], /) -> None:
+        """Lock some sites out."""
+
+
+class LocalHub:
+    """The `Transport` to a hub on this machine. It reads the address for each request, since the hub may restart."""
+
+    def __init__(self, folder: FederationFolder) -> None:
+        self._folder = folder
+
+    def request(self, method: str, path: str, body: bytes | None, /) -> bytes:
+        """Return the body of a successful answer."""
+        access = self._folder.access()
+        headers = {TOKEN_HEADER: access.token, PROTOCOL_HEADER: str(PROTOCOL_VERSION)}
+        headers |= {"Content-Type": "application/json", "Connection": "close"}
+        try:
+            with urllib3.connection_from_url(access.url, retries=False, timeout=ANSWER_SECONDS) as pool:
+                response = pool.request(method, path, body=body, headers=headers)
+        except urllib3.exceptions.HTTPError as error:
+            raise self._folder.no_hub() from error
+        if response.status == HTTPStatus.UNAUTHORIZED:  # another program has the port by now
+            raise self._folder.no_hub()
+        if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise FedjobError(f"the hub of {self._folder.name}: {error_detail(response.data, response.status)}")
+        return response.data
+
+    def add_members(self, _names: Sequence[str], /) -> None:
+        """Do nothing: an invitation lists its site."""
+
+    def remove_members(self, names: Sequence[str], /) -> None:
+        """Lock some sites out."""
+        for name in names:
+            self.request("DELETE", routes.SITE_PATH.format(site=name), None)
+
+
+class Hub:
+    """The hub of one federation. Methods raise `FedjobError`."""
+
+    def __init__(self, name: str, transport: Transport) -> None:
+        self.name, self.transport = name, transport
+
+    def view(self) -> FederationView:
+        """Return its sites and jobs."""
+        return self._ask(FederationView, "GET", routes.FEDERATION_PATH)
+
+    def catalogue(self) -> Catalogue:
+        """Return the offers of its sites."""
+        return self._ask(Catalogue, "GET", routes.CATALOGUE_PATH)
+
+    def invite(self, site: str) -> Invitation:
+        """List a site and return its invitation, which replaces an unused one."""
+        check_name(site, "site")
+        self.transport.add_members([site])
+        return self._ask(Invitation, "POST", routes.INVITATION_PATH.format(site=site))
+
+    def remove(self, *sites: str) -> FederationView:
+        """Lock some sites out, unless one of them is unknown."""
+        known = [site.name for site in self.view().sites]
+        if unknown := [site for site in sites if site not in known]:
+            raise UsageError(f"{self.name} has no site {unknown[0]!r}; it has {shortened(known, 20) or 'none'}")
+        self.transport.remove_members([*dict.fromkeys(sites)])
+        return self.view()
+
+    def rotate(self) -> FederationView:
+        """Replace the hub's key and authority; the old key signs the new one."""
+        return self._ask(FederationView, "POST", routes.AUTHORITY_PATH)
+
+    def _ask(self, kind: type[_Answer], method: str, path: str) -> _Answer:
+        try:
+            return kind.model_validate_json(self.transport.request(method, path, None))
+        except ValidationError as error:
+            found = f"the answer of the hub of {self.name} cannot be read: {error.errors()[0]['msg']}"
+            raise ProgramError(f"{found}; if the hub is newer, upgrade fedjob") from None
+
+
+def find_hub(name: str, cluster: Cluster | None = None, near: Path | None = None) -> Hub:
+    """Return the hub of a federation without calling it; ``near`` is the folder of a manifest."""
+    if cluster is None:
+        return Hub(name, LocalHub(find_folder(name, near)))
+    from fedjob._cluster.federation import ClusterHub  # noqa: PLC0415
+
+    check_name(name, "federation")
+    return Hub(name, ClusterHub(cluster, name))
+
+
+def running_hub(name: str, cluster: Cluster | None = None, near: Path | None = None) -> Hub:
+    """Return the hub of a federation, and wait for one on this machine that is just starting."""
+    if cluster is not None:
+        return find_hub(name, cluster)
+    started = time.monotonic()
+    with observer().waiting(f"waiting for the hub of {name}"):
+        while True:
+            folder = None
+            try:
+                hub = Hub(name, LocalHub(folder := find_folder(name, near)))
+                hub.view()
+            except FedjobError as error:
+                patience = START_SECONDS if folder and folder.is_served() else LAUNCH_SECONDS
+                if error.reason != NO_HUB or time.monotonic() - started > patience:
+                    raise
+                time.sleep(POLL_SECONDS)
+            else:
+                return hub
