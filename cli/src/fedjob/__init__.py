@@ -64,8 +64,8 @@ if TYPE_CHECKING:
     )
     from fedjob._local.logs import LogLine
     from fedjob._results.description import Description
-    from fedjob._results.privacy import Privacy
     from fedjob._results.verification import Verification
+    from fedjob_operator._report.privacy import Privacy
 else:
 
     def __getattr__(name: str) -> object:

@@ -14,10 +14,10 @@ from fedjob._api.display import framed
 from fedjob._api.records import Records
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.locations import location, written
-from fedjob._results.report import document
-from fedjob._results.report.figures import figures
-from fedjob._results.report.spreadsheet import as_csv
-from fedjob._results.report.webpage import as_html
+from fedjob_operator._report import document
+from fedjob_operator._report.figures import figures
+from fedjob_operator._report.spreadsheet import as_csv
+from fedjob_operator._report.webpage import as_html
 from fedjob_protocol.algorithms import Curve, Result, Table, Text
 from fedjob_protocol.wire import Answer, printable
 

@@ -6,8 +6,8 @@ from typing import Final
 from fedjob._cli.output import answer
 from fedjob._cluster.client import Cluster
 from fedjob._results.description import describe_source, facts, read_timeline
-from fedjob._results.privacy import privacy_document
 from fedjob._results.source import source_of
+from fedjob_operator._report.privacy import privacy_document
 
 MAX_SHOWN: Final = 30
 """Maximum number of timeline lines in the terminal."""

@@ -10,10 +10,11 @@ from fedjob._local.logs import MAX_WARNINGS, logged_warnings
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.algorithm_results import final_results
 from fedjob._results.loading import loading_lines
-from fedjob._results.privacy import privacy_line
-from fedjob._results.report.assembly import read_study, report_of
-from fedjob._results.report.results import estimate_lines, result_lines
 from fedjob._results.source import Source
+from fedjob._results.study import read_study
+from fedjob_operator._report.assembly import report_of
+from fedjob_operator._report.privacy import privacy_line
+from fedjob_operator._report.results import estimate_lines, result_lines
 from fedjob_operator.adapters.local import leader_folder, trainer_libraries
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.types import Phase

@@ -14,8 +14,8 @@ from fedjob._cli.output import answer, say
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
-from fedjob._results.privacy import epsilon_text
 from fedjob._results.progress import rounded
+from fedjob_operator._report.privacy import epsilon_text
 from fedjob_operator.api.resolve import rounds_text
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob

@@ -7,8 +7,8 @@ from fedjob._cli.progress import Display
 from fedjob._cli.summary import study_lines
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_FAILED, FedjobError, JobStoppedError
-from fedjob._results.privacy import privacy_line
 from fedjob._results.source import Source, source_of
+from fedjob_operator._report.privacy import privacy_line
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Phase

@@ -9,7 +9,7 @@ from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.resumable import check_resumable
 from fedjob._observer import observer
-from fedjob._results.privacy import CERTIFICATE_ANNOTATION
+from fedjob_operator._report.privacy import CERTIFICATE_ANNOTATION
 from fedjob_operator.adapters.local import JobFile
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.rules import immutable_changes

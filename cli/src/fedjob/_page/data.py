@@ -11,10 +11,11 @@ from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
 from fedjob._results.description import description, hosts, timeline, with_operator
 from fedjob._results.models import choose_round
-from fedjob._results.privacy import epsilon_text, privacy_line
-from fedjob._results.report.assembly import read_study, report_of
-from fedjob._results.report.webpage import as_html
 from fedjob._results.source import Source
+from fedjob._results.study import read_study
+from fedjob_operator._report.assembly import report_of
+from fedjob_operator._report.privacy import epsilon_text, privacy_line
+from fedjob_operator._report.webpage import as_html
 from fedjob_operator.api.resolve import client_privacy, has_formula
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob

@@ -1,39 +1,25 @@
-"""The web server of the page. It listens on loopback, and its URL has a random token."""
+"""The routes of the page of jobs."""
 
-import json
-import secrets
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from importlib.resources import files
 from types import MappingProxyType
-from typing import Any, Final
-from urllib.parse import parse_qsl
+from typing import Final
 
-from fedjob._errors import FedjobError
+from typing_extensions import override
+
 from fedjob._page.data import JobPage
-from fedjob._results.report.webpage import POLICY
+from fedjob._page.loopback import LoopbackServer, PageHandler
 from fedjob._results.source import Source
-from fedjob_protocol.threaded_server import Handler, ThreadedServer
+from fedjob_operator._report.webpage import POLICY
 
-HOST: Final = "127.0.0.1"
 FILES: Final = MappingProxyType(
     {"": ("index.html", "text/html"), "page.js": ("page.js", "text/javascript"), "page.css": ("page.css", "text/css")}
 )
 """Files of the page, with their media types."""
-HEADERS: Final = MappingProxyType(
-    {
-        "Content-Security-Policy": (
-            "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
-            "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-        ),
-        "X-Content-Type-Options": "nosniff",
-        "Referrer-Policy": "no-referrer",
-        "Cache-Control": "no-store",
-    }
-)
 
 
-class PageServer(ThreadedServer):
+class PageServer(LoopbackServer):
     """Serves the page of some jobs until `close`.
 
     Args:
@@ -42,37 +28,16 @@ class PageServer(ThreadedServer):
     """
 
     def __init__(self, sources: Sequence[Source], *, stop: Callable[[], None] | None = None) -> None:
-        super().__init__((HOST, 0), _Handler)
+        super().__init__(_Handler)
         self.stop = stop
         self.jobs = {str(number): JobPage(source) for number, source in enumerate(sources)}
-        self.token = secrets.token_urlsafe(16)
-        self.hosts = {f"{name}:{self.server_port}" for name in (HOST, "localhost")}
-        self.url = f"http://{HOST}:{self.server_port}/{self.token}/"
         self.start()
 
 
-class _Handler(Handler):
+class _Handler(PageHandler):
     server: PageServer
-    protocol_version = "HTTP/1.1"
-    timeout = 60
 
-    def _answer(self) -> None:
-        """Answer a request that has the token of the page."""
-        self.close_connection |= self.command == "POST"  # the body is not read
-        path, _, query = self.path.removeprefix("/").partition("?")
-        token, *parts = path.split("/")
-        is_ours = secrets.compare_digest(token.encode(), self.server.token.encode())
-        # Another site's name may resolve to this address (DNS rebinding).
-        if not (is_ours and parts and self.headers.get("Host") in self.server.hosts):
-            self._send(HTTPStatus.NOT_FOUND, "text/plain", b"wrong address; it ends with a slash\n")
-            return
-        try:
-            self._route(parts, dict(parse_qsl(query)))
-        except (FedjobError, OSError, ValueError) as error:
-            self._send_json({"error": str(error)}, HTTPStatus.BAD_GATEWAY)
-
-    do_GET = do_POST = _answer  # noqa: N815 - called by the base class
-
+    @override
     def _route(self, path: list[str], query: dict[str, str]) -> None:
         jobs = self.server.jobs
         match self.command, *path:
@@ -95,10 +60,3 @@ class _Handler(Handler):
                 self.server.stop()
             case _:
                 self._send(HTTPStatus.NOT_FOUND, "text/plain", b"there is no such page\n")
-
-    def _send_json(self, document: Any, status: HTTPStatus = HTTPStatus.OK) -> None:
-        self._send(status, "application/json", json.dumps(document).encode())
-
-    def _send(self, status: HTTPStatus, kind: str, body: bytes, headers: dict[str, str] | None = None) -> None:
-        kind = f"{kind}; charset=utf-8" if kind.startswith("text/") else kind
-        self.send(status, body, {**HEADERS, **(headers or {}), "Content-Type": kind})

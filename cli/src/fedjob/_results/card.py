@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fedjob._cluster.kept import UNKNOWN
-from fedjob._results.privacy import privacy_document
-from fedjob._results.report.study import named_survey
+from fedjob_operator._report.privacy import privacy_document
+from fedjob_operator._report.study import named_survey
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord

@@ -12,10 +12,10 @@ from fedjob._cluster.unreported import Unreported, program_title, read_unreporte
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
-from fedjob._results.privacy import privacy_line
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
+from fedjob_operator._report.privacy import privacy_line
 from fedjob_operator.api.resolve import group_size, has_formula, rounds_text
 from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase

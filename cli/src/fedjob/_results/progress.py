@@ -6,7 +6,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Final
 
-from fedjob._results.privacy import epsilon_text
+from fedjob_operator._report.privacy import epsilon_text
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.status import FederatedJobStatus, RecentRound
 from fedjob_operator.api.types import IntentState, Phase

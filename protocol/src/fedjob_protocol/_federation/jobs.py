@@ -57,7 +57,6 @@ class JobFile(StrEnum):
     MODEL = "model.safetensors"
     REPORT = "report.html"
     REPORT_JSON = "report.json"
-    REPORT_CSV = "report.csv"
 
 
 class FileInfo(Answer):

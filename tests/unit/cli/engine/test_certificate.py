@@ -5,7 +5,7 @@ import pytest
 from fedjob._engine.preparation import created, resumed, with_certificate
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.reading import with_layout
-from fedjob._results.privacy import privacy_line
+from fedjob_operator._report.privacy import privacy_line
 from tests.support.builders import a_job
 
 

@@ -5,12 +5,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import fedjob
-from fedjob._results.report.assembly import report_of
-from fedjob._results.report.study import Study as StoredStudy
 from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.data.disclosure import OWN_CLIENT
 from fedjob_client.local._simulation import run_rounds
 from fedjob_client.testing import _table_trainers
+from fedjob_operator._report.assembly import report_of
+from fedjob_operator._report.study import Study as StoredStudy
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord
 from fedjob_protocol.strategies._study import Study

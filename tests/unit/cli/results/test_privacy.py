@@ -9,7 +9,7 @@ import fedjob
 from fedjob._cluster.submission import _carry_budget
 from fedjob._local.folder import RunFolder
 from fedjob._page.data import JobPage
-from fedjob._results.privacy import epsilon_text, privacy_line
+from fedjob_operator._report.privacy import epsilon_text, privacy_line
 from fedjob_operator.api.status import PrivacyStatus
 from fedjob_operator.api.types import dump
 from tests.integration.steering import invoke

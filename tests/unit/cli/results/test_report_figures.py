@@ -11,13 +11,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from scipy import stats
 
-from fedjob._results.report.characteristics import row_counts, table_one, without_row_counts
-from fedjob._results.report.document import Coefficient
-from fedjob._results.report.forest import WIDTH, axis_for
-from fedjob._results.report.methods import _intercepts
-from fedjob._results.report.performance import auc_interval, curves, overall_figures, overall_metrics, site_metrics
-from fedjob._results.report.suppression import hidden_cells, suppressed
 from fedjob_client.models.ranking import class_sums
+from fedjob_operator._report.characteristics import row_counts, table_one, without_row_counts
+from fedjob_operator._report.document import Coefficient
+from fedjob_operator._report.forest import WIDTH, axis_for
+from fedjob_operator._report.methods import _intercepts
+from fedjob_operator._report.performance import auc_interval, curves, overall_figures, overall_metrics, site_metrics
+from fedjob_operator._report.suppression import hidden_cells, suppressed
 from fedjob_protocol._study.distributions import critical_value, p_value
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from fedjob_protocol.sums import power_sums, to_fixed

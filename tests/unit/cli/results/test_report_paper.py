@@ -11,8 +11,8 @@ import pandas as pd
 import pytest
 import statsmodels.formula.api as smf
 
-from fedjob._results.report.document import HIDDEN
 from fedjob_client.data.disclosure import Disclosure
+from fedjob_operator._report.document import HIDDEN
 from tests.unit.cli.results.papers import paper
 from tests.unit.study.trials import trial
 

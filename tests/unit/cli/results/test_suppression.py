@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.extra.numpy import array_shapes, arrays
 from scipy.optimize import linprog
 
-from fedjob._results.report.suppression import hidden_cells, suppressed
+from fedjob_operator._report.suppression import hidden_cells, suppressed
 
 TABLES = arrays(
     int,

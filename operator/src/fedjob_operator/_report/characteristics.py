@@ -8,8 +8,8 @@ import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob._results.report.document import Cell, Row, Variable
-from fedjob._results.report.suppression import hidden_cells, suppressed, with_cover
+from fedjob_operator._report.document import Cell, Row, Variable
+from fedjob_operator._report.suppression import hidden_cells, suppressed, with_cover
 from fedjob_protocol._level_counts import rows_by_level
 from fedjob_protocol.tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol.tables.preparation import OTHER

@@ -1,13 +1,10 @@
-"""Read a complete job, and build its report."""
+"""Build the report of a complete job."""
 
 import re
 from collections.abc import Iterator
 from typing import Final
 
-from fedjob._errors import ResultError
-from fedjob._results.models import read_model
-from fedjob._results.privacy import privacy_document
-from fedjob._results.report.characteristics import (
+from fedjob_operator._report.characteristics import (
     min_cell,
     name_of,
     only_totals,
@@ -15,18 +12,16 @@ from fedjob._results.report.characteristics import (
     table_one,
     without_row_counts,
 )
-from fedjob._results.report.coefficients import coefficients
-from fedjob._results.report.document import Coefficient, Metrics, Report, Row, Variable
-from fedjob._results.report.methods import caveats, methods, title
-from fedjob._results.report.paper.assembly import with_result
-from fedjob._results.report.performance import auc_interval, curves, overall_figures, site_metrics
-from fedjob._results.report.protection import omissions
-from fedjob._results.report.study import Study
-from fedjob._results.source import Source
-from fedjob_operator.api.types import Phase
+from fedjob_operator._report.coefficients import coefficients
+from fedjob_operator._report.document import Coefficient, Metrics, Report, Row, Variable
+from fedjob_operator._report.methods import caveats, methods, title
+from fedjob_operator._report.paper.assembly import with_result
+from fedjob_operator._report.performance import auc_interval, curves, overall_figures, site_metrics
+from fedjob_operator._report.privacy import privacy_document
+from fedjob_operator._report.protection import omissions
+from fedjob_operator._report.study import Study
 from fedjob_operator.core._regression import regression_warnings
 from fedjob_operator.core.clients import client_name
-from fedjob_operator.core.conditions import TERMINAL
 from fedjob_protocol._provenance import Discrepancy
 from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.algorithms._comparison import Comparison
@@ -34,33 +29,10 @@ from fedjob_protocol.algorithms._declared import study_of
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.columns import by_column
 from fedjob_protocol.tables.fit import FitState
-from fedjob_protocol.tables.preparation import preparation_of
 from fedjob_protocol.tables.summary import Basis, Outcome
-from fedjob_protocol.tensors import decode
 
 _FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ rows (are held out|to evaluate)")
 """No fault of the data. Older sites speak of held-out rows even if they evaluate their training rows."""
-
-
-def read_study(source: Source) -> Study:
-    """Read what a report needs.
-
-    Raises:
-        FedjobError: If the job is not complete, or its final round cannot be read.
-    """
-    job = source.load()
-    status, name = job.status, job.metadata.name
-    if status.phase is not Phase.COMPLETE or status.model is None:
-        state = status.phase if status.phase in TERMINAL or source.is_running() else "Interrupted"
-        why = f" ({status.message})" if status.phase is Phase.FAILED else ""
-        raise ResultError(f"job {name} has no results: it is {state}{why}; see fedjob describe {source.target}")
-    records = source.rounds(job)[: status.model.round + 1]
-    if not records or records[-1].digest != status.model.digest:
-        raise ResultError(f"the round log of job {name} lacks its final model; see fedjob verify {source.target}")
-    if records[0].survey is None:
-        return Study(job=job, records=records, preparation=None, tensors={})
-    data, _, header = read_model(source, job, status.model.round, status.model.digest)
-    return Study(job=job, records=records, preparation=preparation_of(header.metadata), tensors=decode(data)[0])
 
 
 def report_of(study: Study) -> Report:

@@ -5,9 +5,9 @@ Members leave small counts out of the survey, but the study's totals have them.
 
 from collections.abc import Collection, Iterator, Mapping
 
-from fedjob._results.report.document import ArmCell, ArmRow, ArmTable, ArmVariable, Cell, Report, Row, Variable
-from fedjob._results.report.paper.by_arm import tells_small_count
-from fedjob._results.report.paper.names import Names
+from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVariable, Cell, Report, Row, Variable
+from fedjob_operator._report.paper.by_arm import tells_small_count
+from fedjob_operator._report.paper.names import Names
 from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.tables._keys import name_key, value_key
 from fedjob_protocol.tables.columns import spread

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from fedjob._results.report.characteristics import has_levels, name_of, spelling
-from fedjob._results.report.document import Coefficient
+from fedjob_operator._report.characteristics import has_levels, name_of, spelling
+from fedjob_operator._report.document import Coefficient
 from fedjob_protocol._study.distributions import critical_value, p_value
 from fedjob_protocol.tables.columns import by_column
 from fedjob_protocol.tables.fit import Estimate, Fit, Inestimable

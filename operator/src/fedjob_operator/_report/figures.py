@@ -4,11 +4,11 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from fedjob._results.report.document import Coefficient, CurvePoint, GroupSurvival, Report
-from fedjob._results.report.flowchart import flowchart
-from fedjob._results.report.forest import axis_for
-from fedjob._results.report.results import Scale, scale_of
-from fedjob._results.report.templating import templates
+from fedjob_operator._report.document import Coefficient, CurvePoint, GroupSurvival, Report
+from fedjob_operator._report.flowchart import flowchart
+from fedjob_operator._report.forest import axis_for
+from fedjob_operator._report.results import Scale, scale_of
+from fedjob_operator._report.templating import templates
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol.algorithms import Curve
 

@@ -4,8 +4,8 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from fedjob._results.report.characteristics import has_levels, name_of, spelling
-from fedjob._results.report.study import Study
+from fedjob_operator._report.characteristics import has_levels, name_of, spelling
+from fedjob_operator._report.study import Study
 from fedjob_operator.core.clients import site_name
 from fedjob_protocol._study.result import Part, StudyResult, term_name, with_site_names
 from fedjob_protocol.tables._keys import name_key

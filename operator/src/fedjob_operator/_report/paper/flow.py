@@ -1,7 +1,7 @@
 """The flow of rows. The analysed rows are always true, so a small loss also hides the stages before it."""
 
-from fedjob._results.report.document import RowFlow
-from fedjob._results.report.paper.names import Names
+from fedjob_operator._report.document import RowFlow
+from fedjob_operator._report.paper.names import Names
 from fedjob_protocol._study.result import Flow
 
 

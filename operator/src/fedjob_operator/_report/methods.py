@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob._results.report.characteristics import name_of, row_counts, spelling
-from fedjob._results.report.performance import auc_interval, overall_figures
-from fedjob._results.report.protection import protection
-from fedjob._results.report.study import Study
+from fedjob_operator._report.characteristics import name_of, row_counts, spelling
+from fedjob_operator._report.performance import auc_interval, overall_figures
+from fedjob_operator._report.protection import protection
+from fedjob_operator._report.study import Study
 from fedjob_operator.api.resolve import built_in_parameter
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.columns import BySite, by_column, spread

@@ -3,15 +3,15 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from fedjob._results.report.document import ArmTable, Cell, FittedModel, Metrics, Report, Row, RowFlow, Variable
-from fedjob._results.report.paper.by_arm import arm_table, has_hidden
-from fedjob._results.report.paper.by_site import hidden_sites, site_table
-from fedjob._results.report.paper.curves import group_curves
-from fedjob._results.report.paper.estimates import coefficient, crude_estimates, site_effects, threshold
-from fedjob._results.report.paper.flow import row_flow
-from fedjob._results.report.paper.names import Names
-from fedjob._results.report.paper.wording import Wording
-from fedjob._results.report.study import Study
+from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metrics, Report, Row, RowFlow, Variable
+from fedjob_operator._report.paper.by_arm import arm_table, has_hidden
+from fedjob_operator._report.paper.by_site import hidden_sites, site_table
+from fedjob_operator._report.paper.curves import group_curves
+from fedjob_operator._report.paper.estimates import coefficient, crude_estimates, site_effects, threshold
+from fedjob_operator._report.paper.flow import row_flow
+from fedjob_operator._report.paper.names import Names
+from fedjob_operator._report.paper.wording import Wording
+from fedjob_operator._report.study import Study
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol._study.result import Baseline, StudyResult, Survival, site_level

@@ -4,8 +4,8 @@ import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-from fedjob._results.report.document import HIDDEN, Coefficient, SiteEffects
-from fedjob._results.report.paper.names import Names
+from fedjob_operator._report.document import HIDDEN, Coefficient, SiteEffects
+from fedjob_operator._report.paper.names import Names
 from fedjob_protocol._study.distributions import critical_value, p_value
 from fedjob_protocol._study.heterogeneity import meta_analysis
 from fedjob_protocol._study.parameters import COX

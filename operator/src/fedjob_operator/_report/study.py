@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Self
 
 from fedjob_operator.api.resolve import client_privacy, evaluation_modes, traits
 from fedjob_operator.api.types import EvaluationMode
@@ -13,8 +13,9 @@ from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.privacy.settings import DeclaredColumn
-from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.preparation import Preparation, preparation_of
 from fedjob_protocol.tables.summary import Basis, ColumnSummary, Kind, Level, TableSurvey
+from fedjob_protocol.tensors import decode
 
 
 def named_survey(job: FederatedJob, survey: TableSurvey) -> TableSurvey:
@@ -48,6 +49,14 @@ class Study:
     preparation: Preparation | None
     tensors: Mapping[str, Any]
     """Of the final model; empty without tables."""
+
+    @classmethod
+    def of(cls, job: FederatedJob, records: Sequence[RoundRecord], model: bytes | None) -> Self:
+        """Return the facts; ``model`` is the file of the final model, if the job has tables."""
+        if model is None:
+            return cls(job=job, records=records, preparation=None, tensors={})
+        tensors, metadata = decode(model)
+        return cls(job=job, records=records, preparation=preparation_of(metadata), tensors=tensors)
 
     @property
     def final(self) -> RoundRecord:

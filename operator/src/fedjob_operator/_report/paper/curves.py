@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import Final
 
-from fedjob._results.report.document import ArmTable, AtRisk, CurvePoint, GroupSurvival
-from fedjob._results.report.paper.names import Names
+from fedjob_operator._report.document import ArmTable, AtRisk, CurvePoint, GroupSurvival
+from fedjob_operator._report.paper.names import Names
 from fedjob_protocol._study.result import StudyResult, Survival
 from fedjob_protocol.tables._keys import name_key
 

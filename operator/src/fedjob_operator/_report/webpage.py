@@ -4,10 +4,10 @@ from base64 import b64encode
 from itertools import count
 from typing import Final
 
-from fedjob._results.report.document import Report, Row
-from fedjob._results.report.figures import figures
-from fedjob._results.report.numerals import number_text
-from fedjob._results.report.templating import templates
+from fedjob_operator._report.document import Report, Row
+from fedjob_operator._report.figures import figures
+from fedjob_operator._report.numerals import number_text
+from fedjob_operator._report.templating import templates
 
 POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 """Content security policy of the file."""

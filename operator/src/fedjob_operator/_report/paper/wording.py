@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from fedjob._results.report.document import HIDDEN, Report
-from fedjob._results.report.paper.names import Names
-from fedjob._results.report.paper.recoding import recoding
-from fedjob._results.report.protection import protection
-from fedjob._results.report.study import Study
+from fedjob_operator._report.document import HIDDEN, Report
+from fedjob_operator._report.paper.names import Names
+from fedjob_operator._report.paper.recoding import recoding
+from fedjob_operator._report.protection import protection
+from fedjob_operator._report.study import Study
 from fedjob_protocol._formula.terms import Formula, label
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._models import model_traits

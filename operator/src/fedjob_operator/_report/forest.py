@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from fedjob._results.report.document import Coefficient
+from fedjob_operator._report.document import Coefficient
 
 WIDTH: Final = 240
 MARGIN: Final = 16

@@ -2,7 +2,7 @@
 
 import math
 
-from fedjob._results.report.document import HIDDEN, Coefficient
+from fedjob_operator._report.document import HIDDEN, Coefficient
 from fedjob_protocol._study.result import HypothesisTest
 
 

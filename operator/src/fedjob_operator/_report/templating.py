@@ -5,9 +5,9 @@ from textwrap import wrap
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
-from fedjob._results.privacy import epsilon_text
-from fedjob._results.report import numerals
-from fedjob._results.report.results import cell_text
+from fedjob_operator._report import numerals
+from fedjob_operator._report.privacy import epsilon_text
+from fedjob_operator._report.results import cell_text
 
 
 @cache

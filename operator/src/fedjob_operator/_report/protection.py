@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from fedjob._results.privacy import epsilon_text, privacy_of
-from fedjob._results.report.study import Study
+from fedjob_operator._report.privacy import epsilon_text, privacy_of
+from fedjob_operator._report.study import Study
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.tables.summary import Basis
 

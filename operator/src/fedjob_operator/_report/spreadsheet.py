@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from fedjob._results.report.document import ArmRow, ArmTable, Report, Row
+from fedjob_operator._report.document import ArmRow, ArmTable, Report, Row
 from fedjob_protocol.algorithms import Curve, Table, Text
 from fedjob_protocol.wire import Answer
 

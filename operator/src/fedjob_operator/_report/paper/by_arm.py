@@ -4,9 +4,9 @@ import math
 from collections.abc import Sequence
 from typing import Final
 
-from fedjob._results.report.document import ArmCell, ArmRow, ArmTable, ArmVariable
-from fedjob._results.report.paper.names import Names
-from fedjob._results.report.suppression import hidden_cells, suppressed, with_cover
+from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVariable
+from fedjob_operator._report.paper.names import Names
+from fedjob_operator._report.suppression import hidden_cells, suppressed, with_cover
 from fedjob_protocol._study.result import Baseline, Characteristic, StudyResult, Summary
 from fedjob_protocol.tables._keys import name_key
 from fedjob_protocol.tables.preparation import OTHER

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from fedjob._results.report.document import Report
-from fedjob._results.report.numerals import effect_text, p_text
+from fedjob_operator._report.document import Report
+from fedjob_operator._report.numerals import effect_text, p_text
 from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.algorithms import Curve, Result, Table
 

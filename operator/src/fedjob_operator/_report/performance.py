@@ -5,10 +5,10 @@ from collections.abc import Mapping, Sequence
 from itertools import accumulate
 from typing import Final
 
-from fedjob._results.report.characteristics import min_cell, outcome_of, rare_outcomes
-from fedjob._results.report.document import RiskGroup, RocPoint
-from fedjob._results.report.study import Study
-from fedjob._results.report.suppression import merged, with_cover
+from fedjob_operator._report.characteristics import min_cell, outcome_of, rare_outcomes
+from fedjob_operator._report.document import RiskGroup, RocPoint
+from fedjob_operator._report.study import Study
+from fedjob_operator._report.suppression import merged, with_cover
 from fedjob_protocol._study.distributions import critical_value
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from fedjob_protocol.scores import Bin, bins

@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from fedjob._results.report.document import ArmTable, Report, RowFlow
-from fedjob._results.report.numerals import count_text
-from fedjob._results.report.templating import wrapped
+from fedjob_operator._report.document import ArmTable, Report, RowFlow
+from fedjob_operator._report.numerals import count_text
+from fedjob_operator._report.templating import wrapped
 
 _LINE: Final = 16
 _GAP: Final = 14

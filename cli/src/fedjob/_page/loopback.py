@@ -1,0 +1,71 @@
+"""The web server of a page. It listens on loopback, and its URL has a random token."""
+
+import json
+import secrets
+from abc import ABC, abstractmethod
+from http import HTTPStatus
+from types import MappingProxyType
+from typing import Any, Final
+from urllib.parse import parse_qsl
+
+from fedjob._errors import FedjobError
+from fedjob_protocol.threaded_server import Handler, ThreadedServer
+
+HOST: Final = "127.0.0.1"
+HEADERS: Final = MappingProxyType(
+    {
+        "Content-Security-Policy": (
+            "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
+            "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+        ),
+        "X-Content-Type-Options": "nosniff",
+        "Referrer-Policy": "no-referrer",
+        "Cache-Control": "no-store",
+    }
+)
+
+
+class LoopbackServer(ThreadedServer):
+    """Has the address of a page."""
+
+    def __init__(self, handler: type["PageHandler"], port: int = 0) -> None:
+        super().__init__((HOST, port), handler)
+        self.token = secrets.token_urlsafe(16)
+        self.hosts = {f"{name}:{self.server_port}" for name in (HOST, "localhost")}
+        self.url = f"http://{HOST}:{self.server_port}/{self.token}/"
+
+
+class PageHandler(Handler, ABC):
+    """Admits the requests to a page."""
+
+    server: LoopbackServer
+    protocol_version = "HTTP/1.1"
+    timeout = 60
+
+    def _answer(self) -> None:
+        """Answer a request that has the token of the page."""
+        self.close_connection |= self.command == "POST"  # the body is not read
+        path, _, query = self.path.removeprefix("/").partition("?")
+        token, *parts = path.split("/")
+        is_ours = secrets.compare_digest(token.encode(), self.server.token.encode())
+        # Another site's name may resolve to this address (DNS rebinding).
+        if not (is_ours and parts and self.headers.get("Host") in self.server.hosts):
+            self._send(HTTPStatus.NOT_FOUND, "text/plain", b"wrong address; it ends with a slash\n")
+            return
+        try:
+            self._route(parts, dict(parse_qsl(query)))
+        except (FedjobError, OSError, ValueError) as error:
+            self._send_json({"error": str(error)}, HTTPStatus.BAD_GATEWAY)
+
+    do_GET = do_POST = _answer  # noqa: N815 - called by the base class
+
+    @abstractmethod
+    def _route(self, path: list[str], query: dict[str, str]) -> None:
+        """Answer a request for a path below the token."""
+
+    def _send_json(self, document: Any, status: HTTPStatus = HTTPStatus.OK) -> None:
+        self._send(status, "application/json", json.dumps(document).encode())
+
+    def _send(self, status: HTTPStatus, kind: str, body: bytes, headers: dict[str, str] | None = None) -> None:
+        kind = f"{kind}; charset=utf-8" if kind.startswith("text/") else kind
+        self.send(status, body, {**HEADERS, **(headers or {}), "Content-Type": kind})
