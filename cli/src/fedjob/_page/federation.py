@@ -1,0 +1,99 @@
+"""The coordinator's page: the sites of a federation, their data, and the jobs that wait for them."""
+
+from collections import defaultdict
+from dataclasses import dataclass
+from functools import cache
+from http import HTTPStatus
+from importlib.resources import files
+from typing import Final
+
+from jinja2 import Environment, PackageLoader, StrictUndefined, Template
+from typing_extensions import override
+
+from fedjob._errors import FedjobError
+from fedjob._federation.hub import Hub
+from fedjob._page.loopback import LoopbackServer, PageHandler
+from fedjob_protocol._federation.admin_api import FederationView, Participation
+from fedjob_protocol._federation.catalogue import Catalogue, OfferedColumn, OfferedDataSet
+from fedjob_protocol._federation.jobs import Verdict
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables._keys import name_key
+
+FILES: Final = {"page.css": "text/css", "federation.js": "text/javascript"}
+_LACKS: Final = {
+    Verdict.AWAITING_APPROVAL: "has to approve it",
+    Verdict.AWAITING_KEYS: "has to confirm the keys",
+    Verdict.REJECTED: "has rejected it",
+    Verdict.REFUSED: "refuses it",
+    Verdict.NOT_JOINED: "has not joined",
+    Verdict.UNANSWERED: "has not answered",
+    Verdict.REMOVED: "has left, or has another key",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class _Variant:
+    """A column as some sites offer it."""
+
+    column: OfferedColumn
+    sites: list[str]
+
+
+class FederationPage(LoopbackServer):
+    """Serves the page of a federation until `close`."""
+
+    def __init__(self, hub: Hub, port: int = 0) -> None:
+        super().__init__(_Handler, port)
+        self.hub = hub
+        self.start()
+
+
+class _Handler(PageHandler):
+    server: FederationPage
+
+    @override
+    def _route(self, path: list[str], query: dict[str, str]) -> None:
+        match self.command, *path:
+            case "GET", "":
+                try:
+                    status, page = HTTPStatus.OK, page_of(self.server.hub.view(), self.server.hub.catalogue())
+                except FedjobError as error:
+                    status, page = HTTPStatus.BAD_GATEWAY, _template().render(view=None, problem=str(error))
+                self._send(status, "text/html", page.encode())
+            case "GET", name if name in FILES:
+                self._send(HTTPStatus.OK, FILES[name], files(__package__).joinpath(name).read_bytes())
+            case _:
+                self._send(HTTPStatus.NOT_FOUND, "text/plain", b"there is no such page\n")
+
+
+def page_of(view: FederationView, catalogue: Catalogue) -> str:
+    """Return the page as HTML."""
+    data: dict[str, dict[str, OfferedDataSet]] = defaultdict(dict)
+    for site, offer in catalogue.sites.items():
+        for name, each in offer.data.items() if offer else ():
+            data[name][site] = each
+    return _template().render(view=view, offers=catalogue.sites, data=data, columns=_columns, lack=_lack)
+
+
+@cache
+def _template() -> Template:
+    environment = Environment(loader=PackageLoader(__package__, "."), autoescape=True, undefined=StrictUndefined)
+    environment.filters["some"] = shortened
+    return environment.get_template("federation.html")
+
+
+def _columns(sites: dict[str, OfferedDataSet]) -> list[list[_Variant]]:
+    """Return each column with the forms that it has at the sites."""
+    found: dict[str, dict[object, _Variant]] = defaultdict(dict)
+    for site, data in sites.items():
+        for column in data.columns or ():
+            form = column.kind, column.unit, frozenset(column.categories or ())
+            found[name_key(column.name)].setdefault(form, _Variant(column, [])).sites.append(site)
+    return [[*variants.values()] for variants in found.values()]
+
+
+def _lack(site: Participation) -> str:
+    """Say what keeps a site from taking part; nothing if it is ready."""
+    if site.verdict in _LACKS:
+        return _LACKS[site.verdict]
+    return "is busy with other jobs" if site.is_busy else "" if site.is_connected else "is not connected"
