@@ -88,6 +88,9 @@ class Daemon:
             return psutil.Process(self.process.pid).children(recursive=True) if self.process.poll() is None else []
         return []
 
+    def suspend(self):
+        psutil.Process(self.process.pid).suspend()
+
     def kill(self):
         """Kill it alone, and wait until its children have noticed."""
         children = self.children()
@@ -131,7 +134,7 @@ class Agent(Daemon):
         return self.wait_until(lambda: [*found.glob(f"{job}-*/model.safetensors")], "the results")[0].parent
 
     def audit(self):
-        return [json.loads(line) for line in (self.state / "audit.jsonl").read_text().splitlines()]
+        return [json.loads(line) for line in (self.state / "audit.jsonl").read_text().split("\n")[:-1]]
 
 
 def at_each(agents, *arguments):
