@@ -81,5 +81,5 @@ def _keep(part: Path, name: JobFile, digest: str) -> None:
         raise RefusedError(f"{name} has the digest {found}, but the hub lists {digest}; it is fetched again")
     if name is JobFile.REPORT:
         write_durably(part, [PAGE_HEAD, part.read_bytes()])
-    part.replace(part.with_name(name))
+    part.replace(part.with_name(name.value))
     write_durably(part.with_name(RECEIPT), [json.dumps(_receipt(part.parent) | {name: digest}).encode()])
