@@ -15,7 +15,10 @@ from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 from fedjob_protocol.object_urls import SCHEMES
 from generator.cel import FORBIDDEN, REQUIRED, Validation, exactly_one, let
 
-_COUNTED: Final = "self.clientGroups.all(g, has(g.external) || has(g.replicas))"
+_COUNTED: Final = (
+    "self.clientGroups.all(g, has(g.external) ? "
+    "(!has(g.external.federation) || g.external.members.size() > 0) : has(g.replicas))"
+)
 """True if every group has a client count. Otherwise, sums would report spurious errors."""
 _OUTSIDE: Final = "[g.external.minClients, g.external.members.size()].max()"
 _CLIENTS: Final = f"self.clientGroups.map(g, has(g.external) ? {_OUTSIDE} : (has(g.replicas) ? g.replicas : 0)).sum()"
@@ -135,6 +138,29 @@ _CLIENT_GROUP: Final = (
     Validation(rule="self.device != 'CPU' || self.gpus == 0", message="must be 0, as device is CPU", field=".gpus"),
 )
 
+_EXTERNAL: Final = (
+    Validation(
+        rule="!has(self.federation) || !has(self.tokenSecretRef)",
+        message="is not for a federation, whose sites need no tokens; remove it",
+        field=".tokenSecretRef",
+        reason=FORBIDDEN,
+    ),
+    Validation(
+        rule="!has(self.federation) || self.minClients == 1",
+        message="is not for a federation; to go on without some sites, set spec.minClients and "
+        "spec.roundPolicy.minReports",
+        field=".minClients",
+        reason=FORBIDDEN,
+    ),
+    # The rule for all members keeps the names that are listed already.
+    Validation(
+        rule="!has(self.federation) || self.members.size() == oldSelf.members.size()",
+        message="cannot be changed in a federation, whose sites approve the list; start a new job",
+        field=".members",
+        reason=FORBIDDEN,
+    ),
+)
+
 _STORAGE: Final = (
     Validation(rule="self.size.matches('^[0-9.]*[1-9]')", message="is not a valid size", field=".size"),
     Validation(
@@ -229,6 +255,12 @@ _PRIVACY: Final = (
 
 _SPEC: Final = (
     Validation(
+        rule="!self.clientGroups.exists(g, has(g.external) && has(g.external.federation)) || "
+        "self.clientGroups.exists_one(g, has(g.external))",
+        message="the group of a federation must be the only external one",
+        field=".clientGroups",
+    ),
+    Validation(
         rule="!has(self.privacy) || !has(self.privacy.secureAggregation) || self.clientPods != 'PerRound'",
         message="must be PerJob with secure sums",
         field=".clientPods",
@@ -245,7 +277,8 @@ _SPEC: Final = (
         field=".strategy.parameters.byzantine",
     ),
     Validation(
-        rule=f"{_TELLS_APART}!has(self.roundPolicy.minReports) || self.roundPolicy.minReports >= {_LEAST}",
+        rule=f"{_TELLS_APART}!({_COUNTED}) || "
+        f"!has(self.roundPolicy.minReports) || self.roundPolicy.minReports >= {_LEAST}",
         message="is too high: minReports must be at least 2 * byzantine + 3",
         field=".strategy.parameters.byzantine",
     ),
@@ -312,6 +345,7 @@ RULES: Final[Mapping[str, tuple[Validation, ...]]] = MappingProxyType(
         "Aggregator": _AGGREGATOR,
         "ClientGroup": _CLIENT_GROUP,
         "Evaluation": _EVALUATION,
+        "External": _EXTERNAL,
         "FederatedJobSpec": _SPEC,
         "InitFrom": _INIT_FROM,
         "JobCheckpoint": _JOB_CHECKPOINT,

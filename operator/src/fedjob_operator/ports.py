@@ -7,12 +7,12 @@ from typing import Protocol
 
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import AnyCall, CreatePod, DeletePod, FindOrigin
-from fedjob_operator.core.observed import ModelServersSeen, OriginSeen, PodCheck, PodLog, PodView
+from fedjob_operator.core.actions import AnyCall, CreatePod, DeletePod, FindOrigin, HubCall
+from fedjob_operator.core.observed import ModelServersSeen, OriginSeen, PodCheck, PodLog, PodView, SharedReport
 from fedjob_protocol.errors import FedJobError
 from fedjob_protocol.wire import Message
 
-Answer = Message | OriginSeen | PodCheck | PodLog | ModelServersSeen | None
+Answer = Message | OriginSeen | PodCheck | PodLog | ModelServersSeen | SharedReport | None
 """Result of an action; ``None`` for pods."""
 
 
@@ -89,6 +89,23 @@ class Pods(Protocol):
 
     async def check(self, job: FederatedJob) -> PodCheck:
         """Check whether the pods of a job, complete with layout and images, would be accepted; create none."""
+        ...
+
+
+class Hub(Protocol):
+    """The hub of a job's federation."""
+
+    code_digest: str | None
+    """On one machine: digest of the code that the sites get."""
+    init_digest: str | None
+    """On one machine: digest of ``model.initFrom.file``."""
+
+    async def perform(self, job: FederatedJob, action: HubCall) -> Answer:
+        """Make the calls of an action; raise `CallError` without a valid answer."""
+        ...
+
+    async def forget(self, job: FederatedJob) -> None:
+        """Tell the hub that a job was deleted, if it answers."""
         ...
 
 

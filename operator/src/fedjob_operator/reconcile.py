@@ -34,6 +34,8 @@ from fedjob_operator.observations import Observations
 from fedjob_operator.performer import Performer
 from fedjob_operator.ports import (
     Answer,
+    CallError,
+    Hub,
     JobStore,
     Pods,
     Programs,
@@ -43,6 +45,7 @@ from fedjob_operator.ports import (
 )
 from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import backoff_seconds
+from fedjob_protocol.reasons import Reason
 
 log = logging.getLogger(__name__)
 
@@ -100,6 +103,8 @@ class Reconciler:
     """Returns the end of a pod's log; only pods with several containers need it."""
     direct: Callable[[FederatedJob, Observed], Direction] | None = None
     """Called before each decision if another program directs the rounds."""
+    hub: Hub | None = None
+    """Only jobs of a federation need it."""
 
     def __post_init__(self) -> None:
         self._woken = asyncio.Event()
@@ -219,6 +224,10 @@ class Reconciler:
                 return await self.programs.perform(action)
             case actions.FindOrigin():
                 return await self.store.find_origin(action)
+            case actions.ListSites() | actions.Announce() | actions.ShareCode() | actions.ShareReport():
+                if self.hub is None:
+                    raise CallError("this program has no access to federations", code=Reason.FEDERATION_NOT_FOUND)
+                return await self.hub.perform(job, action)
             case actions.Call():
                 return await self.programs.perform(action)
 

@@ -91,6 +91,36 @@ class Reason(StrEnum):
         "Create or resume the other job, wait until it has finished, or use a `Round` that it has committed.",
         Trait.BEFORE_PODS,
     )
+    AWAITING_APPROVAL = (
+        "AwaitingApproval",
+        "Too few sites of the federation have approved the job and are free for it. No deadline runs meanwhile.",
+        "The message says what each site lacks. A site sees the job with `fedjob-client jobs`.",
+        Trait.BEFORE_PODS,
+    )
+    HUB_UNREACHABLE = (
+        "HubUnreachable",
+        "The hub of the federation does not answer, or answers with an error; the job continues when it is back.",
+        "Start the hub with `fedjob federation serve`. On a cluster, see `kubectl get federations`.",
+        Trait.BEFORE_PODS | Trait.NO_QUORUM,
+    )
+    FEDERATION_NOT_FOUND = (
+        "FederationNotFound",
+        "The federation in `external.federation` does not exist.",
+        "Correct the name, or create it: with `fedjob federation serve`, or as a Federation in the job's namespace.",
+        Trait.BEFORE_PODS | Trait.NO_QUORUM,
+    )
+    FEDERATION_EMPTY = (
+        "FederationEmpty",
+        "The federation has no sites.",
+        "Invite them with `fedjob federation invite`. On a cluster the job then continues.",
+        Trait.BEFORE_PODS,
+    )
+    UNKNOWN_SITE = (
+        "UnknownSite",
+        "A name in `external.members` is not a site of the federation.",
+        "Correct the name in a new job, or invite the site with `fedjob federation invite`.",
+        Trait.BEFORE_PODS,
+    )
     AGGREGATOR_STARTING = (
         "AggregatorStarting",
         "The aggregator is starting.",
@@ -396,6 +426,16 @@ class Reason(StrEnum):
         "The manifest contradicts itself.",
         "Correct the field in the message, and start a new job.",
         _FIX | _PERMANENT | Trait.REPORTED,
+    )
+    REJECTED_BY_SITE = (
+        "RejectedBySite",
+        "A person has rejected the job at a site that it needs.",
+        "Agree on the analysis with that site, or start a new job whose `external.members` leaves it out.",
+    )
+    SITE_REMOVED = (
+        "SiteRemoved",
+        "A site that the job needs was removed, has left, or has another key than the job's secure sums began with.",
+        "Start a new job. For secure sums, the sites first confirm the new list of keys.",
     )
     CHECKPOINT_LOST = (
         "CheckpointLost",

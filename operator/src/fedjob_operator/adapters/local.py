@@ -25,7 +25,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedjob_operator.api.resolve import has_tls
+from fedjob_operator.api.resolve import federation_of, has_tls
 from fedjob_operator.api.status import FederatedJobStatus, Serving
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.code import algorithm_variables
@@ -345,6 +345,8 @@ class LocalPods:
         groups = None if self._settings.sessions is not None else external_groups(job)
         if groups is None:
             return {}
+        if federation_of(job.spec):  # its tokens are derived
+            return {EXTERNAL_GROUPS_VARIABLE: groups.model_dump_json(by_alias=True)}
         token = self._settings.environment.get(REGISTRATION_TOKEN_VARIABLE, "")
         folder = str(Path(self._settings.environment.get(MEMBER_TOKENS_VARIABLE, "")).resolve())
         tokens = {registration_variable(position): token for position in range(len(groups.groups))}

@@ -11,10 +11,12 @@ from fedjob_operator.api.resolve import (
     built_in_model,
     client_privacy,
     evaluation_modes,
+    federation_of,
     group_capacity,
     group_size,
     has_on_demand_pods,
     is_secure,
+    lacks_sites,
     min_reports,
     over_select,
     reads_table,
@@ -66,7 +68,7 @@ def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -
     """
     if (privacy := client_privacy(spec)) is None:
         return
-    if privacy.secure_aggregation:
+    if privacy.secure_aggregation and not lacks_sites(spec):
         yield from _parties(spec, privacy.secure_aggregation.min_parties, is_packed_later=is_packed_later)
     yield from _strategy(spec, privacy)
     if privacy.of_unit(PrivacyUnit.RECORD):
@@ -139,6 +141,8 @@ def _parties(spec: FederatedJobSpec, least: int, *, is_packed_later: bool) -> It
     hosts = any((group.clients_per_pod or 1) > 1 for group in spec.client_groups)
     if (parties := len(party_sizes(spec))) < least:
         remedy = "a host counts once, so lower clientsPerPod" if hosts else "add clients"
+        if federation_of(spec) and not hosts:
+            remedy = "invite more sites, or remove spec.privacy if the sites agree to do without secure sums"
         found = f"have {parties} {'party' if parties == 1 else 'parties'}, but secure sums need {least} (minParties)"
         yield Problem("spec.clientGroups", f"{found}; {remedy}")
     elif (reports := min_reports(spec)) < least:

@@ -44,6 +44,28 @@ def group_capacity(group: ClientGroup) -> int:
     return group_size(group) if group.external is not None else max(group.max_replicas or 0, group_size(group))
 
 
+def federation_group(spec: FederatedJobSpec) -> ClientGroup | None:
+    """Return the group whose members are the sites of a federation."""
+    return next((group for group in spec.client_groups if group.external and group.external.federation), None)
+
+
+def federation_of(spec: FederatedJobSpec) -> str | None:
+    """Return the name of the job's federation."""
+    group = federation_group(spec)
+    return group.external.federation if group and group.external else None
+
+
+def sites_of(spec: FederatedJobSpec) -> tuple[str, ...]:
+    """Return the job's sites in its federation; none until the spec or the job's status lists them."""
+    group = federation_group(spec)
+    return tuple(group.external.members) if group and group.external else ()
+
+
+def lacks_sites(spec: FederatedJobSpec) -> bool:
+    """Return whether the number of clients is unknown until a hub has listed its sites."""
+    return any(at.external and at.external.federation and not at.external.members for at in spec.client_groups)
+
+
 def layout(spec: FederatedJobSpec) -> tuple[LayoutEntry, ...]:
     """Assign consecutive client indices to the groups."""
     entries: list[LayoutEntry] = []
@@ -79,6 +101,12 @@ def min_reports(spec: FederatedJobSpec) -> int:
 def min_clients(spec: FederatedJobSpec) -> int:
     """Return the number of clients that must be ready; by default `clients_per_round`."""
     return spec.min_clients or clients_per_round(spec)
+
+
+def min_sites(spec: FederatedJobSpec) -> int:
+    """Return the fewest sites of its federation with which a job can commit rounds."""
+    others = num_clients(spec) - len(sites_of(spec))
+    return max(min_clients(spec) - others, min_reports(spec) - others, 1)
 
 
 def has_on_demand_pods(spec: FederatedJobSpec) -> bool:

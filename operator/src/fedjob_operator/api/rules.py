@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from pydantic import BaseModel, ValidationError
 
+from fedjob_operator.api._federation_rules import federation_contradictions, unapprovable
 from fedjob_operator.api.privacy_rules import privacy_contradictions, privacy_problems
 from fedjob_operator.api.problems import UNKNOWN, Problem, field_names, not_built_in, path_of, problems_of, show
 from fedjob_operator.api.resolve import (
@@ -21,6 +22,7 @@ from fedjob_operator.api.resolve import (
     evaluation_modes,
     group_capacity,
     has_on_demand_pods,
+    lacks_sites,
     min_reports,
     num_clients,
     over_select,
@@ -119,6 +121,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_strategy(spec),
         *_clients(spec),
         *_groups(spec),
+        *federation_contradictions(spec),
         *privacy_contradictions(spec),
         *_storage(spec),
         *_evaluation(spec),
@@ -166,7 +169,7 @@ def _partition(path: str, partition: Partition | None) -> Iterator[Problem]:
 
 def _is_counted(spec: FederatedJobSpec) -> bool:
     """Return whether the number of clients is known; otherwise all rules on it would only repeat that problem."""
-    return all(group.replicas is not None or group.external is not None for group in spec.client_groups)
+    return not lacks_sites(spec) and all(group.replicas is not None or group.external for group in spec.client_groups)
 
 
 def _strategy(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -303,10 +306,11 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
     unknown = [name for name in spec.code.groups if name not in with_code] if spec.code else []
     problems += [Problem("spec.code.groups", f'there is no group "{name}" with a trainer') for name in unknown]
     for index, group in enumerate(spec.client_groups):
-        if group.external and group.external.members and group.external.token_secret_ref is None:
+        if (external := group.external) and external.members and not (external.token_secret_ref or external.federation):
             message = "missing; name a Secret with one key for each member"
             problems.append(Problem(f"spec.clientGroups[{index}].external.tokenSecretRef", message))
     problems += _host_problems(spec)
+    problems += unapprovable(spec, on_cluster=True)
     if not any(group.image for group in spec.client_groups):
         problems += builtin_problems(spec)
     strategies = None if _has_image(spec.aggregator.template, "aggregator") else STRATEGIES.keys()
@@ -344,6 +348,7 @@ def local_problems(job: FederatedJob, strategies: Collection[str] = STRATEGIES.k
     """
     spec, origin = job.spec, job.spec.model.init_from
     problems = [*builtin_problems(spec), *_unsupported(spec, strategies), *privacy_problems(spec, is_packed_later=True)]
+    problems += unapprovable(spec, on_cluster=False)
     if origin is not None and origin.claim is not None:
         problems.append(Problem("spec.model.initFrom.claim", "is only for clusters; use file or federatedJob"))
     if spec.aggregator.storage.continue_from:
@@ -463,9 +468,13 @@ def immutable_changes(
     # The data are partitioned among the clients of the layout.
     limits = {group.name: group_capacity(group) for group in old.client_groups}
     limits |= {entry.group: entry.count for entry in layout}
-    known = {group.name: group.external.members for group in old.client_groups if group.external}
+    known = {group.name: dump(group.external)["members"] for group in old.client_groups if group.external}
     for index, group in enumerate(new.client_groups):
-        members, before = group.external.members if group.external else (), known.get(group.name, ())
+        members, before = dump(group.external)["members"] if group.external else [], known.get(group.name, [])
+        if group.external and group.external.federation and members != before:
+            message = "cannot be changed in a federation, whose sites approve the list; start a new job"
+            problems.append(Problem(f"spec.clientGroups[{index}].external.members", message))
+            continue
         if members[: len(before)] != before:
             message = "names can only be added at the end: the position is the client's index"
             problems.append(Problem(f"spec.clientGroups[{index}].external.members", message))

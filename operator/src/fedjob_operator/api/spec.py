@@ -6,7 +6,8 @@ The docstring of a field is its description in the reference and in the CRD. Rul
 
 from typing import Annotated, Final
 
-from pydantic import Field
+from pydantic import Field, field_serializer
+from typing_extensions import override
 
 from fedjob_operator.api.types import (
     MAX_GROUPS,
@@ -182,6 +183,12 @@ class SecretRef(Message):
     """Name of the Secret."""
 
 
+class _ListedSites(tuple[str, ...]):
+    """Members that come from the status. Readers see them, but they are neither written nor compared."""
+
+    __slots__ = ()
+
+
 class External(Message):
     """Clients outside the cluster, which register themselves."""
 
@@ -189,10 +196,26 @@ class External(Message):
     """Number of clients of this group. Default 1, or the number of members."""
     members: tuple[Label, ...] = Field(default=(), max_length=1000)
     """Names of the clients, each with a token of its own. More can be added at the end, up to minClients. Default:
-    none; all clients use one token."""
+    none; all clients use one token. With `federation`: some of its sites, which cannot be changed. Default: all that it
+    has when the job is accepted."""
     token_secret_ref: SecretRef | None = None
     """Secret with the token of these clients (key `token`), or with a key for each member. Default: the Secret
     `JOB-UID-KEY-registration` of the job."""
+    federation: Label | None = Field(default=None, exclude_if=is_absent)
+    """Name of a federation, whose sites approve the job and take part through its hub. The job can have no other
+    external group. Default: none."""
+
+    @field_serializer("members")
+    def _as_written(self, members: tuple[str, ...]) -> tuple[str, ...]:
+        return () if isinstance(members, _ListedSites) else members
+
+    @override
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, External) and self.model_dump() == other.model_dump()
+
+    @override
+    def __hash__(self) -> int:
+        return hash(self.model_dump_json())
 
 
 class ClientGroup(Message):
@@ -310,8 +333,9 @@ class CodeSpec(Message):
     digest: Digest
     """SHA-256 of the archive, as `sha256:HEX`. Pods refuse any other."""
     groups: tuple[Label, ...] = Field(default=(), max_length=MAX_GROUPS)
-    """Groups whose pods get the code. Evaluator and servers follow the first group of the job; members never get code.
-    Default: all groups that run a trainer or an algorithm of yours. Aggregators get it for a `module:Class`."""
+    """Groups whose pods get the code. Evaluator and servers follow the first group of the job; members get code only in
+    a federation, if their group is listed. Default: all groups of pods that run a trainer or an algorithm of yours.
+    Aggregators get it for a `module:Class`."""
     torch: Bool = False
     """Use the chart's image with PyTorch for pods that get the code and name no image. Default false."""
     fallback: Bool = False

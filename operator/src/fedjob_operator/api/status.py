@@ -12,6 +12,7 @@ from fedjob_operator.api.types import (
     MAX_CLIENTS,
     MAX_GROUPS,
     MAX_ROUNDS,
+    Bool,
     ConditionStatus,
     Counter,
     Digest,
@@ -25,9 +26,10 @@ from fedjob_operator.api.types import (
     Text,
     Time,
 )
+from fedjob_protocol._federation.names import MAX_SITES
 from fedjob_protocol.csv_columns import CsvColumns
 from fedjob_protocol.privacy.secure_api import Purpose
-from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Identifier, Number, Path, Whole
+from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Identifier, Number, Path, Whole, is_absent
 
 MAX_RECENT_ROUNDS = 10
 """Maximum number of rows of `status.recentRounds`."""
@@ -406,6 +408,54 @@ class ColumnsStatus(Answer):
     """Files that could not be matched by name."""
 
 
+class SiteVerdict(Answer):
+    """A site of the job's federation."""
+
+    name: Label
+    """Name of the site."""
+    verdict: Text | None = None
+    """NotJoined, Unanswered, AwaitingApproval, AwaitingKeys, Approved, Rejected (by a person), Refused (by its policy)
+    or Removed."""
+    message: Text | None = None
+    """Its reason for a rejection or a refusal; only for the first 10."""
+
+
+class JobFederation(Answer):
+    """The job's part in a federation."""
+
+    name: Label
+    """Name of the federation."""
+    sites: tuple[SiteVerdict, ...] = Field(min_length=1, max_length=MAX_SITES)
+    """The sites in the order of their indices, fixed when the job is accepted."""
+    analysis: Digest | None = None
+    """Digest of the analysis that the sites approve, written before it is announced."""
+    keys: Digest | None = None
+    """Digest of the list of the sites' keys."""
+    code: Digest | None = None
+    """Digest of the code in the analysis."""
+    init_from: Digest | None = None
+    """Digest of the initial model in the analysis."""
+    approved_rounds: RoundNumber | None = None
+    """Most rounds that the sites have approved. Up to this, `spec.rounds` needs no new approval."""
+    admitted_at: Time | None = None
+    """Time at which the hub admitted this analysis; unset while it does not."""
+    waiting_since: Time | None = None
+    """Set while a job that has started waits for sites. This uses no attempts, and extends activeDeadlineSeconds."""
+    continued_at: Time | None = None
+    """End of the last such wait. Time limits count from here at the earliest."""
+    has_report: Bool | None = None
+    """Of a complete job: true once the hub has the report, false if it cannot be built."""
+    is_published: Bool | None = None
+    """True once the hub knows the end of the job, and has the model of a complete one."""
+    message: Text | None = None
+    """Of a finished job: why the sites lack results."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the sites."""
+        return tuple(site.name for site in self.sites)
+
+
 class Serving(Answer):
     """The model servers of a complete job."""
 
@@ -496,6 +546,8 @@ class FederatedJobStatus(Answer):
     """Failed pods that are deleted to free their resources. They count like failed pods that are kept."""
     layout: tuple[LayoutEntry, ...] = Field(default=(), max_length=MAX_GROUPS)
     """Client indices of the groups, fixed when the job is accepted."""
+    federation: JobFederation | None = Field(default=None, exclude_if=is_absent)
+    """With `external.federation`: the sites and their verdicts."""
     startup: Startup | None = None
     """The current attempt to start the job; unset once the first round is open."""
     gpus: Gpus | None = None
@@ -543,7 +595,7 @@ class FederatedJobStatus(Answer):
     released_at: Time | None = None
     """Last time at which the job had no pods. Pods that failed before are only kept for their logs."""
     suspended_seconds: Counter = 0
-    """Seconds that the job was suspended since its start, which extend activeDeadlineSeconds."""
+    """Seconds that the job was suspended or waited for a federation, which extend activeDeadlineSeconds."""
     completion_time: Time | None = None
     """Time at which the job became Complete or Failed."""
 

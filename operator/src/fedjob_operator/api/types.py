@@ -92,6 +92,7 @@ class Phase(StrEnum):
     """States of a job, derived from its conditions."""
 
     PENDING = "Pending"
+    AWAITING_APPROVAL = "AwaitingApproval"
     STARTING = "Starting"
     RUNNING = "Running"
     WAITING_FOR_CLIENTS = "WaitingForClients"

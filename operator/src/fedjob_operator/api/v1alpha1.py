@@ -4,8 +4,9 @@ from collections.abc import Mapping
 from typing import Any, Final, Literal, Self
 
 from pydantic import Field
+from typing_extensions import override
 
-from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_operator.api.spec import FederatedJobSpec, _ListedSites
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import Counter, Label, ObjectName, Text, Time
 from fedjob_protocol.wire import Answer, Message
@@ -63,6 +64,25 @@ class FederatedJob(Message):
     """Desired state of the job."""
     status: FederatedJobStatus = FederatedJobStatus()
     """Observed state of the job, written by the operator."""
+
+    @override
+    def model_post_init(self, _context: Any, /) -> None:
+        """Show the sites in the status as the members of a federation's group, unless the spec lists them itself."""
+        for index, group in enumerate(groups := self.spec.client_groups):
+            if (external := group.external) is None or external.federation is None:
+                continue
+            sites = self.status.federation.names if self.status.federation else ()
+            if external.members != sites and (not external.members or isinstance(external.members, _ListedSites)):
+                external = external.model_copy(update={"members": _ListedSites(sites)})
+                listed = (*groups[:index], group.model_copy(update={"external": external}), *groups[index + 1 :])
+                vars(self)["spec"] = self.spec.model_copy(update={"client_groups": listed})
+
+    @override
+    def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
+        """Return a copy, whose members follow its own status."""
+        copy = super().model_copy(update=update, deep=deep)
+        copy.model_post_init(None)
+        return copy
 
     @property
     def training_uid(self) -> str:

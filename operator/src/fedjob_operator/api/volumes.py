@@ -4,15 +4,17 @@ import json
 import re
 from typing import Final
 
-from fedjob_operator.api.resolve import client_privacy
+from pydantic import Field
+
+from fedjob_operator.api.resolve import client_privacy, sites_of
 from fedjob_operator.api.rules import immutable_changes
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import ColumnsStatus, KeptVolume, LayoutEntry
-from fedjob_operator.api.types import Document, Index, as_object
+from fedjob_operator.api.types import Document, Index, Label, as_object
 from fedjob_operator.api.v1alpha1 import GROUP, JOB_LABEL, JOB_UID_LABEL, FederatedJob
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.secure_api import digest_of
-from fedjob_protocol.wire import Answer
+from fedjob_protocol.wire import Answer, is_absent
 
 CLAIM_ANNOTATION: Final = f"{GROUP}/volume"
 """On a job with rounds: ``JOB/CLAIM``. A copy under another name ignores it. Users may set it to `START_ANEW`."""
@@ -40,6 +42,11 @@ class VolumeRecord(Answer):
     late_indices: tuple[Index, ...] = ()
     privacy_digest: str | None = None
     """Of ``spec.privacy``, if the spec has it and is too large to be recorded."""
+    sites: tuple[Label, ...] | None = Field(
+        default_factory=lambda given: (sites_of(given["spec"]) or None) if given.get("spec") else None,
+        exclude_if=is_absent,
+    )
+    """Of a federation, which may have others by now."""
 
     def text(self) -> str:
         """Return the annotation; without the spec, if that makes it too large."""

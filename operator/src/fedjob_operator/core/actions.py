@@ -4,7 +4,7 @@ Pods are created under deterministic names, and all HTTP calls are idempotent by
 is harmless. An action is not started while another one with the same key is running.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import ClassVar
 
@@ -13,6 +13,8 @@ from typing_extensions import override
 from fedjob_operator.api.spec import JobCheckpoint
 from fedjob_operator.api.status import Origin
 from fedjob_operator.core.observed import PodRole, PodView
+from fedjob_protocol._federation.analysis import Analysis
+from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._step_api import StepTask
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, Leadership, RoundSpec
 from fedjob_protocol.client_api import Dismissal
@@ -159,9 +161,17 @@ class ReadRounds(Call):
 class ListReplaced(Call):
     """List the members, and the clients that are to be replaced."""
 
-    KEY = "replaced/{0.pod.incarnation}"
     groups: ExternalGroups | None = None
     """The external groups, if their members have names: some may have been added."""
+    is_urgent: bool = False
+    """True while members are about to register; the call is then repeated without the usual pause."""
+
+    KEY = "replaced/{0.pod.incarnation}"
+
+    @property
+    @override
+    def key(self) -> str:
+        return self.KEY.format(self) + "/urgent" * self.is_urgent
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -283,6 +293,44 @@ class SendSeeds(Call):
     seeds: Seeds
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListSites(_Keyed):
+    """Ask the hub for the sites of the federation."""
+
+    KEY = "sites"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Announce(_Keyed):
+    """Tell the hub the state of the job, which renews its lease. It replaces a running call that differs from it."""
+
+    KEY = "announce"
+    term: int
+    analysis: Analysis
+    state: JobState
+    message: str = ""
+    aggregator: str | None = None
+    """URL of the one that leads, or serves the model of a complete job."""
+    seen: str | None = field(default=None, compare=False)
+    """Tag of the last answer, if the call is to wait for another."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ShareCode(_Keyed):
+    """Upload the code of the analysis to the hub."""
+
+    KEY = "share-code"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ShareReport(_Keyed):
+    """Build the report of a complete job, and upload it to the hub."""
+
+    KEY = "share-report/{0.aggregator.incarnation}"
+    aggregator: PodView
+
+
+HubCall = ListSites | Announce | ShareCode | ShareReport
 AnyCall = (
     FetchInfo
     | ConfigureClient
@@ -301,5 +349,5 @@ AnyCall = (
     | AskParty
     | SendSeeds
 )
-Action = CreatePod | DeletePod | ReadLog | CheckPods | DeleteJob | FindOrigin | ServeModel | AnyCall
+Action = CreatePod | DeletePod | ReadLog | CheckPods | DeleteJob | FindOrigin | ServeModel | HubCall | AnyCall
 """All actions."""

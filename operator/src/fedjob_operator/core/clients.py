@@ -52,7 +52,13 @@ def member_name(job: FederatedJob, index: int) -> str | None:
 def external_groups(job: FederatedJob) -> ExternalGroups | None:
     """Return the external groups of an accepted job with their client indices; ``None`` if there are none."""
     groups = tuple(
-        ExternalGroup(group=entry.group, first=entry.first, count=entry.count, members=group.external.members)
+        ExternalGroup(
+            group=entry.group,
+            first=entry.first,
+            count=entry.count,
+            members=group.external.members,
+            has_hub=group.external.federation is not None,
+        )
         for entry, group in groups_of(job)
         if group.external is not None
     )

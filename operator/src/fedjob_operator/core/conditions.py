@@ -23,9 +23,12 @@ _STOPPED: Final = frozenset({Phase.SUSPENDING, Phase.SUSPENDED})
 TRANSITIONS: Final = MappingProxyType(
     {
         Phase.PENDING: frozenset({Phase.STARTING, Phase.FAILED}) | _STOPPED,
-        Phase.STARTING: frozenset({Phase.RUNNING, Phase.WAITING_FOR_CLIENTS}) | TERMINAL | _STOPPED,
-        Phase.RUNNING: frozenset({Phase.WAITING_FOR_CLIENTS}) | TERMINAL | _STOPPED,
-        Phase.WAITING_FOR_CLIENTS: frozenset({Phase.RUNNING}) | TERMINAL | _STOPPED,
+        Phase.AWAITING_APPROVAL: frozenset({Phase.STARTING, Phase.WAITING_FOR_CLIENTS, Phase.FAILED}) | _STOPPED,
+        Phase.STARTING: frozenset({Phase.AWAITING_APPROVAL, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
+        | TERMINAL
+        | _STOPPED,
+        Phase.RUNNING: frozenset({Phase.AWAITING_APPROVAL, Phase.WAITING_FOR_CLIENTS}) | TERMINAL | _STOPPED,
+        Phase.WAITING_FOR_CLIENTS: frozenset({Phase.AWAITING_APPROVAL, Phase.RUNNING}) | TERMINAL | _STOPPED,
         # The suspension may be cancelled before all pods are gone.
         Phase.SUSPENDING: frozenset({Phase.SUSPENDED, Phase.STARTING, Phase.FAILED}),
         Phase.SUSPENDED: frozenset({Phase.STARTING, Phase.FAILED}),
@@ -147,6 +150,8 @@ def derive_phase(status: FederatedJobStatus) -> Phase:
         return Phase.PENDING
     progressing = status.condition(ConditionType.PROGRESSING)
     reason = progressing.reason if progressing else None
+    if reason == Reason.AWAITING_APPROVAL:
+        return Phase.AWAITING_APPROVAL
     if status.start_time is None or reason == Reason.RESUMED:
         return Phase.STARTING
     return Phase.WAITING_FOR_CLIENTS if reason in NO_QUORUM else Phase.RUNNING
@@ -163,7 +168,9 @@ def _decisive_condition(status: FederatedJobStatus, phase: Phase) -> Condition |
             return accepted
         case Phase.SUSPENDING | Phase.SUSPENDED:
             return status.condition(ConditionType.SUSPENDED)
-        case Phase.STARTING if progressing and progressing.reason in BEFORE_PODS:
+        case Phase.STARTING | Phase.AWAITING_APPROVAL | Phase.WAITING_FOR_CLIENTS if (
+            progressing and progressing.reason in BEFORE_PODS
+        ):
             return progressing
     kinds = (ConditionType.AGGREGATOR_READY, ConditionType.CLIENTS_READY)
     unready = [found for kind in kinds if (found := status.condition(kind)) and not status.holds(kind)]
@@ -180,7 +187,8 @@ def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condit
     warnings = {Reason.GPU_UNAVAILABLE, Reason.TOKEN_SHARED}
     if phase is Phase.RUNNING and clients and clients is not condition and clients.reason in warnings:
         return f"{condition.message}; {clients.message}"
-    if phase is Phase.WAITING_FOR_CLIENTS and (remedy := quorum_remedy(job, status.clients.ready)):
+    lacks_clients = phase is Phase.WAITING_FOR_CLIENTS and condition.reason not in BEFORE_PODS
+    if lacks_clients and (remedy := quorum_remedy(job, status.clients.ready)):
         return f"{condition.message[: MAX_MESSAGE - len(remedy) - 2]}; {remedy}"
     return condition.message
 

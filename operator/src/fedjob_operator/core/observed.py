@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.volumes import VolumeRecord
+from fedjob_protocol._federation.admin_api import JobView, SiteView
+from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._step_api import ClientAnswer, StepTask
 from fedjob_protocol.aggregator_api import AggregatorState, Member, RoundLog, RoundView
 from fedjob_protocol.client_api import ClientInfo, EvaluationState, EvaluationView
@@ -197,6 +199,25 @@ class ModelServersSeen:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SharedReport:
+    """Result of `ShareReport`."""
+
+    problem: str | None = None
+    """Reason why the sites get none."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HubSeen:
+    """The last answers of a federation's hub."""
+
+    sites: tuple[SiteView, ...] | None = None
+    job: JobView | None = None
+    announced: object = None
+    """The `Announce` that `job` answers."""
+    report: SharedReport | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaSeen:
     """The last answers of one aggregator."""
 
@@ -302,6 +323,9 @@ class Observed:
     round_log: Mapping[str, RoundLog] = field(default_factory=dict)
     """The last answer to `ReadRounds`, by its key."""
     origin: OriginSeen | None = None
+    analysis: Analysis | None = None
+    """Of a job in a federation, once all its parts are known. The reconcile loop builds it."""
+    hub: HubSeen = field(default_factory=HubSeen)
     model_wanted_at: datetime | None = None
     """Last time at which another job requested this job's model."""
     model_servers: ModelServersSeen | None = None
