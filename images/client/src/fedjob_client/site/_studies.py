@@ -72,4 +72,4 @@ def check_model(trainers: Collection[str], model: str) -> None:
 def allows_site_estimates(site: Site) -> bool:
     """Return the consent, whose default follows from the demand for secure sums."""
     stated = site.statistics.allow_site_estimates if site.statistics else False
-    return site.require.secure_aggregation is None if stated is None else stated
+    return not (site.require.secure_aggregation or site.require.federation_rule) if stated is None else stated

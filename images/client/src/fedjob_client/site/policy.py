@@ -17,7 +17,7 @@ from pydantic import (
 )
 
 from fedjob_client.data.disclosure import Disclosure
-from fedjob_client.data.reading.options import Cells
+from fedjob_client.site._column_offer import ColumnOffers
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.names import Label
 from fedjob_protocol._study.parameters import STUDY
@@ -73,7 +73,7 @@ class SiteData(BaseModel):
 class _StrictData(SiteData):
     """A data set of a strict policy. In any other, ``offer`` may be a parameter of the site's own trainer."""
 
-    offer: Annotated[Cells, Field(min_length=1)] = ()
+    offer: ColumnOffers = Field(default={})
     """The only columns that jobs see. Default: all that are not ignored."""
 
 
@@ -147,13 +147,15 @@ class Required(Message):
         rule = given.get("secureAggregation") if isinstance(given, dict) else None
         if not isinstance(rule, dict) or "federation" not in rule:
             return given
+        if "parties" in rule:
+            raise ValueError("secureAggregation has both federation and parties; remove one")
         return {key: value for key, value in given.items() if key != "secureAggregation"} | {"federationRule": rule}
 
     @field_validator("secure_aggregation", mode="before")
     @classmethod
     def _has_value(cls, rule: Any) -> Any:
         if rule is None:
-            raise ValueError("has no value, which would demand nothing; list the parties below it, or remove the line")
+            raise ValueError("has no value, which would demand nothing; give federation or parties, or remove the line")
         return rule
 
 

@@ -11,12 +11,14 @@ from typing_extensions import override
 
 from fedjob_client.data.parameters import describe, read_parameters
 from fedjob_client.errors import SettingsError
+from fedjob_client.site._columns import offered_columns, settled
 from fedjob_client.site.offers import declared_format
 from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile, _StrictFile
 from fedjob_protocol._study.parameters import ORDINAL
 from fedjob_protocol.builtin import DATA_SETS, MODELS
 from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_parts, url_problem
 from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.wire import printable
 from fedjob_protocol.yaml_files import BoundedLoader, fail_at, read_text, yaml_errors
 
 _log = logging.getLogger(__name__)
@@ -47,17 +49,39 @@ def read_site(file: Path) -> Site:
     Raises:
         SettingsError: It cannot be read, or has an unknown or repeated field.
     """
+    return _site_of(_read_document(file)[1], file)
+
+
+def _read_document(file: Path) -> tuple[str, Any]:
+    """Return the text of a policy, and its content; raise `SettingsError`."""
     try:
         text = read_text(file)
-        with yaml_errors(text):
-            document = yaml.load(text, _Loader)  # noqa: S506 - a SafeLoader
-        site = SiteFile.model_validate(document or {})
-        if site.strict:
-            site = _StrictFile.model_validate(document)
-    except ValidationError as error:
-        raise SettingsError(f"{file}: {describe(error, SiteFile)}") from None
+        return text, _parsed(text)
     except ValueError as error:  # also PyYAML's, for a date that does not exist
         raise SettingsError(f"{file} cannot be read: {str(error).removeprefix('cannot be read: ')}") from error
+
+
+def _parsed(text: str) -> Any:
+    with yaml_errors(text):
+        return yaml.load(text, _Loader)  # noqa: S506 - a SafeLoader
+
+
+def _validated(document: Any, file: Path) -> Site:
+    try:
+        site = SiteFile.model_validate(document or {})
+        if site.strict or (site.approval and "strict" not in site.model_fields_set):
+            site = _StrictFile.model_validate(document | {"strict": True})
+    except ValidationError as error:
+        problem = describe(error, SiteFile).replace("require.federationRule", "require.secureAggregation", 1)
+        raise SettingsError(f"{file}: {printable(problem)}") from None
+    for key in {"federationRule", "federation_rule"}.intersection((document or {}).get("require", ())):
+        raise SettingsError(f"{file}: require.{key} is not known")
+    return site
+
+
+def _site_of(document: Any, file: Path) -> Site:
+    """Return the policy that a file with this content would have; raise `SettingsError`."""
+    site = _validated(document, file)
     if not document:
         _log.warning("%s is empty: it offers no data and demands no privacy", file)
     models = [*MODELS, ORDINAL]
@@ -94,14 +118,14 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
     """Check an entry, and make its paths absolute."""
     entry, reader = site.data[name], declared_format(site, name)
     own = entry.model_extra or {}
-    if (getattr(entry, "offer", ()) and reader != TABLE) if site.strict else ("offer" in own and reader in DATA_SETS):
+    if (offered_columns(entry) and reader != TABLE) if site.strict else ("offer" in own and reader in DATA_SETS):
         raise SettingsError(f"{file}: data.{name}: offer needs `strict: true`, and `name: table` in this entry")
     # A custom trainer may open any other URL in testPath itself.
     for given in (entry.path, *(own[key] for key in TEST_PATHS if is_object_url(str(own.get(key))))):
         if isinstance(given, str) and (problem := url_problem(given)):
             raise SettingsError(f"{file}: data.{name}: {problem}")
     # Without statistics, "table" may be a name that a custom trainer knows.
-    if reader in DATA_SETS and (reader != TABLE or site.statistics is not None):
+    if reader in DATA_SETS and (reader != TABLE or site.statistics is not None or offered_columns(entry)):
         read_parameters(DATA_SETS[reader], own, where=f"{file}: data.{name}", error=SettingsError)
     paths = {key: _test_path(own[key], file) for key in TEST_PATHS if isinstance(own.get(key), str)}
     if entry.path is not None and not is_object_url(entry.path):
@@ -109,7 +133,10 @@ def _resolved(site: Site, name: str, file: Path) -> SiteData:
         if not path.exists():
             raise SettingsError(f"{file}: data: there is no file or folder {path}")
         paths["path"] = str(path)
-    return entry.model_copy(update=paths)
+    try:
+        return settled(entry).model_copy(update=paths)
+    except ValueError as error:
+        raise SettingsError(f"{file}: data.{name}: {error}") from None
 
 
 def _test_path(given: str, file: Path) -> str:

@@ -5,12 +5,14 @@ from typing import Any, Final
 
 from pydantic.alias_generators import to_camel
 
+from fedjob_client.data.reading._terms import ColumnTerms
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import RefusedError
+from fedjob_client.site._columns import column_terms
 from fedjob_client.site.policy import RecordRule, Site
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Message
 
 RULE: Final = "require.recordPrivacy"
@@ -65,7 +67,7 @@ def with_record_demand(site: Site, wanted: ClientConfig, allowed: ClientConfig) 
             raise RefusedError(f"{RULE}: only the site may set {key} of {name}; {hint}")
     demand = RecordDemand(data=name, rule=rule)
     if allowed.data.name == TABLE:
-        demand = _for_table(demand, own)
+        demand = _for_table(demand, own, column_terms(site, name) if name in site.data else {})
         for column in wanted.privacy.columns or ():
             demand.check_column(name_key(column.name), is_category=column.categories is not None)
     return DemandingConfig.model_construct(**dict(allowed), record_demand=demand)
@@ -75,11 +77,13 @@ def _given(parameters: Mapping[str, Any]) -> dict[str, Any]:
     return {to_camel(key): value for key, value in parameters.items() if value is not None}
 
 
-def _for_table(demand: RecordDemand, own: Mapping[str, Any]) -> RecordDemand:
+def _for_table(demand: RecordDemand, own: Mapping[str, Any], offered: Mapping[str, ColumnTerms]) -> RecordDemand:
     numeric, categorical = (frozenset(map(name_key, own.get(kind, ()))) for kind in ("numeric", "categorical"))
     if "label" not in own or not (own.get("classes") or own.get("positive") or name_key(own["label"]) in numeric):
         hint = "its policy needs label, and classes, positive or the label in numeric"
         raise RefusedError(f"{RULE}: the site has not fixed the outcome of {demand.data}; {hint}")
+    numeric |= {key for key, terms in offered.items() if terms.kind is Kind.NUMBER}
+    categorical |= {key for key, terms in offered.items() if terms.kind is Kind.CATEGORY}
     if own.get("missing") == "Drop":
         hint = "use Fill in the site's policy"
         raise RefusedError(f"{RULE}: with missing: Drop, the number of rows would tell the gaps in each column; {hint}")
