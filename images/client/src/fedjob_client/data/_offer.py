@@ -1,13 +1,15 @@
 """The terms on which a site offers a file to a job. Must not import NumPy: the site's policy makes them."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pydantic import Field
 
+from fedjob_client.data.reading._terms import ColumnTerms
 from fedjob_client.data.reading.options import Wanted
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.summary import Kind
 from fedjob_protocol.wire import Message
 
 
@@ -19,14 +21,34 @@ class StrictTerms(Message):
     withheld: frozenset[str] = frozenset()
     """Keys of the columns in the policy's ``ignore``."""
     ignored_by_job: frozenset[str] = frozenset()
-    offered: frozenset[str] | None = None
-    """Keys of the columns in its ``offer``."""
+    offered: Mapping[str, ColumnTerms] | None = None
+    """The columns in its ``offer``, by key."""
     trainers: tuple[str, ...] = ()
     allows_site_estimates: bool = True
 
     def shows(self, key: str) -> bool:
         """Return whether jobs may see a column."""
         return key not in self.withheld and (self.offered is None or key in self.offered)
+
+    @property
+    def categorical(self) -> frozenset[str]:
+        """Keys of the columns that are offered as categories."""
+        return frozenset(key for key, terms in (self.offered or {}).items() if terms.kind is Kind.CATEGORY)
+
+    def limited(self, wanted: Wanted) -> Wanted:
+        """Return hints with which only the offered columns exist."""
+        if self.offered is None:
+            return wanted
+        keys = frozenset(self.offered)
+        return replace(
+            wanted,
+            expected=wanted.expected | {key for key in keys if not key.isdecimal()},
+            ignored=wanted.ignored & (keys | self.withheld),  # else a guess at a rule's source would be an error
+            only=keys if wanted.only is None else wanted.only & keys,
+            categorical=wanted.categorical | (self.categorical - wanted.numeric),
+            groups=wanted.groups & keys,
+            offered=self.offered,
+        )
 
 
 class Offer(Message):
@@ -47,15 +69,13 @@ class Offer(Message):
 
     def limited(self, wanted: Wanted) -> Wanted:
         """Return hints with which a job can neither make a row the header, nor use a column that identifies rows."""
-        if self.strict and (offered := self.strict.offered):
-            only = offered if wanted.only is None else wanted.only & offered
-            wanted = replace(wanted, only=only, groups=wanted.groups & offered)
-        return replace(
+        wanted = replace(
             wanted,
             expected=wanted.expected & self.columns,
             released=frozenset({*self.columns, *(() if self.label_place is None else [self.label_place])}),
             trusts_names="columns" not in self.chosen,
         )
+        return self.strict.limited(wanted) if self.strict else wanted
 
 
 class OfferedData(DataConfig):

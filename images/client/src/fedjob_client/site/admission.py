@@ -12,6 +12,7 @@ from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.options import Cell
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.site._algorithms import check_algorithm
+from fedjob_client.site._columns import column_terms
 from fedjob_client.site._studies import allows_site_estimates, check_study
 from fedjob_client.site.offers import (
     CSV,
@@ -132,7 +133,7 @@ def _strict_terms(site: Site, name: str, ignored: Iterable[Cell], by_job: object
         data=name,
         withheld=frozenset(map(name_key, ignored)),
         ignored_by_job=frozenset(map(name_key, by_job if isinstance(by_job, list) else ())),
-        offered=frozenset(map(name_key, getattr(site.data[name], "offer", ()))) or None,
+        offered=column_terms(site, name) or None,
         trainers=site.trainers,
         allows_site_estimates=allows_site_estimates(site),
     )

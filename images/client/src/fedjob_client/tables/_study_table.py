@@ -87,7 +87,8 @@ class StudyTable(SiteTable):
     @property
     def _factors(self) -> frozenset[str]:
         """The columns that the parameters make factors, whatever the formula says."""
-        return frozenset(map(name_key, (*self.settings.categorical, *self.settings.reference)))
+        offered = self._offer.strict.categorical if self._offer and self._offer.strict else ()
+        return frozenset(map(name_key, (*self.settings.categorical, *self.settings.reference, *offered)))
 
     @override
     def _checked(self, settings: TableParameters) -> TableParameters:

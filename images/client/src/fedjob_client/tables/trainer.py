@@ -251,7 +251,7 @@ class TableTrainer:
             return
         table = self.site.train.table
         if table.rows != self._whole_file.rows:
-            remedy = "start the client again, or set header in the site's policy"
+            remedy = "leave the file as it is while a job runs, or set header in the site's policy"
             raise RefusedError(f"strict: two readings of the site's file give different rows; {remedy}")
         columns = [column_of(table, key, "that the model needs") for key in sorted(keys)]
         self._history.use(self._whole_file, used_rows(self.site, columns, self.limits.min_cell))

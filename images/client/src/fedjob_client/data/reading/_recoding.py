@@ -34,8 +34,9 @@ def recoded(grid: Grid, settings: FileFormat, wanted: Wanted, notes: list[str]) 
         name, rule = rules.get(place, (grid.name(place), ColumnRule()))
         grid = grid.changed(place, rule=rule, rule_name=name)
         key = name_key(name)
-        if wanted.includes(key) or (key not in wanted.ignored and (key in wanted.groups or rule.missing)):
-            grid = _column(grid, place, settings, notes, wants_numbers=key in wanted.numeric - wanted.categorical)
+        may_group = key not in wanted.ignored and wanted.knows(key) and (key in wanted.groups or rule.missing)
+        if wanted.includes(key) or may_group:
+            grid = _column(grid, place, settings, wanted, notes)
         if place in rules and wanted.includes(key):
             parts = ", ".join(rule.model_dump(by_alias=True, exclude_defaults=True))
             notes.extend([f"column {name!r} is read with a rule: {parts} (data.parameters.recode)"] if parts else [])
@@ -49,8 +50,11 @@ def _by_place(grid: Grid, rules: Mapping[str, ColumnRule], wanted: Wanted) -> di
         source = name_key(name if rule.source is None else rule.source)
         where = f"data.parameters.recode.{name}"
         if source not in keys:
-            if wanted.allows_idle_rules:
+            if wanted.allows_idle_rules or not wanted.knows(name_key(name)):
                 continue
+            if wanted.offered is not None:
+                found = f"the site's offer names {name_key(name)}, whose column the file lacks"
+                raise RefusedError(f"strict: {found}; give the file's name for it as `from` in the site's policy")
             remedy = "give the file's name for it as `from`, or move the rule to the groups that have the column"
             raise DataError(f"has no column {source!r} for {where}; it has {shortened(keys, 20)}; {remedy}")
         if source != name_key(name) and source in wanted.ignored:
@@ -75,8 +79,11 @@ def _renamed(grid: Grid, new: Mapping[int, str]) -> Grid:
     return replace(grid, names=[new.get(place, name) for place, name in enumerate(names)])
 
 
-def _column(grid: Grid, place: int, settings: FileFormat, notes: list[str], *, wants_numbers: bool) -> Grid:
-    rule, original = grid.facts_of(place).rule, grid
+def _column(grid: Grid, place: int, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
+    rule, name, original = grid.facts_of(place).rule, grid.facts_of(place).rule_name, grid
+    terms = (wanted.offered or {}).get(key := name_key(name))
+    # The policy's kind decides between codes and labels, so that its categories mean the same in every job.
+    wants_numbers = terms.kind is Kind.NUMBER if terms and terms.kind else key in wanted.numeric - wanted.categorical
     converts = bool(rule.below or rule.above or rule.factor != 1 or rule.shift)
     grid = _replaced(original, place, settings, uses_labels=True)
     kind = Kind.DATE if rule.dates or rule.last_year else None
@@ -85,7 +92,9 @@ def _column(grid: Grid, place: int, settings: FileFormat, notes: list[str], *, w
     if rule.codes or ((wants_numbers or converts) and _has_words(grid, place)):
         grid = _replaced(original, place, settings, uses_labels=False)
     if converts:
-        grid = _converted(grid, place, settings, notes)
+        # Notes and errors must not tell the file's own name of an offered column.
+        names = [name if at == place else grid.name(at) for at in range(len(grid.columns))] if terms else grid.names
+        grid = replace(_converted(replace(grid, names=names), place, settings, notes), names=grid.names)
     # An identifier stays one under another name or unit, or as a code.
     return grid.changed(place, kind=kind) if kind in UNUSABLE else grid
 

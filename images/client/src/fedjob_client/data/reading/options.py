@@ -1,10 +1,12 @@
 """Settings of the reader."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Annotated, Literal, TypeAlias
 
 from pydantic import BeforeValidator, Field, field_validator
 
+from fedjob_client.data.reading._terms import ColumnTerms
 from fedjob_protocol.wire import Message
 
 Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
@@ -91,6 +93,12 @@ class Wanted:
     """True if rows of a text file may end early, because the caller refuses empty cells in the columns that it uses."""
     allows_idle_rules: bool = False
     """True if `FileFormat.recode` was written for another file, which may have further columns."""
+    offered: Mapping[str, ColumnTerms] | None = None
+    """If set, the file has to fit these terms, and no note or list of names tells of its other columns."""
+
+    def knows(self, key: str) -> bool:
+        """Return whether a column exists for the job."""
+        return self.offered is None or key in self.offered
 
     def includes(self, key: str) -> bool:
         """Return whether a column is read."""

@@ -61,6 +61,7 @@ def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, note
     keys = tuple(name_key(grid.name(place)) for place in range(len(grid.columns)))
     used = _places(grid, keys, wanted)
     places = {key: place for key, place in used.items() if wanted.includes(key)}
+    grid = _as_offered(grid, places, settings, wanted)
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
     check = partial(refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric"))
     check(place for key, place in places.items() if key in kinds)
@@ -84,13 +85,28 @@ def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, note
         source=source,
         rows=grid.rows,
         columns=columns,
-        keys=keys,
+        keys=keys if grid.header is None and not settings.columns else tuple(filter(wanted.knows, keys)),
         has_header=grid.header is not None,
         notes=tuple(dict.fromkeys(notes))[:MAX_NOTES],
         line_of=grid.line_of,
         groups={key: cells.groups(place) for key, place in used.items() if key in wanted.groups},
         identifiers={key: codes for key, codes in patients.items() if codes is not None},
     )
+
+
+def _as_offered(grid: "Grid", places: Mapping[str, int], settings: FileFormat, wanted: Wanted) -> "Grid":
+    """Apply a policy's terms to the columns that are read; raise `RefusedError` if one contradicts them."""
+    from fedjob_client.data.reading._offered import check_terms, with_terms  # noqa: PLC0415
+    from fedjob_client.data.reading.columns import Columns  # noqa: PLC0415
+
+    if (offered := wanted.offered) is None:
+        return grid
+    grid = with_terms(grid, {place: offered[key] for key, place in places.items()})
+    cells = Columns(grid, settings, [])
+    for key, place in places.items():
+        if offered[key].kind:
+            check_terms(cells, place, key, offered[key], is_released=wanted.released is None or key in wanted.released)
+    return grid
 
 
 def _places(grid: "Grid", keys: Sequence[str], wanted: Wanted) -> dict[str, int]:

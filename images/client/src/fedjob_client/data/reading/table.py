@@ -40,7 +40,7 @@ class Table:
     columns: Mapping[str, Column]
     """By key, in the order of the file, without those that are ignored."""
     keys: tuple[str, ...]
-    """Keys of all columns in the order of the file, also of those that are ignored."""
+    """Keys of all columns in the order of the file, also of ignored ones; with an offer, only its names."""
     has_header: bool
     notes: tuple[str, ...]
     """Each guess, with the parameter that overrides it. They quote neither cells nor the file's name."""

@@ -39,10 +39,12 @@ class WholeFile:
 
     def check_names(self, terms: StrictTerms) -> None:
         """Raise `RefusedError` if the policy names a column that the file lacks, and so may have under a new name."""
-        for rule, keys in (("ignore", terms.withheld), ("offer", terms.offered or frozenset())):
-            if lacking := sorted(keys - {*self.keys, *self.keys_in_file}):
-                found = f"the site's {rule} names {shortened(lacking, 3)}, which the file of {terms.data} lacks"
-                raise RefusedError(f"strict: {found}; if the column has a new name, write that in the site's policy")
+        rule, lacking = "ignore", terms.withheld - {*self.keys, *self.keys_in_file}
+        if terms.offered:  # a withheld column then stays hidden under any name
+            rule, lacking = "offer", frozenset(terms.offered) - {*self.keys}
+        if lacking:
+            found = f"the site's {rule} names {shortened(sorted(lacking), 3)}, which the file of {terms.data} lacks"
+            raise RefusedError(f"strict: {found}; if the column has a new name, write that in the site's policy")
 
     def check_listed(self, keys: Iterable[str], terms: StrictTerms) -> None:
         """Raise `ColumnError` if a job sets the kind of a column that is absent or withheld, alike for both."""
@@ -60,6 +62,7 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer) -> WholeFile:
     names = frozenset(key for key in offer.columns if not key.isdecimal())
     # A column that cannot be read is an error only if it is asked for.
     wanted = Wanted(expected=names, only=frozenset(), allows_short_rows=data.name != TABLE)
+    wanted = offer.strict.limited(wanted) if offer.strict else wanted
     with naming(str(data.path)):
         grid = read_grid(path_of(data), form, wanted, [])
         renamed = recoded(grid, form, wanted, [])
