@@ -6,13 +6,13 @@ from functools import partial
 import aiohttp
 from starlette.datastructures import Headers
 from starlette.requests import Request
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fedjob_aggregator.http.clients import MAX_REGISTRATION_BYTES
-from fedjob_aggregator.http.proxy import BLOCK_BYTES, Forwarded, kept_headers
+from fedjob_aggregator.http._passing import forwarding_session, pass_on
+from fedjob_aggregator.http.proxy import Forwarded, kept_headers
 from fedjob_protocol.credentials import PEER, credential, holder_of, member_boot_id
 from fedjob_protocol.errors import ErrorCode, Refusal
-from fedjob_protocol.http_application import problem, read_body, while_connected
+from fedjob_protocol.http_application import problem
 from fedjob_protocol.routes import PEER_HEADER, REGISTER_PATH, TOKEN_HEADER
 
 
@@ -41,10 +41,18 @@ class Forwarding:
         if url == "" or not self._is_of_member(scope):
             await self._app(scope, receive, send)
             return
+        has_begun = False
+
+        async def answer(message: Message) -> None:
+            nonlocal has_begun
+            has_begun = True
+            await send(message)
+
         try:
-            await self._forward(url, Request(scope, receive), send)
+            await self._forward(url, Request(scope, receive), answer)
         except Refusal as refusal:
-            await problem(refusal)(scope, receive, send)
+            if not has_begun:
+                await problem(refusal)(scope, receive, send)
 
     def _is_of_member(self, scope: Scope) -> bool:
         if scope["type"] != "http":
@@ -58,15 +66,10 @@ class Forwarding:
         """Send a request to the leader, and its answer to the member."""
         if url is None:
             raise Refusal(ErrorCode.UNAVAILABLE, "the job has no leader now; try again")
-        self._session = self._session or aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
+        session = self._session = self._session or forwarding_session()
         headers = [(name.decode(), value.decode("latin-1")) for name, value in kept_headers(request.headers.raw)]
         if self._key is not None and request.client is not None:
             headers.append((PEER_HEADER, credential(self._key, PEER + request.client.host)))
         target = f"{url}{request.url.path}?{request.url.query}"
-        forwarded = partial(Forwarded, request.method, target, headers, authority=self._authority)
-        length = request.headers.get("Content-Length", "0")
-        if length.isdigit() and int(length) > BLOCK_BYTES:
-            await forwarded(request.stream()).exchange(self._session, send)
-            return
-        body = await read_body(request, MAX_REGISTRATION_BYTES if request.url.path == REGISTER_PATH else BLOCK_BYTES)
-        await while_connected(request, forwarded(body).exchange(self._session, send))
+        forwarded = partial(Forwarded, request.method, target, headers, authority=self._authority, name="the leader")
+        await pass_on(request, lambda body: forwarded(body).exchange(session, send))

@@ -315,7 +315,8 @@ async def _initial_model(model: InitialModel, request: Request) -> Response:
         from fedjob_aggregator.http.proxy import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
 
         headers = {} if model.token is None else {routes.TOKEN_HEADER: model.token}
-        return Forwarded("GET", model.location, headers, authority=model.authority)
+        headers |= {name: request.headers[name] for name in ("Range", "If-Range") if name in request.headers}
+        return Forwarded("GET", model.location, headers, authority=model.authority, name="the server of initFrom")
     try:
         digest = await asyncio.to_thread(sha256_of, Path(model.location))
         return file_response(Path(model.location), request, model_headers(digest, 0))

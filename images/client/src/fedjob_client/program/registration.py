@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 
 from pydantic import BaseModel, ValidationError
 from starlette.types import ASGIApp, Message
-from tenacity import AsyncRetrying, retry_if_exception
+from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, stop_after_delay
 
 from fedjob_client.data.parameters import first_error
 from fedjob_client.program._answers import undelivered
@@ -23,9 +23,11 @@ from fedjob_client.program.service import Service
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.tasks.machine import pause_seconds
 from fedjob_client.tasks.transfer import TransferError
+from fedjob_protocol._federation.routes import PASS_VARIABLE
 from fedjob_protocol.errors import ErrorCode, quote
 from fedjob_protocol.process import EXIT_FATAL, exit_now
 from fedjob_protocol.registration import (
+    LOST_SECONDS,
     MAX_REQUEST_CHARACTERS,
     MAX_REQUESTS,
     POLL_SECONDS,
@@ -45,6 +47,10 @@ MAX_POLL_BYTES: Final = 2 * MAX_REQUESTS * MAX_REQUEST_CHARACTERS
 """Largest answer to a poll; JSON in JSON has up to twice its length."""
 REFUSED_SECONDS: Final = 30.0
 """Pause after a refusal that only a change of settings can resolve."""
+HUB_PAUSE_SECONDS: Final = 0.2
+"""Pause between the first tries at a hub, where a member usually starts a moment before its aggregator."""
+HUB_REFUSED_SECONDS: Final = 1.0
+"""Pause after a refusal at a hub. If it is meant to last, the agent stops this member."""
 SHORTEST_POLL_SECONDS: Final = 1.0
 """Pause after a poll without new requests, which some proxies answer at once."""
 IDENTITY_FILE: Final = "identity"
@@ -68,6 +74,8 @@ class Membership:
         self._service = service
         self._transfer = service.transfer
         self._api = api
+        self._transfer.site_pass = os.environ.get(PASS_VARIABLE) or None
+        self._has_hub = self._transfer.site_pass is not None
         state = service.settings.state_dir
         if state is None:
             _log.warning("there is no audit log, and after a restart the server sees a new client: set --state-dir")
@@ -111,8 +119,9 @@ class Membership:
                 if error.code == ErrorCode.REPLACED:
                     _log.error("%s: %s; this client stops", self._transfer.server_url, error.message)
                     exit_now(EXIT_FATAL)
-                self._failed(error, logging.ERROR, "%s refuses this client, trying again every 30 s: %s")
-                await asyncio.sleep(REFUSED_SECONDS)
+                pause = HUB_REFUSED_SECONDS if self._has_hub else REFUSED_SECONDS
+                self._failed(error, logging.ERROR, f"%s refuses this client, trying again every {pause:g} s: %s")
+                await asyncio.sleep(pause)
 
     def _retrying(self, is_transient: Callable[[TransferError], bool], warning: str) -> AsyncRetrying:
         """Retry without limit after transient errors."""
@@ -120,12 +129,18 @@ class Membership:
         def retries(error: BaseException) -> bool:
             if not (isinstance(error, TransferError) and is_transient(error)):
                 return False
-            self._failed(error, logging.WARNING, warning)
+            if self._has_hub and error.code == ErrorCode.UNAVAILABLE:
+                self._failed(error, logging.INFO, "waiting for the job at %s: %s")
+            else:
+                self._failed(error, logging.WARNING, warning)
             return True
 
-        return AsyncRetrying(
-            retry=retry_if_exception(retries), wait=lambda state: pause_seconds(state.attempt_number, self._secret)
-        )
+        return AsyncRetrying(retry=retry_if_exception(retries), wait=self._pause)
+
+    def _pause(self, state: RetryCallState) -> float:
+        """Return the pause before the next try. At a hub, it adds at most a tenth to the time waited so far."""
+        pause = pause_seconds(state.attempt_number, self._secret)
+        return min(pause, max(HUB_PAUSE_SECONDS, state.idle_for / 10)) if self._has_hub else pause
 
     def _failed(self, error: TransferError, level: int, message: str) -> None:
         """Log an error unless it is repeated, and go on to the next address of the server."""
@@ -207,11 +222,20 @@ class Membership:
             await self._deliver(request, answer, describe(answer))
 
     async def _deliver(self, request: MemberRequest, answer: MemberAnswer, about: Outgoing) -> TransferError | None:
-        """Send an answer once; return the error, if any."""
+        """Send an answer; return the error, if any.
+
+        At a hub it is repeated, since the operator does not notice a restart of the hub, and would go on waiting.
+        """
         url = self._transfer.server_url + ANSWER_PATH.format(request=request.id)
         body = answer.model_dump_json(by_alias=True)
+        retrying = AsyncRetrying(
+            retry=retry_if_exception(lambda error: isinstance(error, TransferError) and error.retryable),
+            wait=lambda state: pause_seconds(state.attempt_number, self._secret),
+            stop=stop_after_delay(LOST_SECONDS if self._has_hub else 0),
+            reraise=True,
+        )
         try:
-            await self._transfer.send_json("PUT", url, body, seconds=TRY_SECONDS, about=about)
+            await retrying(self._transfer.send_json, "PUT", url, body, seconds=TRY_SECONDS, about=about)
         except TransferError as error:
             _log.debug("the answer to %s %s was not accepted: %s", request.method, request.path, error)
             return error

@@ -18,6 +18,7 @@ from fedjob_client.site.proxies import Proxy
 from fedjob_client.tasks._responses import TransferError, read_answer, read_bounded, refusal_of
 from fedjob_client.tasks._session import only_https, payload_of
 from fedjob_protocol import routes
+from fedjob_protocol._federation.routes import SITE_HEADER
 from fedjob_protocol.client_api import ModelOrigin
 from fedjob_protocol.privacy.tls import TlsError, verified
 
@@ -38,6 +39,8 @@ class Connection:
         self._roots = deque(root.rstrip("/") for root in roots)
         self.token: str | None = None
         """Token that a member received when it registered."""
+        self.site_pass: str | None = None
+        """Pass of a member at the hub of a federation."""
         self.proxies: Mapping[str, Proxy] = {}
         """Proxies of a member, by the URL of its server."""
         self._write_line: Callable[[Outgoing, str, int, str], None] | None = None
@@ -106,7 +109,7 @@ class Connection:
                     method,
                     **target,
                     data=payload_of(body, limit) if isinstance(body, EncodedUpdate) else body,
-                    headers=headers,
+                    headers={**headers, SITE_HEADER: self.site_pass} if self.site_pass else headers,
                     expect100=isinstance(body, EncodedUpdate) and body.size > EXPECT_BYTES,
                     timeout=aiohttp.ClientTimeout(
                         sock_connect=CONNECT_SECONDS,
