@@ -3632,6 +3632,428 @@ spec:
     subresources:
       status: {}
 ---
+# Source: fedjob/templates/crd.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  labels:
+    app.kubernetes.io/instance: fedjob
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: fedjob-operator
+    app.kubernetes.io/part-of: fedjob
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: fedjob-0.3.0
+  name: federations.fedjob.dev
+spec:
+  group: fedjob.dev
+  names:
+    kind: Federation
+    listKind: FederationList
+    plural: federations
+    singular: federation
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Whether the hub answers.
+      jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: READY
+      type: string
+    - description: Connected and all sites.
+      jsonPath: .status.summary.sites
+      name: SITES
+      type: string
+    - description: Jobs that the sites have admitted.
+      jsonPath: .status.summary.running
+      name: RUNNING
+      type: integer
+    - description: Jobs that wait for sites.
+      jsonPath: .status.summary.waiting
+      name: WAITING
+      type: integer
+    - description: Why the federation is in its state.
+      jsonPath: .status.reason
+      name: REASON
+      type: string
+    - description: The address that sites connect to.
+      jsonPath: .spec.url
+      name: URL
+      type: string
+    - description: Time since the Federation was created.
+      jsonPath: .metadata.creationTimestamp
+      name: AGE
+      type: date
+    - description: The release of the hub.
+      jsonPath: .status.hub.version
+      name: VERSION
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Sites that have joined once, and the hub through which all jobs
+          of the namespace reach them.
+        properties:
+          apiVersion:
+            description: fedjob.dev/v1alpha1.
+            type: string
+          kind:
+            description: Federation.
+            type: string
+          metadata:
+            properties:
+              name:
+                type: string
+            type: object
+          spec:
+            description: Desired state of the federation.
+            properties:
+              behindProxy:
+                default: false
+                description: A proxy ends the sites' TLS with its own certificate,
+                  and calls the hub with TLS. Default false.
+                type: boolean
+              insecure:
+                default: false
+                description: Allow a `url` with http://, for trials. Default false.
+                type: boolean
+              members:
+                description: 'Names of the sites. A site that is not listed is locked
+                  out, and needs a new invitation to return. `fedjob federation invite`
+                  and `remove` edit the list. Default: the hub keeps the sites that
+                  it has.'
+                items:
+                  maxLength: 40
+                  minLength: 1
+                  pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                  type: string
+                maxItems: 1000
+                type: array
+                x-kubernetes-list-type: set
+              plain:
+                default: false
+                description: A Gateway or Ingress ends the sites' TLS, and calls the
+                  hub without TLS. Default false.
+                type: boolean
+              resources:
+                description: '`requests` and `limits` of the hub''s container. Default:
+                  those of the chart for aggregators.'
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+              service:
+                default:
+                  annotations: {}
+                  port: 9443
+                  type: ClusterIP
+                description: 'The Service of the hub. Default: ClusterIP, port 9443.'
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    default: {}
+                    description: 'Annotations of the Service, for example for a load
+                      balancer. Default: none.'
+                    maxProperties: 64
+                    type: object
+                  nodePort:
+                    description: 'Port on the nodes, with NodePort or LoadBalancer.
+                      Default: the cluster chooses one.'
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
+                  port:
+                    default: 9443
+                    description: Port of the Service. Default 9443.
+                    maximum: 65535
+                    minimum: 1
+                    type: integer
+                  type:
+                    default: ClusterIP
+                    description: ClusterIP, NodePort or LoadBalancer. Default ClusterIP.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .nodePort
+                  message: needs the type NodePort or LoadBalancer
+                  reason: FieldValueForbidden
+                  rule: '!has(self.nodePort) || self.type != ''ClusterIP'''
+              storage:
+                default:
+                  size: 1Gi
+                description: 'The volume of the hub. Immutable. Default: 1Gi.'
+                properties:
+                  claimName:
+                    description: 'An existing PersistentVolumeClaim, instead of `NAME-hub`.
+                      Default: none.'
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                  size:
+                    default: 1Gi
+                    description: Size of the new claim `NAME-hub`. Default 1Gi.
+                    maxLength: 32
+                    minLength: 1
+                    pattern: ^([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[kMGTPE]|[eE][-+]?[0-9]{1,2})?$
+                    type: string
+                  storageClassName:
+                    description: 'StorageClass of the new claim. Default: the cluster''s.'
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                type: object
+              template:
+                description: 'PodTemplateSpec, merged strategically over the generated
+                  one; the container is called `aggregator`. Default: none.'
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+              tlsSecretRef:
+                description: 'Secret of type kubernetes.io/tls with the certificate
+                  that the hub serves. Default: one from the hub''s own authority,
+                  which invitations carry.'
+                properties:
+                  name:
+                    description: Name of the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                required:
+                - name
+                type: object
+              url:
+                description: Address at which the sites reach the hub. Invitations
+                  carry it.
+                maxLength: 1024
+                pattern: ^https?://([-A-Za-z0-9.]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[-A-Za-z0-9._~/]*)?$
+                type: string
+            required:
+            - url
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .url
+              message: 'must begin with https://; for a trial without encryption,
+                set insecure: true'
+              reason: FieldValueInvalid
+              rule: self.url.startsWith('https://') || self.insecure
+            - fieldPath: .tlsSecretRef
+              message: the hub serves no TLS with plain or an http:// url; give the
+                certificate to your Gateway
+              reason: FieldValueForbidden
+              rule: '!has(self.tlsSecretRef) || (!self.plain && self.url.startsWith(''https://''))'
+            - fieldPath: .storage
+              message: cannot be changed; to enlarge the volume, edit its claim
+              reason: FieldValueForbidden
+              rule: self.storage == oldSelf.storage
+          status:
+            description: Observed state of the federation.
+            properties:
+              conditions:
+                description: Accepted and Ready.
+                items:
+                  description: One aspect of the federation's state, as in metav1.Condition.
+                  properties:
+                    lastTransitionTime:
+                      description: Time of the last change of the status.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    message:
+                      description: Human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: metadata.generation that the condition was set
+                        for.
+                      maximum: 9007199254740991
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason in CamelCase.
+                      maxLength: 1024
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Accepted (the cluster takes the hub's objects)
+                        or Ready (the hub answers, and has the listed members).
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                      type: string
+                  required:
+                  - type
+                  - status
+                  - reason
+                  - lastTransitionTime
+                  type: object
+                maxItems: 8
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              hub:
+                description: The hub.
+                properties:
+                  authority:
+                    description: Certificate of its own authority as PEM, for a proxy
+                      that verifies the hub.
+                    maxLength: 16384
+                    type: string
+                  claim:
+                    description: Name of its PersistentVolumeClaim.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                  id:
+                    description: The public key by which sites know the federation.
+                    maxLength: 1024
+                    type: string
+                  pod:
+                    description: Name of its pod and its Service.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                  secret:
+                    description: Secret with the `token` and `authority` of the coordinator's
+                      port.
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
+                  version:
+                    description: Its release of fedjob.
+                    maxLength: 1024
+                    type: string
+                required:
+                - pod
+                - secret
+                - claim
+                type: object
+              jobs:
+                description: The oldest active jobs.
+                items:
+                  description: A job that runs, or waits for sites.
+                  properties:
+                    admitted:
+                      description: True once enough sites have approved it and have
+                        room for it.
+                      type: boolean
+                    name:
+                      description: Name of the job.
+                      maxLength: 1024
+                      type: string
+                    waitingFor:
+                      description: The first sites that do not take part yet, with
+                        the reason.
+                      maxLength: 1024
+                      type: string
+                  required:
+                  - name
+                  type: object
+                maxItems: 50
+                type: array
+                x-kubernetes-list-type: atomic
+              observedGeneration:
+                description: metadata.generation that this status describes.
+                maximum: 9007199254740991
+                minimum: 0
+                type: integer
+              reason:
+                description: Reason of the first condition that does not hold, or
+                  HubReady.
+                maxLength: 1024
+                type: string
+              sites:
+                description: The sites, in the hub's order.
+                items:
+                  description: One site.
+                  properties:
+                    keysConfirmed:
+                      description: True if it has confirmed the newest list of keys.
+                      type: boolean
+                    lastContact:
+                      description: Time of its last request; up to ten minutes behind
+                        while it is connected.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    name:
+                      description: Name of the site.
+                      maxLength: 40
+                      minLength: 1
+                      pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    state:
+                      description: Listed (it has no invitation), Invited, Connected,
+                        Absent or Left; Unknown while the hub does not answer.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                      type: string
+                    version:
+                      description: The release of its agent.
+                      maxLength: 1024
+                      type: string
+                  required:
+                  - name
+                  - state
+                  type: object
+                maxItems: 1000
+                type: array
+                x-kubernetes-list-type: atomic
+              summary:
+                description: The columns of `kubectl get`; unset while the hub does
+                  not answer.
+                properties:
+                  running:
+                    description: Number of admitted jobs.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  sites:
+                    description: Connected and all sites.
+                    maxLength: 1024
+                    type: string
+                  waiting:
+                    description: Number of jobs that wait for sites.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                required:
+                - sites
+                - running
+                - waiting
+                type: object
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - fieldPath: .metadata.name
+          message: must be at most 40 lower-case letters, digits and dashes, beginning
+            with a letter and not ending with a dash
+          reason: FieldValueInvalid
+          rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
 # Source: fedjob/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -3649,7 +4071,10 @@ rules:
   resources: [federatedjobs]
   verbs: [get, list, watch, patch, delete]
 - apiGroups: [fedjob.dev]
-  resources: [federatedjobs/status]
+  resources: [federations]
+  verbs: [get, list, watch]
+- apiGroups: [fedjob.dev]
+  resources: [federatedjobs/status, federations/status]
   verbs: [patch]
 - apiGroups: [""]
   resources: [pods]
@@ -3658,8 +4083,11 @@ rules:
   resources: [pods/log]
   verbs: [get]
 - apiGroups: [""]
+  resources: [configmaps]
+  verbs: [get]
+- apiGroups: [""]
   resources: [services]
-  verbs: [create, get, delete]
+  verbs: [create, get, update, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [create, get, list, update]
@@ -3674,7 +4102,7 @@ rules:
   verbs: [create, list]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
-  verbs: [create, get]
+  verbs: [create, get, update, delete]
 ---
 # Source: fedjob/templates/userroles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3695,6 +4123,12 @@ rules:
   verbs: ["get","list","watch","create","update","patch","delete","deletecollection"]
 - apiGroups: [fedjob.dev]
   resources: [federatedjobs/status]
+  verbs: [get]
+- apiGroups: [fedjob.dev]
+  resources: [federations]
+  verbs: ["get","list","watch","create","update","patch","delete","deletecollection"]
+- apiGroups: [fedjob.dev]
+  resources: [federations/status]
   verbs: [get]
 ---
 # Source: fedjob/templates/userroles.yaml
@@ -3717,6 +4151,12 @@ rules:
 - apiGroups: [fedjob.dev]
   resources: [federatedjobs/status]
   verbs: [get]
+- apiGroups: [fedjob.dev]
+  resources: [federations]
+  verbs: ["get","list","watch","create","update","patch","delete","deletecollection"]
+- apiGroups: [fedjob.dev]
+  resources: [federations/status]
+  verbs: [get]
 ---
 # Source: fedjob/templates/userroles.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3737,6 +4177,12 @@ rules:
   verbs: ["get","list","watch"]
 - apiGroups: [fedjob.dev]
   resources: [federatedjobs/status]
+  verbs: [get]
+- apiGroups: [fedjob.dev]
+  resources: [federations]
+  verbs: ["get","list","watch"]
+- apiGroups: [fedjob.dev]
+  resources: [federations/status]
   verbs: [get]
 ---
 # Source: fedjob/templates/rbac.yaml
@@ -3923,8 +4369,8 @@ spec:
         emptyDir: {sizeLimit: 64Mi}
 ---
 # Source: fedjob/templates/userroles.yaml
-# Users who may view, edit or administer a namespace may do the same with its FederatedJobs. Users who can create one can run
-# pods in that namespace, as with a Job.
+# Users who may view, edit or administer a namespace may do the same with its FederatedJobs and Federations. Users who can create
+# one can run pods in that namespace, as with a Job.
 ---
 # Source: fedjob/templates/admissionpolicy.yaml
 # RBAC cannot limit permissions by label or owner, and creating pods in all namespaces would give access to everything there.
@@ -3947,7 +4393,7 @@ spec:
     resourceRules:
     - {apiGroups: ["*"], apiVersions: ["*"], resources: ["*/*"], operations: ["*"], scope: "*"}
     excludeResourceRules:
-    - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: [federatedjobs/status], operations: ["*"], scope: "*"}
+    - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: [federatedjobs/status, federations/status], operations: ["*"], scope: "*"}
     - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: [federatedjobs], operations: [DELETE], scope: "*"}
     - {apiGroups: [""], apiVersions: ["*"], resources: [events], operations: [CREATE], scope: "*"}
   variables:
@@ -3959,7 +4405,7 @@ spec:
     expression: "[object, oldObject].filter(item, item != null)"
   validations:
   - expression: request.resource.group != "fedjob.dev" || (oldObject != null && object.spec == oldObject.spec)
-    message: the operator may not change the spec of a job
+    message: the operator may not change the spec of a job or federation
   - expression: >-
       variables.isOwn || (namespaceObject != null && !namespaceObject.metadata.name.startsWith("kube-") &&
       {}.all(key, namespaceObject.metadata.?labels[?key].orValue("") == {}[key]))
@@ -3975,8 +4421,8 @@ spec:
       variables.isOwn || request.resource.resource == "persistentvolumeclaims" || variables.objects.all(item,
       (request.operation == "DELETE" && !has(item.metadata.ownerReferences)) ||
       item.metadata.?ownerReferences.orValue([]).exists(owner, owner.apiVersion.startsWith("fedjob.dev/") &&
-      owner.kind == "FederatedJob" && owner.?controller.orValue(false)))
-    message: the operator may only write objects that a FederatedJob controls
+      owner.kind in ["FederatedJob", "Federation"] && owner.?controller.orValue(false)))
+    message: the operator may only write objects that a FederatedJob controls, or a Federation
 ---
 # Source: fedjob/templates/admissionpolicy.yaml
 apiVersion: admissionregistration.k8s.io/v1

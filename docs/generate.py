@@ -18,6 +18,7 @@ from generator.codes import errors, reasons
 from generator.combinations import combinations
 from generator.commands import command_line
 from generator.crd import CRD_NAME, custom_resource_definition
+from generator.federation import federation, federation_definition
 from generator.machines import state_machine
 from generator.metrics import metrics
 from generator.openapi import aggregator_api, client_api
@@ -34,6 +35,8 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "protocol/src/fedjob_protocol/builtin.py": built_in,
         f"crds/{CRD_NAME}.yaml": custom_resource_definition,
         f"charts/fedjob/files/{CRD_NAME}.yaml": custom_resource_definition,
+        "crds/federations.fedjob.dev.yaml": federation_definition,
+        "charts/fedjob/files/federations.fedjob.dev.yaml": federation_definition,
         "charts/fedjob/files/board.json": board,
         "docs/reliability.md": reliability,
         "docs/state-machine.md": state_machine,
@@ -44,6 +47,7 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "docs/reference/combinations.md": combinations,
         "docs/reference/errors.md": errors,
         "docs/reference/federatedjob.md": federated_job,
+        "docs/reference/federation.md": federation,
         "docs/reference/metrics.md": metrics,
         "docs/reference/python.md": python_api,
         "docs/reference/reasons.md": reasons,

@@ -14,3 +14,8 @@ annotations:
       name: federatedjobs.fedjob.dev
       displayName: FederatedJob
       description: A federated training job
+    - kind: Federation
+      version: v1alpha1
+      name: federations.fedjob.dev
+      displayName: Federation
+      description: Sites that join once, and their hub

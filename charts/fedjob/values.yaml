@@ -83,21 +83,23 @@ serviceAccount:
 rbac:
   # Roles of the operator.
   create: true
-  # ClusterRoles that add permissions for FederatedJobs to the built-in view, edit and admin.
+  # ClusterRoles that add permissions for FederatedJobs and Federations to the built-in view, edit and admin.
   userRoles: true
   # Let the operator read logs, to save that of a failed pod with a sidecar before it deletes the pod.
   podLogs: true
+  # Let the operator get ConfigMaps by name, to pass the code of a job on to the sites of a federation.
+  federationCode: true
 
-# A ValidatingAdmissionPolicy that lets the operator's ServiceAccount write only objects of FederatedJobs, never in kube-*.
+# A ValidatingAdmissionPolicy that lets the operator's ServiceAccount write only objects of jobs and hubs, never in kube-*.
 admissionPolicy:
   enabled: true
   # Labels that a namespace needs for jobs to run there.
   namespaceLabels: {}
 
 crds:
-  # Install and upgrade the CRD with the chart. A CRD that does not belong to this release is left unchanged.
+  # Install and upgrade the CRDs with the chart. A CRD that does not belong to this release is left unchanged.
   enabled: true
-  # Keep the CRD, and with it all jobs, when the release is uninstalled.
+  # Keep the CRDs, and with them all jobs and federations, when the release is uninstalled.
   keep: true
   # Take over an existing CRD; requires helm's --take-ownership.
   adopt: false

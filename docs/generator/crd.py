@@ -1,14 +1,16 @@
 """The CustomResourceDefinition, generated from the models of the resource."""
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 import yaml
 from typing_extensions import override
 
 from fedjob_operator.api.v1alpha1 import GROUP, KIND, PLURAL, SHORT_NAME, VERSION, FederatedJob
+from generator.cel import Validation
 from generator.cel_changes import LIMITS
 from generator.cel_rules import NAME
-from generator.structural import Structural
+from generator.structural import Schema, Structural
 
 NOTICE: Final = "# Made from the code by `make generate`: change the code, not this file.\n"
 CRD_NAME: Final = f"{PLURAL}.{GROUP}"
@@ -28,44 +30,50 @@ _COLUMNS: Final = (
 
 def custom_resource_definition() -> str:
     """Return the CRD as a manifest for `kubectl apply -f`."""
-    return NOTICE + yaml.dump(document(), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
+    return manifest(document())
+
+
+def manifest(crd: dict[str, Any]) -> str:
+    """Return a CRD as YAML."""
+    return NOTICE + yaml.dump(crd, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
 
 
 def document() -> dict[str, Any]:
     """Return the CRD as a dictionary."""
+    whole = FederatedJob.model_json_schema(by_alias=True)
+    structural = Structural(whole["$defs"])
+    schema = root_schema(whole, structural.spec("FederatedJobSpec"), structural.status("FederatedJobStatus"), *LIMITS)
+    return definition(KIND, PLURAL, schema, _COLUMNS, shortNames=[SHORT_NAME], categories=["all"])
+
+
+def definition(
+    kind: str, plural: str, schema: Schema, columns: Iterable[tuple[str, str, str, str, int]], **names: list[str]
+) -> dict[str, Any]:
+    """Return the CRD of one of our resources."""
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": CRD_NAME},
+        "metadata": {"name": f"{plural}.{GROUP}"},
         "spec": {
             "group": GROUP,
             "scope": "Namespaced",
-            "names": {
-                "kind": KIND,
-                "listKind": f"{KIND}List",
-                "plural": PLURAL,
-                "singular": KIND.lower(),
-                "shortNames": [SHORT_NAME],
-                "categories": ["all"],
-            },
+            "names": {"kind": kind, "listKind": f"{kind}List", "plural": plural, "singular": kind.lower(), **names},
             "versions": [
                 {
                     "name": VERSION,
                     "served": True,
                     "storage": True,
-                    "schema": {"openAPIV3Schema": _schema()},
+                    "schema": {"openAPIV3Schema": schema},
                     "subresources": {"status": {}},
-                    "additionalPrinterColumns": [_column(*column) for column in _COLUMNS],
+                    "additionalPrinterColumns": [_column(*column) for column in columns],
                 }
             ],
         },
     }
 
 
-def _schema() -> dict[str, Any]:
-    whole = FederatedJob.model_json_schema(by_alias=True)
-    structural = Structural(whole["$defs"])
-    spec, status = structural.spec("FederatedJobSpec"), structural.status("FederatedJobStatus")
+def root_schema(whole: Schema, spec: Schema, status: Schema, *rules: Validation) -> dict[str, Any]:
+    """Return the schema of a resource, from the JSON schema of its model and the structural ones of its parts."""
     return {
         "description": whole["description"],
         "type": "object",
@@ -78,7 +86,7 @@ def _schema() -> dict[str, Any]:
             "spec": spec,
             "status": status,
         },
-        "x-kubernetes-validations": [rule.entry() for rule in (NAME, *LIMITS)],
+        "x-kubernetes-validations": [rule.entry() for rule in (NAME, *rules)],
     }
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
+from fedjob_operator.api._federation_resource import URL_PATTERN
 from fedjob_operator.api.types import (
     CONTROLLER_PATTERN,
     DNS_1035,
@@ -29,6 +30,7 @@ PATTERN_NAMES: Final[Mapping[str, str]] = MappingProxyType(
         QUANTITY_PATTERN: "Kubernetes quantity",
         STRATEGY_PATTERN: "a name, or `package.module:Class`",
         TRAINER_PATTERN: "`package.module:Class`",
+        URL_PATTERN: "a URL without user or query",
         WORD_PATTERN: "letters, digits, `-`, `_` and `.`",
     }
 )

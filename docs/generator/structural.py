@@ -52,14 +52,16 @@ class Structural:
 
     Args:
         definitions: ``$defs`` of the models' JSON schema.
+        rules: All rules of a resource by model; ``None`` for those of a job.
     """
 
     definitions: Mapping[str, Schema]
+    rules: Mapping[str, tuple[Validation, ...]] | None = None
 
     def spec(self, model: str) -> dict[str, Any]:
         """Return the spec's schema, with defaults, validation rules and transition rules."""
         schema = self._object(self.definitions[model], "spec", is_written_by_people=True)
-        changes = [rule.entry() for rule in fixed_unless_suspended(schema)]
+        changes = [rule.entry() for rule in fixed_unless_suspended(schema)] if self.rules is None else []
         schema["x-kubernetes-validations"] = [*schema["x-kubernetes-validations"], *changes]
         return schema
 
@@ -103,6 +105,9 @@ class Structural:
         return shape
 
     def _rules(self, raw: Schema, shape: Schema, path: str) -> Iterator[Validation]:
+        if self.rules is not None:
+            yield from self.rules.get(raw["title"], ())
+            return
         yield from RULES.get(raw["title"], ())
         if _OPEN in shape:
             return  # compared as a whole, including unknown fields
@@ -149,7 +154,7 @@ def _key(path: str) -> str | None:
 
 def _list_type(path: str) -> dict[str, Any]:
     key = _key(path)
-    if path.endswith(".external.members"):
+    if path.endswith((".external.members", "spec.members")):
         return {"x-kubernetes-list-type": "set"}  # names are unique
     if key is None:
         return {"x-kubernetes-list-type": "atomic"}

@@ -37,7 +37,7 @@ def bare_server(tmp_path_factory):
 
 @pytest.fixture
 def empty_server(bare_server):
-    done = bare_server.kubectl("delete", "crd", CRD, "--ignore-not-found")
+    done = bare_server.kubectl("delete", "-f", CRDS, "--ignore-not-found")
     assert done.returncode == 0, done.stderr
     return bare_server
 
@@ -58,10 +58,10 @@ def without_rules(node):
 
 
 def test_plain_apply_installs_it_and_changes_nothing_the_second_time(empty_server):
-    assert empty_server.kubectl("apply", "-f", CRDS).stdout.endswith(f"{CRD} created\n")
+    assert empty_server.kubectl("apply", "-f", CRDS).stdout.split()[1::2] == ["created", "created"]
     again = empty_server.kubectl("apply", "-f", CRDS)
     assert (again.returncode, again.stderr) == (0, "")
-    assert again.stdout.endswith(f"{CRD} unchanged\n")
+    assert again.stdout.split()[1::2] == ["unchanged", "unchanged"]
 
 
 def test_the_server_accepts_the_crd_without_complaints(empty_server):

@@ -235,12 +235,13 @@ def test_names_follow_the_release(helm):
     assert all(len(document["metadata"]["name"]) <= 63 for document in named)
 
 
-def test_the_crd_is_the_generated_one_and_outlives_the_release(helm):
-    out = helm.template().one("CustomResourceDefinition")
-    ours = yaml.safe_load((ROOT / "crds/federatedjobs.fedjob.dev.yaml").read_text())
+@pytest.mark.parametrize("name", ["federatedjobs.fedjob.dev", "federations.fedjob.dev"])
+def test_the_crd_is_the_generated_one_and_outlives_the_release(helm, name):
+    out = helm.template().one("CustomResourceDefinition", name)
+    ours = yaml.safe_load((ROOT / f"crds/{name}.yaml").read_text())
     assert out["spec"] == ours["spec"]
     assert out["metadata"]["annotations"] == {"helm.sh/resource-policy": "keep"}
-    assert "annotations" not in helm.template(crds__keep=False).one("CustomResourceDefinition")["metadata"]
+    assert "annotations" not in helm.template(crds__keep=False).one("CustomResourceDefinition", name)["metadata"]
     assert helm.template(crds__enabled=False).of("CustomResourceDefinition") == []
 
 

@@ -94,7 +94,10 @@ app.kubernetes.io/part-of: fedjob
   resources: [federatedjobs]
   verbs: [get, list, watch, patch, delete]
 - apiGroups: [fedjob.dev]
-  resources: [federatedjobs/status]
+  resources: [federations]
+  verbs: [get, list, watch]
+- apiGroups: [fedjob.dev]
+  resources: [federatedjobs/status, federations/status]
   verbs: [patch]
 - apiGroups: [""]
   resources: [pods]
@@ -104,9 +107,14 @@ app.kubernetes.io/part-of: fedjob
   resources: [pods/log]
   verbs: [get]
 {{- end }}
+{{- if dig "federationCode" true .Values.rbac }}
+- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [get]
+{{- end }}
 - apiGroups: [""]
   resources: [services]
-  verbs: [create, get, delete]
+  verbs: [create, get, update, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [create, get, list, update]
@@ -122,17 +130,21 @@ app.kubernetes.io/part-of: fedjob
 {{- if .Values.networkPolicy.enabled }}
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
-  verbs: [create, get]
+  verbs: [create, get, update, delete]
 {{- end }}
 {{- end -}}
 
-{{/* "render" if the chart installs or upgrades the CRD, otherwise the owner of the existing one. */}}
+{{- define "fedjob.crds" -}}
+federatedjobs.fedjob.dev federations.fedjob.dev
+{{- end -}}
+
+{{/* "render" if the chart installs or upgrades a CRD, otherwise the owner of the existing one: (dict "name" … "root" $). */}}
 {{- define "fedjob.crd" -}}
-{{- $found := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "federatedjobs.fedjob.dev" -}}
+{{- $found := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" .name -}}
 {{- $annotations := dig "metadata" "annotations" (dict) $found -}}
 {{- $owner := get $annotations "meta.helm.sh/release-name" -}}
 {{- $namespace := get $annotations "meta.helm.sh/release-namespace" -}}
-{{- if or .Values.crds.adopt (not $found) (and (eq $owner .Release.Name) (eq $namespace .Release.Namespace)) -}}
+{{- if or .root.Values.crds.adopt (not $found) (and (eq $owner .root.Release.Name) (eq $namespace .root.Release.Namespace)) -}}
 render
 {{- else if $owner -}}
 release {{ $owner }} in namespace {{ $namespace }}

@@ -16,7 +16,7 @@ spec:
     resourceRules:
     - {apiGroups: ["*"], apiVersions: ["*"], resources: ["*/*"], operations: ["*"], scope: "*"}
     excludeResourceRules:
-    - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: [federatedjobs/status], operations: ["*"], scope: "*"}
+    - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: [federatedjobs/status, federations/status], operations: ["*"], scope: "*"}
     - {apiGroups: [fedjob.dev], apiVersions: ["*"], resources: [federatedjobs], operations: [DELETE], scope: "*"}
     - {apiGroups: [""], apiVersions: ["*"], resources: [events], operations: [CREATE], scope: "*"}
   variables:
@@ -28,7 +28,7 @@ spec:
     expression: "[object, oldObject].filter(item, item != null)"
   validations:
   - expression: request.resource.group != "fedjob.dev" || (oldObject != null && object.spec == oldObject.spec)
-    message: the operator may not change the spec of a job
+    message: the operator may not change the spec of a job or federation
   - expression: >-
       variables.isOwn || (namespaceObject != null && !namespaceObject.metadata.name.startsWith("kube-") &&
       {{ toJson .namespaceLabels }}.all(key, namespaceObject.metadata.?labels[?key].orValue("") == {{ toJson .namespaceLabels }}[key]))
@@ -44,8 +44,8 @@ spec:
       variables.isOwn || request.resource.resource == "persistentvolumeclaims" || variables.objects.all(item,
       (request.operation == "DELETE" && !has(item.metadata.ownerReferences)) ||
       item.metadata.?ownerReferences.orValue([]).exists(owner, owner.apiVersion.startsWith("fedjob.dev/") &&
-      owner.kind == "FederatedJob" && owner.?controller.orValue(false)))
-    message: the operator may only write objects that a FederatedJob controls
+      owner.kind in ["FederatedJob", "Federation"] && owner.?controller.orValue(false)))
+    message: the operator may only write objects that a FederatedJob controls, or a Federation
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

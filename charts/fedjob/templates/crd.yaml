@@ -1,9 +1,12 @@
-{{- if and .Values.crds.enabled (eq (include "fedjob.crd" .) "render") }}
-{{- $crd := .Files.Get "files/federatedjobs.fedjob.dev.yaml" | fromYaml }}
-{{- $_ := set $crd.metadata "labels" (include "fedjob.labels" . | fromYaml) }}
-{{- if .Values.crds.keep }}
+{{- range $name := splitList " " (include "fedjob.crds" .) }}
+{{- if and $.Values.crds.enabled (eq (include "fedjob.crd" (dict "name" $name "root" $)) "render") }}
+---
+{{- $crd := $.Files.Get (printf "files/%s.yaml" $name) | fromYaml }}
+{{- $_ := set $crd.metadata "labels" (include "fedjob.labels" $ | fromYaml) }}
+{{- if $.Values.crds.keep }}
 {{- $_ := set $crd.metadata "annotations" (dict "helm.sh/resource-policy" "keep") }}
 {{- end }}
 {{- /* Helm writes 1e-06, which PyYAML reads as a string. With a decimal point, every reader sees a number. */}}
 {{ regexReplaceAll `(?m)^( +\w+: -?\d)(e[-+]\d+)$` (toYaml $crd) "${1}.0${2}" }}
+{{- end }}
 {{- end }}

@@ -57,7 +57,7 @@ def cut(run):
 
 def expire(in_stream):
     def act(run):
-        run.proxy.expire_watches(4, in_stream=in_stream)
+        run.proxy.expire_watches(8, in_stream=in_stream)  # each watch twice
         cut(run)
 
     return act

@@ -17,7 +17,7 @@ from typing_extensions import override
 from fedjob._errors import ClusterError
 from fedjob._local.http import error_detail
 from fedjob._observer import warn
-from fedjob_operator.adapters.kube.documents import JOBS, PODS, Kind
+from fedjob_operator.adapters.kube.documents import FEDERATIONS, JOBS, PODS, Kind
 from fedjob_operator.api.problems import path_of
 from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import (
@@ -32,6 +32,7 @@ UNREACHABLE: Final = "Unreachable"
 """Reason of an error that may pass."""
 RESOURCE: Final = "federatedjobs.fedjob.dev"
 """Full name of the resource; other projects use the same kind."""
+WITHOUT_FEDERATIONS: Final = "this cluster does not know federations; install or upgrade the chart with both its CRDs"
 ANSWER_SECONDS: Final = 30
 """Timeout of the API server."""
 
@@ -166,6 +167,8 @@ def _refusal(url: str, status: int, raw: bytes, location: str) -> ClusterError:
     message = with_permission(str(answer.get("message") or error_detail(raw, status)))
     if status == HTTPStatus.NOT_FOUND and url.startswith(f"/{JOBS.prefix}") and not answer.get("details"):
         message = f"the cluster has no {RESOURCE}; install the Helm chart, and check it with `fedjob doctor`"
+        if re.match(f"/{FEDERATIONS.prefix}/namespaces/[^/]+/{FEDERATIONS.plural}", url):
+            message = WITHOUT_FEDERATIONS
         return ClusterError(message, reason="NotInstalled")
     if status == HTTPStatus.NOT_FOUND and url.startswith(f"/{JOBS.prefix}"):
         message = f"{message} in {location}"

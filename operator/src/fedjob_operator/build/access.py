@@ -9,6 +9,7 @@ from fedjob_operator.api.status import Origin
 from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build._key_ids import has_ed25519
+from fedjob_operator.build._peers import DNS_PORTS, NODE_DNS, egress_rules, hub_labels  # noqa: F401 - released
 from fedjob_operator.build.names import (
     SERVER_ROLE,
     TOKEN_KEY,
@@ -34,7 +35,6 @@ from fedjob_protocol.credentials import (
     pod_environment,
 )
 from fedjob_protocol.privacy.certificates import Authority
-from fedjob_protocol.routes import AGGREGATOR_PORT
 
 CLIENTS_PER_SECRET: Final = 1000
 """A Secret holds at most 1 MiB."""
@@ -130,11 +130,6 @@ def _secret(job: FederatedJob, name: str, data: dict[str, str]) -> Document:
 
 # NetworkPolicies. Those for the same pods add up.
 
-NODE_DNS: Final = "169.254.20.10/32"
-"""Address of NodeLocal DNSCache; other DNS servers are pods."""
-DNS_PORTS: Final = (53, 5353)
-"""Policies apply to the port of the pod behind the Service; OpenShift uses 5353."""
-
 
 def network_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
     """Return the policy that admits the job's own pods and the operator, and monitoring for metrics."""
@@ -188,11 +183,4 @@ def http_rule(*peers: Document) -> Document:
 def _egress(job: FederatedJob, peers: tuple[Mapping[str, Any], ...]) -> list[Document]:
     """Return rules for DNS, the aggregators of the job and of the one that it begins with, and the given peers."""
     jobs = [job.metadata.uid, *([job.status.origin.uid] if job.status.origin else [])]
-    aggregators = [pod_selector(uid, PodRole.AGGREGATOR) for uid in jobs]
-    dns_ports = [{"port": port, "protocol": protocol} for port in DNS_PORTS for protocol in ("UDP", "TCP")]
-    return [
-        {"to": [{"namespaceSelector": {}}, {"ipBlock": {"cidr": NODE_DNS}}], "ports": dns_ports},
-        {"to": aggregators, "ports": [{"port": AGGREGATOR_PORT, "protocol": "TCP"}]},
-        # A rule with an empty list would allow all peers.
-        *([{"to": [dict(peer) for peer in peers]}] if peers else []),
-    ]
+    return egress_rules([pod_selector(uid, PodRole.AGGREGATOR) for uid in jobs], peers)

@@ -11,6 +11,17 @@ from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
+from fedjob_operator.build._pod_parts import (  # noqa: F401 - the constants are released names of this module
+    GRACE_SECONDS,
+    SCRATCH_SIZE,
+    TERMINATION_LOG,
+    VISIBLE_GPUS,
+    annotations_of,
+    http_probe,
+    pod_spec,
+    program_container,
+    templated,
+)
 from fedjob_operator.build._state_volume import with_state_volume
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator.build.claims import STATE_VOLUME, client_claims
@@ -40,22 +51,18 @@ from fedjob_operator.core.gpus import GPU_RESOURCE, gpu_limits
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.pods import is_admitted_together
-from fedjob_protocol._environment import FIXED_HASH_SEED
 from fedjob_protocol.code_settings import ConfigWithCode
 from fedjob_protocol.config import (
     CONFIG_VARIABLE,
     LOG_FIELDS_VARIABLE,
     LOG_FORMAT_VARIABLE,
-    ONE_THREAD,
-    POD_IPS_VARIABLE,
     STOPPED_EXIT_CODE_VARIABLE,
-    TERMINATION_LOG_VARIABLE,
     ClientConfig,
 )
 from fedjob_protocol.credentials import REQUIRE_TLS_OPTION
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
-from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, METRICS_PORT, READY_PATH, model_path
+from fedjob_protocol.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, READY_PATH, model_path
 
 MEMBERS_FOLDER: Final = "/members"
 """Mount path of the Secrets with the tokens of members."""
@@ -63,23 +70,6 @@ DATA_FOLDER: Final = "/data"
 """Mount path of the aggregator's volume."""
 STATE_FOLDER: Final = "/home/fedjob/state"
 """The state of a client. It is deleted with the pod, unless a claim is mounted there."""
-TERMINATION_LOG: Final = "/dev/termination-log"
-SCRATCH_SIZE: Final = "1Gi"
-"""Limit of each emptyDir: /tmp, HOME and /dev/shm."""
-GRACE_SECONDS: Final = 5
-"""Time from SIGTERM to SIGKILL. Everything that counts is durable before."""
-VISIBLE_GPUS: Final = "NVIDIA_VISIBLE_DEVICES"
-
-
-def _required(value: object, path: str) -> Document:
-    """Return an object of a template.
-
-    Raises:
-        ValueError: It is something else.
-    """
-    if not isinstance(value, dict):
-        raise ValueError(f"{path} is {type(value).__name__}, not an object")  # noqa: TRY004 - bad input, not a bug
-    return value
 
 
 def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Document:
@@ -111,7 +101,7 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
     metadata["labels"] |= {TLS_LABEL: "true"} if has_tls(job.spec) else {}
     if given.get("finalizers"):
         metadata["finalizers"] = given["finalizers"]
-    if annotations := {**queue_annotations, **_annotations(given), **annotations}:
+    if annotations := {**queue_annotations, **annotations_of(given), **annotations}:
         metadata["annotations"] = annotations
     return pod
 
@@ -128,12 +118,12 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     root = f"{start}{service_host(job)}:{AGGREGATOR_PORT}"
     config = server_config(job, digest=serving.model.digest, model_url=root + model_path(serving.model.round))
     container = _client_container(job, config, settings.client.resources, settings)
-    container["readinessProbe"] = _probe(READY_PATH)  # there is a Service in front of them
-    body = _pod_spec(container, code_volumes(code_of(job, 0), container), settings)
+    container["readinessProbe"] = http_probe(READY_PATH)  # there is a Service in front of them
+    body = pod_spec(container, code_volumes(code_of(job, 0), container), settings)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
     given, selector = as_object(pod.get("metadata")), selecting_labels(job.metadata.uid, SERVER_ROLE)
     own = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
-    metadata = {"labels": {**as_object(given.get("labels")), **own}, "annotations": _annotations(given)}
+    metadata = {"labels": {**as_object(given.get("labels")), **own}, "annotations": annotations_of(given)}
     spec = {
         "replicas": serving.replicas,
         "revisionHistoryLimit": 1,
@@ -141,10 +131,6 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
         "template": {"metadata": metadata, "spec": pod["spec"]},
     }
     return owned(job, "apps/v1", "Deployment", serving.service, spec=spec)
-
-
-def _annotations(metadata: Mapping[str, Any]) -> Document:
-    return _required(metadata.get("annotations") or {}, "template.metadata.annotations")
 
 
 def _log_variables(job: FederatedJob, role: str, index: int, settings: JobSettings) -> list[Document]:
@@ -170,20 +156,11 @@ def _with_templates(
     Raises:
         ValueError: The spec or the container of the program is missing, invalid or not allowed.
     """
-    own, policy = spec["containers"][0], spec["restartPolicy"]
+    own = spec["containers"][0]
     own["env"] += credential_variables(job, role, index) + _log_variables(job, role, index, settings)
-    own["env"] = [_literal(variable) for variable in own["env"]]  # those of templates may refer to others
-    own["env"].append({"name": POD_IPS_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}})
     if has_tls(job.spec):
         _require_tls(own, serves=role != SERVER_ROLE)
-    pod = merged(merged({"spec": spec}, _defaults(own["name"], settings)), template or {})
-    spec = _required(pod.get("spec"), "template.spec")
-    spec["restartPolicy"] = policy
-    container = next((item for item in entries(spec.get("containers")) if item.get("name") == own["name"]), None)
-    if container is None:
-        message = f"the container {own['name']} is missing; add to it instead of removing it"
-        raise ValueError(f"template.spec.containers: {message}")
-    _hide_gpus(container)
+    pod, container = templated(spec, template, settings)
     if job.spec.object_store and own["name"] == CLIENT_CONTAINER:  # after the templates, which would replace the list
         secret = {"secretRef": {"name": job.spec.object_store.secret_ref.name}}
         container["envFrom"] = [*entries(container.get("envFrom")), secret]
@@ -197,42 +174,6 @@ def _require_tls(container: Document, *, serves: bool) -> None:
     for probe in ("startupProbe", "livenessProbe"):
         if serves and probe in container:
             container[probe]["httpGet"]["scheme"] = "HTTPS"
-
-
-def _literal(variable: Document) -> Document:
-    """Escape a value, in which the kubelet would replace ``$(NAME)`` by a variable and ``$$`` by ``$``."""
-    return {**variable, "value": variable["value"].replace("$", "$$")} if "value" in variable else variable
-
-
-def _defaults(container: str, settings: JobSettings) -> Document:
-    """Return the template of all jobs, without the container of the other program."""
-    template = dict(settings.template)
-    spec: Any = template.get("spec")
-    if isinstance(spec, dict) and isinstance(spec.get("containers"), list):
-        (other,) = {CLIENT_CONTAINER, AGGREGATOR_CONTAINER} - {container}
-        containers = [item for item in spec["containers"] if as_object(item).get("name") != other]
-        template["spec"] = {**spec, "containers": containers}
-    return template
-
-
-def _hide_gpus(container: Document) -> None:
-    """Hide a node's GPUs from a container that requests no device and does not set the variable itself.
-
-    If NVIDIA's runtime is the default of the node, the container would see all of them.
-    """
-    path = "template.spec.containers"
-    resources = _required(container.get("resources", {}), f"{path}.resources")
-    requested = [
-        name
-        for kind in ("limits", "requests")
-        for name in _required(resources.get(kind, {}), f"{path}.resources.{kind}")
-    ]
-    variables = container.get("env", [])
-    if not isinstance(variables, list):
-        raise ValueError(f"{path}.env is {type(variables).__name__}, not a list")  # noqa: TRY004 - bad input, not a bug
-    is_set = any(as_object(item).get("name") == VISIBLE_GPUS for item in variables)
-    if not is_set and not resources.get("claims") and not any("/" in name for name in requested):
-        container["env"] = [*variables, {"name": VISIBLE_GPUS, "value": "void"}]
 
 
 def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:
@@ -272,7 +213,7 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
         variables = ledger_variables(job, is_first_pod=action.ordinal == 0 and job.status.volume is None)
         container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
     volumes += _initial_model_volumes(job, container) + code_volumes(code_of(job, action.index), container)
-    return _pod_spec(container, volumes, settings)
+    return pod_spec(container, volumes, settings)
 
 
 def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Document]:
@@ -293,7 +234,7 @@ def _client_container(
         config = ConfigWithCode(**dict(config), needs_code=True)
     # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients
     # that hang.
-    return _container(
+    return program_container(
         name=CLIENT_CONTAINER,
         # The evaluator's index is 0, so it has the image of that client's group.
         image=client_group(job, config.index).image or default,
@@ -316,21 +257,21 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
     external = None if job.spec.aggregator.storage.read_only else external
     environment |= {"FEDJOB_REPLICA": replica_name(index)} if has_standbys else {}
     environment |= {EXTERNAL_GROUPS_VARIABLE: external.model_dump_json(by_alias=True)} if external else {}
-    container = _container(
+    container = program_container(
         name=AGGREGATOR_CONTAINER,
         image=(images.aggregator if images else None) or settings.aggregator.image,
         port=AGGREGATOR_PORT,
         resources=settings.aggregator.resources,
         environment=environment,
     )
-    container["livenessProbe"] = _probe(HEALTH_PATH, periodSeconds=10, timeoutSeconds=5, failureThreshold=12)
+    container["livenessProbe"] = http_probe(HEALTH_PATH, periodSeconds=10, timeoutSeconds=5, failureThreshold=12)
     container["volumeMounts"].append({"name": "data", "mountPath": DATA_FOLDER})
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_name(job, index)}}]
     if all(group.external for group in job.spec.client_groups):  # a member gets the initial model here
         volumes += _initial_model_volumes(job, container)
     volumes += code_volumes(aggregator_code(job), container)
     volumes += _registration_tokens(job, container) if external else []
-    spec = _pod_spec(container, volumes, settings)
+    spec = pod_spec(container, volumes, settings)
     if has_standbys:  # on different nodes, if there are enough
         term = {
             "labelSelector": {"matchLabels": selecting_labels(job.metadata.uid, PodRole.AGGREGATOR)},
@@ -360,73 +301,3 @@ def _registration_tokens(job: FederatedJob, container: Document) -> list[Documen
         container["volumeMounts"].append({"name": name, "mountPath": path, "readOnly": True})
         volumes.append({"name": name, "secret": {"secretName": secret, "defaultMode": 0o440}})
     return volumes
-
-
-def _container(
-    *, name: str, image: str, port: int, resources: Mapping[str, Any], environment: Mapping[str, str]
-) -> Document:
-    variables = {
-        "FEDJOB_HOST": "0.0.0.0",  # noqa: S104 - a pod of its own
-        "FEDJOB_PORT": str(port),
-        "FEDJOB_METRICS_PORT": str(METRICS_PORT),
-        TERMINATION_LOG_VARIABLE: TERMINATION_LOG,
-        "HOME": "/home/fedjob",
-        "NUMBA_CACHE_DIR": "/tmp/numba",  # noqa: S108 - a volume of the pod's own
-        **ONE_THREAD,
-        **FIXED_HASH_SEED,
-        **environment,
-    }
-    return {
-        "name": name,
-        "image": image,
-        # With a command, an image that lacks the program fails with a clear message.
-        "command": [f"fedjob-{name}"],
-        "env": [{"name": key, "value": value} for key, value in variables.items()],
-        "ports": [
-            {"name": "http", "containerPort": port, "protocol": "TCP"},
-            {"name": "metrics", "containerPort": METRICS_PORT, "protocol": "TCP"},
-        ],
-        "resources": dict(resources),
-        # Makes a pod ready once its program serves. A program answers the probe only when it is ready, so a slow start
-        # causes no Warning events. Nor does the end of a pod, unlike with a readiness probe.
-        "startupProbe": _probe(
-            READY_PATH, initialDelaySeconds=1, periodSeconds=1, timeoutSeconds=600, failureThreshold=3600
-        ),
-        "securityContext": {
-            "allowPrivilegeEscalation": False,
-            "readOnlyRootFilesystem": True,
-            "capabilities": {"drop": ["ALL"]},
-        },
-        "terminationMessagePath": TERMINATION_LOG,
-        # The end of the log replaces the reason of a program that could not write it.
-        "terminationMessagePolicy": "FallbackToLogsOnError",
-        "volumeMounts": [
-            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a volume of the pod's own
-            {"name": "home", "mountPath": "/home/fedjob"},
-            {"name": "shm", "mountPath": "/dev/shm"},  # noqa: S108 - a volume of the pod's own
-        ],
-    }
-
-
-def _probe(path: str, **settings: int) -> Document:
-    return {"httpGet": {"path": path, "port": "http"}, **settings}
-
-
-def _pod_spec(container: Document, volumes: list[Document], settings: JobSettings) -> Document:
-    security: Document = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
-    if settings.fs_group is not None:
-        security |= {"fsGroup": settings.fs_group, "fsGroupChangePolicy": "OnRootMismatch"}
-    return {
-        "automountServiceAccountToken": False,
-        "enableServiceLinks": False,
-        "restartPolicy": "Always",
-        "terminationGracePeriodSeconds": GRACE_SECONDS,
-        "securityContext": security,
-        "containers": [container],
-        "volumes": [
-            {"name": "tmp", "emptyDir": {"sizeLimit": SCRATCH_SIZE}},
-            {"name": "home", "emptyDir": {"sizeLimit": SCRATCH_SIZE}},
-            {"name": "shm", "emptyDir": {"medium": "Memory", "sizeLimit": SCRATCH_SIZE}},
-            *volumes,
-        ],
-    }

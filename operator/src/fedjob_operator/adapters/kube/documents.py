@@ -6,6 +6,7 @@ from typing import Final
 
 from typing_extensions import override
 
+from fedjob_operator.api._federation_resource import FEDERATION_PLURAL
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, PLURAL
 
@@ -91,6 +92,8 @@ class Kind:
 
 
 JOBS: Final = Kind(f"apis/{API_VERSION}", PLURAL)
+FEDERATIONS: Final = Kind(f"apis/{API_VERSION}", FEDERATION_PLURAL)
+CONFIG_MAPS: Final = Kind("api/v1", "configmaps")
 PODS: Final = Kind("api/v1", "pods")
 SERVICES: Final = Kind("api/v1", "services")
 SECRETS: Final = Kind("api/v1", "secrets")

@@ -33,6 +33,7 @@ from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import FederatedJobStatus, KeptVolume, Serving
 from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_operator.api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator.build._pod_parts import GRACE_SECONDS
 from fedjob_operator.build.access import (
     READER_SECRET,
     REGISTRATION_SECRET,
@@ -46,7 +47,7 @@ from fedjob_operator.build.access import (
 )
 from fedjob_operator.build.claims import aggregator_claim, client_claims
 from fedjob_operator.build.names import KEY_LABEL, MANAGED_BY_LABEL, MANAGER, SERVER_ROLE, service_name
-from fedjob_operator.build.pods import GRACE_SECONDS, build_pod, server_deployment
+from fedjob_operator.build.pods import build_pod, server_deployment
 from fedjob_operator.build.services import aggregator_service, server_service
 from fedjob_operator.core.actions import CreatePod, DeletePod
 from fedjob_operator.core.clients import has_external, needs_evaluator, pod_name

@@ -1,0 +1,116 @@
+"""A Federation on a cluster, whose hub is reached through the API server's proxy."""
+
+import time
+from base64 import b64decode
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from pydantic import ValidationError
+
+from fedjob._cluster.client import Cluster
+from fedjob._errors import ClusterError
+from fedjob._observer import observer, warn
+from fedjob_operator.adapters.kube.documents import FEDERATIONS, PODS, SECRETS
+from fedjob_operator.api._federation_resource import READY, Federation, HubReason, HubStatus
+from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
+from fedjob_operator.api.problems import path_of
+from fedjob_operator.api.types import Document
+from fedjob_protocol._federation.routes import ADMIN_PORT
+from fedjob_protocol.reasons import Reason
+from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
+
+START_SECONDS: Final = 180.0
+"""Timeout for a hub that is starting."""
+OPERATOR_SECONDS: Final = 30.0
+"""Timeout for an operator to see a spec, and for a cause that may pass."""
+LOOK_SECONDS: Final = 0.2
+MAX_CONFLICTS: Final = 10
+_MAY_PASS: Final = frozenset({HubReason.UNREACHABLE, Reason.VOLUME_UNAVAILABLE, Reason.UNSCHEDULABLE, Reason.EVICTED})
+
+
+def parse_federation(document: Document) -> Federation:
+    """Parse an object of the API server, or raise `ClusterError`."""
+    try:
+        return Federation.from_document(document)
+    except ValidationError as error:
+        first = error.errors()[0]
+        found = f"{path_of(first['loc'])}: {first['msg']}"
+        raise ClusterError(f"this version cannot read the Federation: {found}") from error
+
+
+class ClusterHub:
+    """The way to the hub of a Federation. Methods raise `ClusterError`."""
+
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self.cluster, self.name = cluster, name
+        self._has_warned = False
+
+    def load(self) -> Federation:
+        """Return the Federation."""
+        try:
+            return parse_federation(self.cluster.request("GET", self.cluster.path(FEDERATIONS, self.name)))
+        except ClusterError as error:
+            if error.reason != "NotFound":
+                raise
+            found = f"there is no Federation {self.name} in {self.cluster.location}"
+            remedy = "apply one there, or find its namespace with `kubectl get federations -A`"
+            raise ClusterError(f"{found}; {remedy}", reason=error.reason) from error
+
+    def request(self, method: str, path: str, body: bytes | None = None) -> bytes:
+        """Return the body of a successful answer of the coordinator's port."""
+        cluster, (_, hub) = self.cluster, self._ready()
+        token = b64decode(cluster.request("GET", cluster.path(SECRETS, hub.secret))["data"]["token"]).decode()
+        headers = {TOKEN_HEADER: token, PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Content-Type": "application/json"}
+        url = cluster.path(PODS, f"https:{hub.pod}:{ADMIN_PORT}") + f"/proxy{path}"
+        with cluster.stream(method, url, body, headers) as answer:
+            return answer.read()
+
+    def add_members(self, names: Sequence[str]) -> None:
+        """List names in ``spec.members``, and wait until the hub has them."""
+        self._edit_members(lambda members: [*dict.fromkeys([*members, *names])])
+
+    def remove_members(self, names: Sequence[str]) -> None:
+        """Remove names from ``spec.members``, and wait until the hub has locked them out."""
+        self._edit_members(lambda members: [name for name in members if name not in names])
+
+    def _edit_members(self, edit: Callable[[list[str]], list[str]]) -> None:
+        for _ in range(MAX_CONFLICTS):
+            federation, _hub = self._ready()
+            listed = federation.spec.members
+            members = [site.name for site in federation.status.sites] if listed is None else list(listed)
+            if (edited := edit(members)) == members:
+                return
+            # With the version, two commands at once cannot drop each other's sites.
+            patch = {"metadata": {"resourceVersion": federation.metadata.resource_version}, "spec": {"members": edited}}
+            try:
+                self.cluster.request("PATCH", self.cluster.path(FEDERATIONS, self.name), patch)
+            except ClusterError as error:
+                if error.reason != "Conflict":
+                    raise
+            else:
+                self._warn_of_manifest(federation)
+        raise ClusterError(f"another program keeps changing Federation {self.name}; edit spec.members in its manifest")
+
+    def _warn_of_manifest(self, federation: Federation) -> None:
+        if '"members":' in federation.metadata.annotations.get(LAST_APPLIED_ANNOTATION, "") and not self._has_warned:
+            self._has_warned = True
+            remedy = "change your manifest too, since applying it restores its list and locks other sites out"
+            warn(f"warning: spec.members of Federation {self.name} has changed; {remedy}")
+
+    def _ready(self) -> tuple[Federation, HubStatus]:
+        """Wait until the hub runs under the present spec."""
+        started = time.monotonic()
+        with observer().waiting(f"waiting for the hub of {self.name}"):
+            while (federation := self.load()).problem or federation.status.hub is None:
+                if time.monotonic() - started >= _patience_seconds(federation):
+                    found = f"the hub of Federation {self.name} is not ready: {federation.problem}"
+                    raise ClusterError(f"{found}; see `kubectl describe federation {self.name}` and `fedjob doctor`")
+                time.sleep(LOOK_SECONDS)
+        return federation, federation.status.hub
+
+
+def _patience_seconds(federation: Federation) -> float:
+    ready = federation.status.condition(READY)
+    if ready is None or ready.observed_generation != federation.metadata.generation or ready.reason in _MAY_PASS:
+        return OPERATOR_SECONDS
+    return START_SECONDS if ready.reason == HubReason.STARTING else 0.0
