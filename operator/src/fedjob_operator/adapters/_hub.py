@@ -33,7 +33,7 @@ from fedjob_protocol.privacy.certificates import Authority
 from fedjob_protocol.privacy.tls import TlsError, verified
 from fedjob_protocol.wire import Message
 
-__all__ = ["CallError", "HttpHub"]
+__all__ = ["CallError", "HttpHub", "call_peer", "parse_view"]
 
 log = logging.getLogger(__name__)
 View = TypeVar("View", bound=Message)
@@ -65,6 +65,7 @@ class HttpHub:
 
     def __post_init__(self) -> None:
         self._access: HubAccess | None = None
+        self._send = partial(call_peer, self.session, via=self.via)
         self._announced: Announce | None = None
         self._report_failures = Counter[str]()
 
@@ -72,7 +73,7 @@ class HttpHub:
         """Make the calls of an action."""
         match action:
             case ListSites():
-                return _parsed(FederationView, await self._call(job, "GET", FEDERATION_PATH))
+                return parse_view(FederationView, await self._call(job, "GET", FEDERATION_PATH))
             case Announce():
                 return await self._announce(job, action)
             case ShareCode():
@@ -100,7 +101,9 @@ class HttpHub:
         self._announced, wait = action, POLL_SECONDS if action.seen else 0
         query = "?" + urlencode({"wait": wait, "seen": action.seen}) if wait else ""
         body = self._announcement(job, action).model_dump_json(by_alias=True)
-        return _parsed(JobView, await self._call(job, "PUT", JOB_PATH.format(job=job.metadata.uid) + query, body, wait))
+        return parse_view(
+            JobView, await self._call(job, "PUT", JOB_PATH.format(job=job.metadata.uid) + query, body, wait)
+        )
 
     def _announcement(self, job: FederatedJob, action: Announce) -> Announcement:
         key, url, last = aggregator_key(self.job_key), action.aggregator, job.status.model
@@ -163,46 +166,49 @@ class HttpHub:
             self._access = None  # a hub that starts again has another port or pod
             raise
 
-    async def _send(
-        self,
-        peer: HubAccess,
-        method: str,
-        path: str,
-        *,
-        body: str | bytes | None = None,
-        wait: float = 0,
-        most: int = MAX_ANSWER_BYTES,
-    ) -> bytes:
-        """Make a request, whose body is JSON if it is text."""
-        url = peer.url + path
-        where = f"{method} {url.partition('?')[0]}"
-        headers = {
-            "Accept-Encoding": "identity",
-            "Content-Type": "application/json" if isinstance(body, str) else "application/octet-stream",
-            routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
-            routes.TOKEN_HEADER: peer.token,
-        }
-        try:
-            async with (
-                asyncio.timeout(wait + ANSWER_SECONDS),
-                self.session.request(
-                    method,
-                    **(verified(self.via(url)) if self.via else verified(url, peer.authority)),
-                    data=body.encode() if isinstance(body, str) else body and BytesIO(body),
-                    headers=headers,
-                    timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
-                    allow_redirects=False,
-                ) as response,
-            ):
-                raw = await _read(response, most)
-        except (aiohttp.ClientError, OSError, TlsError) as error:
-            raise CallError(f"{where}: {type(error).__name__}: {error}") from error
-        if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-            raise _error(where, response.status, raw)
-        return raw
+
+async def call_peer(
+    session: aiohttp.ClientSession,
+    peer: HubAccess,
+    method: str,
+    path: str,
+    *,
+    via: Callable[[str], str] | None = None,
+    body: str | bytes | None = None,
+    wait: float = 0,
+    most: int = MAX_ANSWER_BYTES,
+) -> bytes:
+    """Make a request, whose body is JSON if it is text."""
+    url = peer.url + path
+    where = f"{method} {url.partition('?')[0]}"
+    headers = {
+        "Accept-Encoding": "identity",
+        "Content-Type": "application/json" if isinstance(body, str) else "application/octet-stream",
+        routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
+        routes.TOKEN_HEADER: peer.token,
+    }
+    try:
+        async with (
+            asyncio.timeout(wait + ANSWER_SECONDS),
+            session.request(
+                method,
+                **(verified(via(url)) if via else verified(url, peer.authority)),
+                data=body.encode() if isinstance(body, str) else body and BytesIO(body),
+                headers=headers,
+                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
+                allow_redirects=False,
+            ) as response,
+        ):
+            raw = await _read(response, most)
+    except (aiohttp.ClientError, OSError, TlsError) as error:
+        raise CallError(f"{where}: {type(error).__name__}: {error}") from error
+    if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+        raise _error(where, response.status, raw)
+    return raw
 
 
-def _parsed(kind: type[View], raw: bytes) -> View:
+def parse_view(kind: type[View], raw: bytes) -> View:
+    """Parse an answer of a hub, or raise `CallError`."""
     try:
         return kind.model_validate_json(raw)
     except ValidationError as error:
