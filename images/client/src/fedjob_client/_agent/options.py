@@ -1,15 +1,18 @@
-"""The option by which a command finds the site's folder. Every start of the client imports this module."""
+"""The options of a site's commands. Every start of the client imports this module."""
 
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated, Literal
 
 from cyclopts import Parameter
 from cyclopts.types import Directory
 
 from fedjob_client.errors import SettingsError
 from fedjob_client.settings import state_folder
+from fedjob_protocol.config import Device
+from fedjob_protocol.object_urls import is_object_url, url_problem
+from fedjob_protocol.options import CommandSettings, between
 from fedjob_protocol.routes import MEMBER_PORT
 
 if TYPE_CHECKING:
@@ -38,3 +41,55 @@ class FolderOptions:
         folder = self.find()
         folder.enrolment()
         return folder
+
+
+@Parameter(name="*", allow_config=False)
+@dataclass(frozen=True, kw_only=True)
+class DraftOptions:
+    """Options of ``join`` for a new policy."""
+
+    data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False)] = ()
+    """Data set to offer; repeatable."""
+    approval: Literal["Ask", "Policy"] | None = None
+    """Who approves a job that the policy allows: a person, or the agent. [default: Ask]"""
+    code: Literal["Never", "Ask"] | None = None
+    """Whether jobs may bring code, which a person has to approve. [default: Never]"""
+    settings: Annotated[tuple[str, ...], Parameter(name="--set", metavar="KEY=VALUE", show_default=False)] = ()
+    """Field of the policy, such as statistics.minCell=10; repeatable."""
+    without_secure_aggregation: bool = False
+    """Do not demand secure sums, so the coordinator may see this site's own sums."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class AgentOptions(CommandSettings):
+    """Options of ``join`` that later starts keep, apart from the level of the log."""
+
+    policy_file: Annotated[Path | None, Parameter(name="--site")] = None
+    """File with the policy; it is drafted if it does not exist. [default: site.yaml in the state directory]"""
+    server_ca: Path | None = None
+    """PEM file with a further authority of the hub's certificate, such as that of your proxy."""
+    insecure: bool = False
+    """Connect to a hub on another machine without TLS."""
+    device: Device | None = None
+    """Where to train; auto uses a GPU if there is one, gpu requires it. [default: auto]"""
+    threads: Annotated[int | None, between(1, 256)] = None
+    """Threads of each job, for your own trainer or the model cnn. [default: 1]"""
+
+    def given(self) -> dict[str, object]:
+        """Return those that are set, as fields of the enrolment."""
+        fields = {name: value for name, value in vars(self).items() if value and name != "log_level"}
+        return {name: value.absolute() if isinstance(value, Path) else value for name, value in fields.items()}
+
+
+def named_path(text: str) -> tuple[str, str]:
+    """Parse a value of ``--data``."""
+    name, _, path = text.partition("=")
+    if not name or not path:
+        raise SettingsError(f"--data {text}: expected NAME=PATH")
+    if problem := url_problem(path):
+        raise SettingsError(f"--data {name}: {problem}")
+    if is_object_url(path):
+        return name, path
+    if not Path(path).exists():
+        raise SettingsError(f"--data {text}: there is no file or folder {path}")
+    return name, str(Path(path).absolute())

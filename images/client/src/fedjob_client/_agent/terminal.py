@@ -1,0 +1,25 @@
+"""Talk to the person at the site. Texts from others cannot control the terminal."""
+
+import sys
+from contextlib import suppress
+
+from fedjob_client.errors import SettingsError
+from fedjob_protocol.wire import printable
+
+
+def say(*lines: str) -> None:
+    """Print lines at once, also into a pipe."""
+    sys.stdout.write("".join(f"{printable(line)}\n" for line in lines))
+    sys.stdout.flush()
+
+
+def require_consent(question: str, option: str, *, is_given: bool) -> None:
+    """Ask unless the option has answered; raise `SettingsError` without a yes."""
+    if is_given:
+        return
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise SettingsError(f"this needs your consent, and there is no terminal to ask at; add {option} to give it")
+    with suppress(EOFError):
+        if input(f"{question} [y/N] ").strip().lower() in {"y", "yes"}:
+            return
+    raise SettingsError("you have not agreed, so nothing was changed")
