@@ -54,6 +54,8 @@ def create_app(
         async with _session(settings) as session, AsyncExitStack() as stack:
             service = Service(settings, loaded, session, recorder or MetricsRecorder())
             app.state.service = api.state.service = service
+            if service.guard is not None:
+                stack.callback(service.guard.close)
             stack.push_async_callback(service.close)
             if settings.server_urls:
                 member = await stack.enter_async_context(background(Membership(service, api).run(), "membership"))
@@ -96,17 +98,19 @@ def _check(settings: Settings, public: Collection[str], method: str, path: str, 
 
 
 def serve(
-    settings: Settings, loaded: Loaded | LoadedHost | None, listening: socket.socket, recorder: MetricsRecorder
+    settings: Settings, loaded: Loaded | LoadedHost | None, listening: socket.socket | None, recorder: MetricsRecorder
 ) -> bool:
-    """Serve until SIGTERM or SIGINT; return whether the server started at all."""
+    """Serve until SIGTERM or SIGINT; return whether the server started at all. A member needs no socket."""
     app = create_app(settings, loaded, recorder)
     tls = settings.serving_context()
-    url, config = base_url(listening, has_tls=tls is not None), server_config(app, tls=tls)
+    config = server_config(app, tls=tls)
 
     async def started() -> None:
-        _log.info("serving at %s", url)
-        announce(PROGRAM, url, app.state.service.boot_id)
+        if listening is not None:
+            url = base_url(listening, has_tls=tls is not None)
+            _log.info("serving at %s", url)
+            announce(PROGRAM, url, app.state.service.boot_id)
 
     server = HttpServer(config, started=started, stopping=lambda: app.state.service.close())  # noqa: PLW0108 - set at the start
-    server.run(sockets=[listening])
+    server.run(sockets=[listening] if listening else [])
     return server.started

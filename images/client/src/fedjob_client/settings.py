@@ -19,6 +19,7 @@ from fedjob_client.data.parameters import describe, first_error
 from fedjob_client.errors import SettingsError
 from fedjob_client.site import NO_SITE, Site
 from fedjob_client.site._authority import server_context
+from fedjob_client.site._job_policy import need_of_agent
 from fedjob_client.site.proxies import Proxy
 from fedjob_protocol.code_settings import ARCHIVE_VARIABLE, ConfigWithCode
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
@@ -103,6 +104,8 @@ class Settings(ServerSettings):
                 raise SettingsError(f"--server-ca {self.server_ca}: has no usable certificate: {error}") from error
         if self.site != NO_SITE and not self.server_urls:
             raise SettingsError("--site, --data and --trainer require --server-url")
+        if need := need_of_agent(self.site):
+            raise SettingsError(need)
         allows_similar_rows = self.site.statistics is not None and self.site.statistics.allow_similar_rows
         if self.site.strict and self.state_dir is None and not allows_similar_rows:
             raise SettingsError(

@@ -42,6 +42,8 @@ class Loaded:
         self.keeper = keeper or StateKeeper(config.index, TrainerProfile(), StateSettings())
         """Has the state of the trainers that were created through it."""
         self.provenance = provenance
+        self.check_preparation: Callable[[Trainer, Preparation], None] = lambda *_: None
+        """May refuse the inputs of a model, before any row is converted."""
         self._make = make
         self._is_stale = False
         self.current_trainer: Trainer | None = make()
@@ -139,5 +141,6 @@ class Loaded:
         self._is_stale = was_stale or not self.keeper.begin(step)
         trainer = self.working_trainer(columns)
         if preparation is not None and isinstance(trainer, TableTrainer):
+            self.check_preparation(trainer, preparation)
             check_preparation(self.config, trainer, preparation)  # first: the errors of preparing tell about the rows
             trainer.prepare(preparation)

@@ -32,6 +32,8 @@ from fedjob_client.local.model_files import LoadedModel, read_model_file
 from fedjob_client.local.personal import Folder, Personal, Store
 from fedjob_client.local.training import announced_examples
 from fedjob_client.settings import Settings, set_identity
+from fedjob_client.site._job_policy import mandate_of
+from fedjob_client.site._mandate import state_name
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer
 from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
@@ -87,8 +89,9 @@ class TrainerLoader:
 
     def state_folder(self, config: ClientConfig) -> Path | None:
         """Return the folder of a client, if this process has a state directory."""
-        root = self._settings.state_dir
-        return root.joinpath(config.job_uid, f"client-{config.index}") if root else None
+        root, mandate = self._settings.state_dir, mandate_of(self._settings.site)
+        job = state_name(mandate.analysis.config) if mandate else config.job_uid
+        return root.joinpath(job, f"client-{config.index}") if root else None
 
     def load(
         self,

@@ -12,6 +12,7 @@ from fedjob_client._lifecycle.data_files import DataFiles
 from fedjob_client._lifecycle.source_code import read_sources
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
+from fedjob_client.site._locks import first_value
 from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._provenance import Provenance
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
@@ -113,11 +114,7 @@ class ProvenanceTracker:
             return None
         file = self._settings.state_dir / FOLDER / name
         try:
-            file.parent.mkdir(parents=True, exist_ok=True)
-            file.touch(0o600)
-            if len(file.read_bytes()) != len(first):
-                file.write_bytes(first)
-            return file.read_bytes()
+            return first_value(file, first)
         except OSError as error:
             _log.warning("%s: %s; a change of the data during a restart may go unnoticed", file, error.strerror)
             return None

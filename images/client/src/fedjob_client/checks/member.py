@@ -8,7 +8,7 @@ from typing import Final
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.checks._channels import channel_lines
 from fedjob_client.checks._rehearsal import rehearse
-from fedjob_client.checks.spending import read_plan, spending
+from fedjob_client.checks.spending import Plan, read_plan, spending
 from fedjob_client.differential.evaluation import check_evaluation
 from fedjob_client.errors import RefusedError
 from fedjob_client.local.training import announced_examples
@@ -33,7 +33,7 @@ CSV_COLUMNS: Final = "sent before round 1: the numbers of columns and classes, a
 
 
 def disclosures(
-    site: Site, config: ClientConfig, manifest: Path | None = None, state: Callable[[], Path] = Path
+    site: Site, config: ClientConfig, manifest: Path | Plan | None = None, state: Callable[[], Path] = Path
 ) -> list[str]:
     """Return the lines that describe what a permitted job would learn.
 
@@ -57,7 +57,8 @@ def disclosures(
         lines = list(_private(site, config, config.privacy, trainer))
         if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
             demand, examples = record_demand(config), announced_examples(trainer) or 0
-            lines += spending(read_plan(manifest), noise, examples, (demand, state()) if demand else None)
+            plan = manifest if isinstance(manifest, Plan) else read_plan(manifest)
+            lines += spending(plan, noise, examples, (demand, state()) if demand else None)
         return [*lines, *code]
     if isinstance(trainer, BuiltinTrainer) and len(trainer.dataset.test):
         trainer.evaluate(trainer.init(config.seed), EvalConfig(round=0))

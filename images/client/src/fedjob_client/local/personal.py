@@ -33,6 +33,7 @@ Store: TypeAlias = MutableMapping[int, Params]
 def forget_old_jobs(state: Path) -> None:
     """Delete the layers of all but the last `KEPT_JOBS` jobs, so that a server cannot fill the disk."""
     jobs = {path.parent for path in state.glob("*/client-*")}
+    jobs = {job for job in jobs if job.name != "results" and not job.name.startswith("_")}  # those are an agent's
     for job in sorted(jobs, key=lambda path: path.stat().st_mtime, reverse=True)[KEPT_JOBS:]:
         shutil.rmtree(job, ignore_errors=True)
 

@@ -18,6 +18,7 @@ from fedjob_client.tables._strict.description import sent_in_rounds
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.transfer import TransferError
+from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import utc_now
 from fedjob_protocol.tables.summary import UNUSABLE
@@ -92,7 +93,8 @@ def _refreshed(subject: dict[str, Any], loaded: Loaded) -> dict[str, Any]:
 class Auditor:
     """Writes the lines of a member; without a file, none."""
 
-    def __init__(self, file: Path | None) -> None:
+    def __init__(self, file: Path | None, approved: Analysis | None = None) -> None:
+        self._approval = {"approved": approved.digest, "code": approved.code} if approved else {}
         self._file, self._audit_log = file, AuditLog(file)
         self.subject: Callable[[], dict[str, Any]] = lambda: {"job": NO_JOB}
         """Returns the fields that name the current job; each job has its own function."""
@@ -110,7 +112,7 @@ class Auditor:
         Raises:
             TransferError: The line is not written, so its message must not be sent.
         """
-        fields = asdict(about) | dict(about.subject or self.subject())
+        fields = asdict(about) | dict(about.subject or self.subject()) | self._approval
         columns = fields.get("columns")
         with self._writing:
             if about.task != "join":

@@ -6,6 +6,7 @@ from typing import Final
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.program._mandate_guard import GuardedWork, MandateGuard
 from fedjob_client.secure._handshake import Handshake
 from fedjob_client.secure._masked_reply import MaskedReply
 from fedjob_client.secure._masked_upload import MaskedUpload
@@ -48,6 +49,8 @@ class Steps:
     """Set if the job has secure sums."""
     observe: Callable[[Loaded, EncodedUpdate], None] = lambda *_: None
     """Called with a client's job and its update, in the trainers' thread."""
+    guard: MandateGuard | None = None
+    """Set if the site has approved an analysis."""
     round: Runner | None = field(default=None, init=False)
     statistic: Runner | None = field(default=None, init=False)
     _pace: SumPace = field(default_factory=SumPace, init=False)
@@ -60,6 +63,8 @@ class Steps:
         """
         self.check(posted.job_uid, posted.clients)
         self._check_masks(posted)
+        if self.guard is not None:
+            self.guard.check_task(posted)
         if posted.destination is None:
             self.statistic = self._run(self.statistic, posted)
             return self.statistic
@@ -98,6 +103,8 @@ class Steps:
     async def mask(self, task: RosterTask) -> PartyView:
         """Mask the input to a secure sum for its roster. Raises `Refusal`."""
         self.check(task.job_uid)
+        if self.guard is not None:
+            self.guard.check_roster(task)
         return await self._party().accept(task, self._upload_masked)
 
     async def reveal(self, task: RevealTask) -> PartyView:
@@ -154,7 +161,8 @@ class Steps:
         if runner is None or runner.task.work != task.work:
             if runner is not None:
                 runner.cancel()
-            runner = Runner(task, self._work(posted), self._delivery(posted), self.turns, self.transfer)
+            work = GuardedWork(self._work(posted), self.guard) if self.guard else self._work(posted)
+            runner = Runner(task, work, self._delivery(posted), self.turns, self.transfer)
         runner.redirect(following)
         return runner
 

@@ -12,6 +12,7 @@ from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.options import FileFormat
 from fedjob_client.errors import RefusedError
 from fedjob_client.site import Site
+from fedjob_client.site._job_policy import demands_secure_sums
 from fedjob_client.site.offers import CSV
 from fedjob_client.site.policy import Allowance
 from fedjob_client.site.records import record_demand
@@ -38,7 +39,7 @@ def guard_rows(
         folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial
     )
     if isinstance(trainer, TableTrainer):
-        rule = site.require.secure_aggregation
+        rule = site.require.secure_aggregation or (site.require.federation_rule if demands_secure_sums(site) else None)
         if rule and trainer.num_examples == 0 and Allowance.CHANGING_ROSTER not in rule.allow:
             remedy = "widen the subset, or add `allow: [ChangingRoster]` to this rule at all sites"
             raise RefusedError(f"require.secureAggregation: a listed site has no row for the study; {remedy}")

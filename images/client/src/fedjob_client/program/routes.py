@@ -144,7 +144,7 @@ async def dismiss(request: Request) -> Response:
         _log.warning("dismissed: %s: %s", notice.reason, quote(notice.message))
     else:
         _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
-        if service.is_outside:
+        if service.is_outside and service.guard is None:
             _log.info("this client waits for the server's next job; stop it if you do not want it to take part")
     response = await info(request)
     if service.settings.config is not None:

@@ -18,6 +18,7 @@ from fedjob_client.local.training import announced_examples
 from fedjob_client.program._answers import described
 from fedjob_client.program._auditor import Auditor
 from fedjob_client.program._hosted import LoadedHost
+from fedjob_client.program._mandate_guard import MandateGuard
 from fedjob_client.program._steps import Steps
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.secure._handshake import Handshake
@@ -25,6 +26,7 @@ from fedjob_client.secure.job import SecureJob, party_of
 from fedjob_client.secure.party import Party
 from fedjob_client.settings import Settings
 from fedjob_client.site import TaskKind, permitted
+from fedjob_client.site._job_policy import mandate_of
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.site._studies import in_words, study_in
 from fedjob_client.site.audit import Proof
@@ -39,6 +41,7 @@ from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.old_names import moved
 from fedjob_protocol.registration import MemberAnswer, MemberRequest
 from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.wire import printable
 
 _log = logging.getLogger(__name__)
 
@@ -75,7 +78,11 @@ class Service:
         self._taking = asyncio.Lock()
         self.worker = Worker(hides_details=self._hides_errors)
         folder = settings.state_dir if self.is_outside else None
-        self._auditor = Auditor(folder / AUDIT_FILE if folder else None)
+        self.guard: MandateGuard | None = None
+        if mandate := mandate_of(settings.site):
+            assert folder is not None
+            self.guard = MandateGuard(mandate, folder)
+        self._auditor = Auditor(folder / AUDIT_FILE if folder else None, mandate.analysis if mandate else None)
         self._refusal: tuple[str, str] | None = None
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
@@ -126,6 +133,8 @@ class Service:
         """Start to work for a job; ``asked`` is its configuration before the site's policy was applied."""
         self.loaded = loaded
         self.transfer.model = loaded.model
+        if self.guard is not None:
+            loaded.check_preparation = self.guard.check_preparation
         if self.is_outside:
             self._auditor.begin(asked, loaded)
         self._take_steps(Turns(loaded, None, worker=self.worker), loaded.config, asked, party)
@@ -139,7 +148,7 @@ class Service:
             handshake = Handshake(
                 SecureJob(config=asked, party=party, clients=turns, site=site, note=self._note, order=order)
             )
-        self._steps = Steps(config, turns, self.transfer, self.recorder, site, handshake)
+        self._steps = Steps(config, turns, self.transfer, self.recorder, site, handshake, guard=self.guard)
 
     def _note(
         self, task: TaskKind, number: int | None, refused: str | None, sent: int, privacy: Proof | None = None
@@ -170,10 +179,10 @@ class Service:
             raise Refusal(ErrorCode.FORBIDDEN, "this client got its job when it was started")
         asked = config
         try:
-            config = permitted(self.settings.site, config)
+            config = (self.guard.permitted if self.guard else permitted)(self.settings.site, config)
             party = party_of(config, self.settings)
         except ClientError as error:
-            why = str(error)[:MAX_REFUSAL]
+            why = printable(str(error)[:MAX_REFUSAL])
             if self._refusal != (config.job_uid, why):  # the operator asks every few seconds
                 self._refusal = config.job_uid, why
                 _log.error("job %s is refused: %s: %s", config.job_name, error.reason, why)
@@ -212,12 +221,12 @@ class Service:
         if steps is not None:
             await steps.close()
         await self.close()
-        if self.settings.state_dir is not None:
+        if self.settings.state_dir is not None and self.guard is None:  # only the agent knows which jobs have ended
             await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
 
     async def keep_model(self, model: ModelOrigin) -> None:
         """Fetch the final model of a member's job, for predictions."""
-        if self.loaded is None or not self.is_outside:
+        if self.loaded is None or not self.is_outside or self.guard:  # an agent fetches it itself
             return
         limit = self.loaded.config.max_model_bytes
         source = model.model_copy(update={"max_model_bytes": limit})

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 import xxhash
+from filelock import FileLock
 from pydantic import Field, ValidationError
 
 from fedjob_client.errors import ClientError, SettingsError
@@ -49,13 +50,19 @@ def kept_secret(folder: Path) -> bytes:
     file = folder / KEY_FILE
     try:
         if not file.exists():
-            write_durably(file, [secrets.token_hex(32).encode()])
+            _create_secret(file)
         text = file.read_bytes().strip()
     except OSError as error:
         raise SettingsError(f"{file}: {error.strerror or error}; secure sums need a writable --state-dir") from error
     if not re.fullmatch(rb"[0-9a-f]{64}", text):
         raise SettingsError(f"{file} is damaged; restore it, or delete it and give the other sites the new key")
     return bytes.fromhex(text.decode())
+
+
+def _create_secret(file: Path) -> None:
+    with FileLock(f"{file}.lock"):  # a second process must not replace a key that the first has shown
+        if not file.exists():
+            write_durably(file, [secrets.token_hex(32).encode()])
 
 
 class PartyFolder:

@@ -10,6 +10,8 @@ from fedjob_client.secure.folder import KEY_FILE, PartyFolder, kept_secret
 from fedjob_client.secure.party import Party
 from fedjob_client.settings import Settings
 from fedjob_client.site import Note, Site
+from fedjob_client.site._job_policy import mandate_of
+from fedjob_client.site._mandate import UPDATE_FILE
 from fedjob_client.tasks._turns import Turns
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import IDENTITY_VARIABLE
@@ -64,7 +66,9 @@ class SecureJob:
         part = data.partition and data.partition.model_copy(update={"index": 0})
         columns = (wanted or [*map(hashed, self.order.model.names)]) if self.order else None
         asked = self.config.trainer, data.model_copy(update={"partition": part}), columns
-        return digest_of("terms", sorted(rule.parties.values()), sorted(set(rule.allow)), *asked)
+        mandate = mandate_of(self.site)
+        code = [mandate.analysis.code] if mandate and mandate.analysis.code else []
+        return digest_of("terms", sorted(rule.parties.values()), sorted(set(rule.allow)), *asked, *code)
 
 
 def site_identity(state_dir: Path) -> IdentityKey:
@@ -98,7 +102,8 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
     # No job's uid leads to a folder of this form: a server can get those of jobs deleted, by sending further ones.
     seals, own = root / "_seals" / f"job-{config.job_uid}", root / config.job_uid / f"party-{config.index}"
     if settings.server_urls:  # one list of seals, whatever index the server gives it
-        identity, folder = site_identity(root), PartyFolder(seals, root / "party.update")
+        mandate = mandate_of(settings.site)
+        identity, folder = site_identity(root), PartyFolder(seals, (mandate.folder if mandate else root) / UPDATE_FILE)
     else:
         given = os.environ.get(IDENTITY_VARIABLE)
         identity, folder = IdentityKey(given.encode() if given else kept_secret(own)), PartyFolder(own, own / "update")

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_client.site._job_policy import demands_secure_sums
 from fedjob_client.site.policy import PLAIN_UPDATES, Site, algorithm_name
 from fedjob_protocol.builtin import TRAITS
 from fedjob_protocol.config import ClientConfig
@@ -28,6 +29,6 @@ def check_algorithm(site: Site, wanted: ClientConfig) -> None:
         raise RefusedError(f"algorithms: {name!r}{meaning} is not allowed here; {hint}")
     if traits.reads_each_site and secure_aggregation(wanted.privacy):
         raise RefusedError(f"algorithms: {name} reads the answers of single sites, which secure sums hide")
-    if traits.keeps_memory and site.require.secure_aggregation:
+    if traits.keeps_memory and demands_secure_sums(site):
         risk = "by resetting that of one site, a server could isolate it in the difference of two sums"
         raise RefusedError(f"require.secureAggregation: {name} keeps memory at each site; {risk}; use another strategy")

@@ -13,6 +13,8 @@ from fedjob_client.data.reading.options import Cell
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.site._algorithms import check_algorithm
 from fedjob_client.site._columns import column_terms
+from fedjob_client.site._job_columns import check_named, with_only
+from fedjob_client.site._job_policy import JobPolicy, demands_secure_sums, mandate_of, need_of_agent
 from fedjob_client.site._studies import allows_site_estimates, check_study
 from fedjob_client.site.offers import (
     CSV,
@@ -46,9 +48,9 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     """
     if wanted.role is not Role.TRAINER or wanted.trainer_path is not None or wanted.model_file is not None:
         raise RefusedError("trainers: a member only trains, and accepts neither trainerPath nor modelFile")
-    if site.require.federation_rule:
-        raise RefusedError("require.secureAggregation: it names a federation; start the site with fedjob-client join")
-    if site.require.secure_aggregation and not secure_aggregation(wanted.privacy):
+    if problem := need_of_agent(site):
+        raise RefusedError(problem)
+    if demands_secure_sums(site) and not secure_aggregation(wanted.privacy):
         hint = "add spec.privacy.secureAggregation; if the manifest has it, the cluster's CRD or operator is too old"
         raise RefusedError(f"require.secureAggregation: the job has no secure sums; {hint}")
     check_study(site, wanted)
@@ -62,7 +64,12 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     if wanted.epochs is not None:
         check_epochs(site, wanted.epochs)
     limit = min(wanted.max_model_bytes, MAX_MADE_BYTES, site.limits.max_model_bytes)
-    allowed = wanted.model_copy(update={"data": _data(site, wanted), "max_model_bytes": limit})
+    data = _data(site, wanted)
+    if (mandate := mandate_of(site)) and mandate.columns is not None:
+        data = with_only(data, mandate.columns)
+    if isinstance(site, JobPolicy):
+        check_named(wanted, data)
+    allowed = wanted.model_copy(update={"data": data, "max_model_bytes": limit})
     return with_record_demand(site, wanted, allowed)
 
 
@@ -142,7 +149,8 @@ def _strict_terms(site: Site, name: str, ignored: Iterable[Cell], by_job: object
 def _min_cell(site: Site, name: str) -> int:
     if name in site.require.record_privacy:  # the noise hides small groups, and a refusal would tell of them
         return 1
-    limits = site.statistics or (Disclosure() if site.strict or site.require.secure_aggregation else None)
+    has_demand = site.require.secure_aggregation or site.require.federation_rule
+    limits = site.statistics or (Disclosure() if site.strict or has_demand else None)
     return 1 if limits is None or limits.allow_small_groups else limits.min_cell
 
 

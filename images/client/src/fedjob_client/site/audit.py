@@ -1,6 +1,5 @@
 """The audit log: the requests of servers to a site, and what it sent."""
 
-import fcntl
 import json
 import logging
 import os
@@ -10,6 +9,7 @@ from typing import Any, Literal, Protocol, TypeAlias
 
 from pydantic import BaseModel, JsonValue
 
+from fedjob_client.site._locks import appending_alone
 from fedjob_protocol.wire import Name
 
 _log = logging.getLogger(__name__)
@@ -59,6 +59,10 @@ class Entry(BaseModel):
     error: str | None = None
     """Reason and message of a failure, as the server gets them."""
     job_uid: str | None = None
+    approved: str | None = None
+    """In a federation: the digest of the analysis that the member is held to."""
+    code: str | None = None
+    """The digest of the archive, if that analysis brings code."""
     data: str | None = None
     """The job's name for the data set."""
     columns: list[str] | None = None
@@ -104,8 +108,7 @@ class AuditLog:
         if self._file is None:
             return
         line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode() + b"\n"
-        with self._file.open("a+b") as stream:
-            fcntl.flock(stream, fcntl.LOCK_EX)  # an agent and its members share the file
+        with appending_alone(self._file) as stream:
             stream.seek(max(stream.seek(0, os.SEEK_END) - 1, 0))
             if stream.read(1) not in {b"", b"\n"}:  # the disk was full in the middle of a line
                 line = b"\n" + line
