@@ -18,15 +18,6 @@ def visible_columns(data: DataConfig) -> tuple[str, ...] | None:
     return tuple(sorted(filter(offer.strict.shows, offer.strict.offered)))
 
 
-def with_only(data: DataConfig, columns: tuple[str, ...]) -> DataConfig:
-    """Hide all but the approved columns of a permitted job; raise `RefusedError` if the policy cannot."""
-    offer = offer_of(data)
-    if offer is None or offer.strict is None or not (kept := frozenset(filter(offer.strict.shows, columns))):
-        raise RefusedError("offer: the site's policy no longer lists the approved columns; approve the job again")
-    terms = offer.strict.model_copy(update={"offered": kept})
-    return data.model_copy(update={"offer": offer.model_copy(update={"strict": terms})})
-
-
 def check_named(wanted: ClientConfig, data: DataConfig) -> None:
     """Raise `RefusedError` if a job names a column that the policy does not list, whether or not the file has it."""
     if (offered := visible_columns(data)) is None:

@@ -3,6 +3,7 @@
 from typing import Any
 
 from fedjob_client.errors import RefusedError
+from fedjob_client.site._columns import narrowed
 from fedjob_client.site._job_code import outline
 from fedjob_client.site._mandate import Mandate
 from fedjob_client.site.policy import Required, Site, SiteFile
@@ -40,7 +41,8 @@ def demands_secure_sums(site: Site) -> bool:
 
 
 def under_mandate(site: Site, mandate: Mandate) -> JobPolicy:
-    """Add a job's keys and code to a policy; raise `RefusedError` if it does not allow them."""
+    """Give a policy the keys, code and columns of a job; raise `RefusedError` if it does not allow them."""
+    site = narrowed(site, mandate.config.data.name, mandate.columns)
     fields = dict(site) | _with_code(site, mandate) | {"require": _with_keys(site.require, mandate)}
     has_demand = site.require.secure_aggregation or site.require.federation_rule
     if site.statistics and site.statistics.allow_site_estimates is None and not has_demand:

@@ -13,8 +13,8 @@ from fedjob_client.data.reading.options import Cell
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.site._algorithms import check_algorithm
 from fedjob_client.site._columns import column_terms
-from fedjob_client.site._job_columns import check_named, with_only
-from fedjob_client.site._job_policy import JobPolicy, demands_secure_sums, mandate_of, need_of_agent
+from fedjob_client.site._job_columns import check_named
+from fedjob_client.site._job_policy import JobPolicy, demands_secure_sums, need_of_agent
 from fedjob_client.site._studies import allows_site_estimates, check_study
 from fedjob_client.site.offers import (
     CSV,
@@ -65,8 +65,6 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
         check_epochs(site, wanted.epochs)
     limit = min(wanted.max_model_bytes, MAX_MADE_BYTES, site.limits.max_model_bytes)
     data = _data(site, wanted)
-    if (mandate := mandate_of(site)) and mandate.columns is not None:
-        data = with_only(data, mandate.columns)
     if isinstance(site, JobPolicy):
         check_named(wanted, data)
     allowed = wanted.model_copy(update={"data": data, "max_model_bytes": limit})

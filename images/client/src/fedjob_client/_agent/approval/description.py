@@ -1,0 +1,199 @@
+"""Describe an analysis to the people who answer for a site's data. Pure; the caller makes the lines printable."""
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Final
+
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.errors import ClientError
+from fedjob_client.site import Site
+from fedjob_client.site._job_columns import column_filter, named_columns
+from fedjob_client.site._mandate import Mandate, differences
+from fedjob_client.site._studies import allows_site_estimates, in_words, received_study
+from fedjob_client.site.offers import format_for
+from fedjob_client.site.policy import Allowance
+from fedjob_protocol._federation.analysis import Analysis
+from fedjob_protocol._formula.tree import SITE, Node
+from fedjob_protocol._study.parameters import StudyParameters
+from fedjob_protocol.aggregator_api import Weighting
+from fedjob_protocol.builtin import STRATEGIES
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
+from fedjob_protocol.tables.summary import TABLE
+
+_ALLOWED: Final = {
+    Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own figures.",
+    Allowance.UNEQUAL_WEIGHTS: "Sites may have different weights. A total can then show small values of this site.",
+}
+
+
+def section(title: str, lines: Iterable[str]) -> list[str]:
+    """Return a heading with indented lines, so that no text of a job can pass for a heading."""
+    return ["", title, *(f"  {line}" for line in lines)]
+
+
+def described(analysis: Analysis, policy: Site, terms: Mandate | None) -> list[str]:
+    """Describe a job; with the terms under which the policy allows it, also its effect at this site."""
+    lines = section("What it computes", _computation(analysis, policy, terms)) + section(
+        "With whom", _partners(analysis)
+    )
+    if terms is not None:
+        lines += section("What leaves this site", _sent(analysis, policy))
+        lines += section("How that is protected", _protection(policy, terms))
+    return lines
+
+
+def changes(approved: Analysis, current: Analysis) -> Iterator[str]:
+    """Yield a line for each setting that differs."""
+    for path, (old, new) in differences(_with_texts(approved), _with_texts(current)).items():
+        yield f"{path.removeprefix('config.')}: {_literal(old)} -> {_literal(new)}"
+
+
+def _with_texts(analysis: Analysis) -> Analysis:
+    config = analysis.config
+    if config.algorithm is None or (study := _study(config)) is None:
+        return analysis
+    texts = {name: value.text for name, value in study if isinstance(value, Node)}
+    algorithm = config.algorithm.model_copy(update={"parameters": config.algorithm.parameters | texts})
+    return analysis.model_copy(update={"config": config.model_copy(update={"algorithm": algorithm})})
+
+
+def _study(config: ClientConfig) -> StudyParameters | None:
+    with suppress(ClientError):  # the verdict says why it is none
+        return received_study(config)
+    return None
+
+
+def _literal(value: object) -> str:
+    return "none" if value is None else json.dumps(value, ensure_ascii=False)
+
+
+def _computation(analysis: Analysis, policy: Site, terms: Mandate | None) -> Iterator[str]:
+    config, study = analysis.config, _study(analysis.config)
+    entry = policy.data.get(config.data.name)
+    given = {**config.data.parameters, **((entry.model_extra if entry else None) or {})}
+    outcome = given.get("label", given.get("event"))
+    aim = "" if outcome is None else f" to predict the column {_literal(outcome)}"
+    if study:
+        yield f"A statistical study. It {in_words(study)}."
+        yield f"So it estimates how the outcome {study.formula.arguments[0].text} depends on the terms after the ~."
+        yield "It also describes these columns, as in Table 1 of a paper."
+    elif config.traits.fits_regression:
+        yield f"It fits a {config.model.name} regression{aim}, with the algorithm {config.site_algorithm.name}."
+    elif config.traits.trains:
+        yield f"It trains the model {config.model.name}{aim}."
+        yield from _training(analysis)
+    else:
+        yield f"It adds up figures over the rows, with the algorithm {config.site_algorithm.name}."
+    yield f"Data: {config.data.name}" + (f", from {entry.path}" if entry and entry.path else "")
+    if terms is not None:
+        yield f"Columns: {_columns(terms, outcome)}"
+    yield f"Rounds of questions to this site: at most {analysis.rounds}"
+    settings = {
+        "Trainer": config.trainer,
+        "Settings for the data": config.data.parameters,
+        "Settings of the model": config.model.parameters,
+        "Settings of the algorithm": None if study else config.site_algorithm.parameters,
+        "Layers that stay at this site": config.model.exclude,
+        "It begins with the existing model": analysis.init_from,
+    }
+    yield from (f"{title}: {_literal(value)}" for title, value in settings.items() if value)
+
+
+def _columns(terms: Mandate, outcome: object) -> str:
+    config, study = terms.config, _study(terms.config)
+    if (study and not study.has_dot) or (config.privacy and config.privacy.columns):
+        is_named = study or outcome is None or outcome in config.data.parameters.values()
+        return ", ".join([*sorted(named_columns(config)), *([] if is_named else [str(outcome)])])
+    if terms.columns is None:
+        return "all that neither the site's policy nor the job ignores"
+    return ", ".join(filter(column_filter(config), terms.columns))
+
+
+def _training(analysis: Analysis) -> Iterator[str]:
+    training, config = analysis.training, analysis.config
+    rate = f"{'at most ' if analysis.lowers_learning_rate else ''}{training.learning_rate:g}"
+    yield (
+        f"Passes over the rows in each round: {training.epochs}, in batches of {training.batch_size}, "
+        f"with {training.optimizer.name} and a learning rate of {rate}"
+    )
+    others = {"optimizer": training.optimizer.parameters, "mu": training.proximal_mu, "trainer": training.parameters}
+    if given := {name: value for name, value in others.items() if value}:
+        yield f"Further settings of the training: {_literal(given)}"
+    weights = "equally" if analysis.weighting is Weighting.UNIFORM else "by their numbers of rows"
+    strategy = config.site_algorithm.name if config.traits.has_site_code else analysis.strategy
+    yield f"The coordinator says that it combines the sites {weights}, with {_literal(strategy)}."
+
+
+def _partners(analysis: Analysis) -> Iterator[str]:
+    yield f"Sites: {', '.join(analysis.sites)}"
+    if analysis.min_sites < len(analysis.sites):
+        yield f"The job may run with only {analysis.min_sites} of them."
+    if analysis.is_sampled:
+        yield "A round may do without some of them."
+    if analysis.other_clients:
+        yield f"Further clients, which the coordinator runs itself: {analysis.other_clients}"
+    yield "The coordinator and all these sites get the final model and the report."
+
+
+def _sent(analysis: Analysis, policy: Site) -> Iterator[str]:
+    config, limits = analysis.config, policy.statistics or Disclosure()
+    privacy, algorithm = config.privacy or Privacy(), config.site_algorithm.name
+    if analysis.code or config.trainer or algorithm not in STRATEGIES:
+        yield "Code that is not fedjob's decides that. If it is honest, it sends only this:"
+    else:
+        yield "The rows stay here. These figures are computed from them, and go to the coordinator:"
+    yield "- the number of rows, the time of the work, the type of the processor and the software's version"
+    if not privacy.differential:
+        has_survey = format_for(policy, config) == TABLE
+        survey = "of each column: name, gaps, mean and spread, or its common values with their counts"
+        yield f"- {survey if has_survey else 'the names of the columns and the number of classes, if there are any'}"
+    if study := _study(config):
+        yield from (f"- {line}" for line in _of_study(study, policy))
+    elif config.traits.trains:
+        yield "- in each round: the change that this site's rows make to the model"
+    if not study and config.traits.has_site_code:
+        yield f"- in each round: the sums that {algorithm} asks for"
+    if analysis.evaluates or (config.traits.trains and not privacy.hides_clients):
+        names = "all" if policy.report.metrics is None else ", ".join(policy.report.metrics) or "none"
+        yield f"- how well the model fits this site's rows (metrics: {names})"
+    if limits.allow_small_groups:
+        yield f"The policy allows groups of fewer than {limits.min_cell} rows, whose figures can show single patients."
+
+
+def _of_study(study: StudyParameters, policy: Site) -> Iterator[str]:
+    limits = policy.statistics or Disclosure()
+    yield "counts and sums for Table 1" + (", and counts that give the quartiles" if limits.allow_quantiles else "")
+    yield "for each step of the regression: a sum for each coefficient, and for each pair of them"
+    if study.time_grid:
+        yield "for each interval of time: the numbers of events and of patients at risk, with sums of their columns"
+    elif study.selection().formula.time and limits.allow_event_times:
+        yield "the time of each event, with sums over the patients then at risk, which can show single patients"
+    if study.site_estimates and allows_site_estimates(policy):
+        yield f"the effect of {study.by} at this site alone, which the report shows"
+
+
+def _protection(policy: Site, terms: Mandate) -> Iterator[str]:
+    privacy, study = terms.config.privacy or Privacy(), _study(terms.config)
+    if privacy.secure_aggregation:
+        rule = policy.require.secure_aggregation or terms.rule or policy.require.federation_rule
+        yield "Secure sums: the figures are masked, and the coordinator can read only their totals over the sites."
+        yield "This site's number of rows is not masked. Totals of two similar jobs can still reveal a patient."
+        yield from (_ALLOWED[each] for each in (rule.allow if rule else ()))
+        if study and any(node.is_constant(SITE) for node in study.formula.walk()):
+            yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
+    else:
+        yield "No secure sums: the coordinator sees this site's own figures, and the report may show them."
+        if not privacy.of_unit(PrivacyUnit.RECORD):
+            yield "A dishonest coordinator can choose questions whose answers reveal single patients."
+    if noise := privacy.differential:
+        budget = f"epsilon at most {noise.max_epsilon:g}, delta {noise.delta:g}; smaller is safer"
+        if noise.unit is PrivacyUnit.CLIENT:
+            yield f"The coordinator says that it adds noise to hide each site ({budget}). No site can verify that."
+        else:
+            yield f"Differential privacy: this site adds noise that hides each row ({budget})."
+            yield from ["The metrics have no noise."] * terms.analysis.evaluates
+    else:
+        yield "No noise is added, so the results are exact."
+    yield "The site's policy applies whatever you approve, and each message has a line in the audit log."

@@ -1,0 +1,124 @@
+"""The agent's side of approval: store what the hub announces, and say which jobs may run."""
+
+import shutil
+from contextlib import suppress
+from typing import Final
+
+from fedjob_client._agent.approval.assessment import assess, subject_of
+from fedjob_client._agent.approval.records import Approval, JobRecord, JobStore, Start
+from fedjob_client._agent.folder import AgentFolder
+from fedjob_client._agent.results import has_results
+from fedjob_client._agent.trust import KeyTrust
+from fedjob_client.errors import RefusedError
+from fedjob_client.site import Site
+from fedjob_client.site._mandate import Mandate, state_name
+from fedjob_protocol._federation.analysis import Analysis
+from fedjob_protocol._federation.jobs import Decision, Verdict
+from fedjob_protocol._federation.site_api import JobNotice
+from fedjob_protocol.code_archive import MAX_ARCHIVE_BYTES, digest_of
+from fedjob_protocol.process import utc_now
+from fedjob_protocol.wire import MAX_MESSAGE
+
+KEPT_STATES: Final = 3
+"""Ended jobs whose trainers' states and personal layers are kept."""
+
+
+class Desk:
+    """Decides on jobs. Methods raise `SettingsError` if the site's folder cannot be used."""
+
+    def __init__(self, folder: AgentFolder) -> None:
+        self._folder, self._store = folder, JobStore(folder)
+        self._mismatched: dict[str, JobNotice] = {}
+
+    def lacks_analysis(self, notice: JobNotice) -> bool:
+        """Return whether a job's analysis has to be fetched. A wrong one is refused until the notice changes."""
+        if self._mismatched.get(notice.uid) == notice:
+            return False
+        try:
+            return self._store.analysis(notice.uid, notice.analysis) is None
+        except RefusedError:  # it is there, and waits for an upgrade
+            return False
+
+    def receive(self, notice: JobNotice, analysis: bytes | None) -> None:
+        """Store the news about a job, and its analysis if that was fetched."""
+        with self._store.changing(notice.uid) as old:
+            if old and old.notice.uid != notice.uid:
+                return
+            record = self._updated(old, notice)
+            if analysis is not None:
+                self._store.keep_analysis(record, analysis)
+                self._mismatched.pop(notice.uid, None)
+                if self.lacks_analysis(notice):
+                    self._mismatched[notice.uid] = notice
+            if record != old:
+                self._store.write(record)
+            if old and old.is_open and not record.is_open:
+                self._tidy(record)
+
+    def lacks_code(self, notice: JobNotice, policy: Site) -> bool:
+        """Return whether a job's code may be fetched, and has to be."""
+        analysis = self._analysis(notice) if policy.code == "Ask" else None
+        return bool(analysis and analysis.code and not self._store.has_code(notice.uid, analysis.code))
+
+    def receive_code(self, notice: JobNotice, archive: bytes) -> None:
+        """Store a job's code; raise `RefusedError` unless its analysis names this archive."""
+        analysis = self._analysis(notice)
+        if analysis is None or len(archive) > MAX_ARCHIVE_BYTES or digest_of(archive) != analysis.code:
+            raise RefusedError("code: the archive is too large, or not the one in the analysis; submit the job again")
+        self._store.keep_code(notice.uid, archive)
+
+    def decide(self, notice: JobNotice, policy: Site, trust: KeyTrust) -> tuple[Decision, Mandate | None]:
+        """Return the site's answer, and for an approved job that has not ended the terms of its member."""
+        with self._store.changing(notice.uid) as old:
+            record = self._updated(old, notice)
+            found = assess(self._store, record, policy, trust)
+            terms, approval = found.terms if found.verdict is Verdict.APPROVED else None, record.approval
+            if terms and (approval is None or approval.columns != terms.columns):
+                by_policy = Approval(analysis=notice.analysis, columns=terms.columns, at=utc_now(), by_person=False)
+                self._store.write(record.with_approval(by_policy))
+        return Decision(
+            verdict=found.verdict,
+            analysis=notice.analysis,
+            keys=notice.keys,
+            message=found.message[:MAX_MESSAGE],
+            has_results=not record.clash and has_results(notice, self._folder.results_folder(notice)),
+        ), terms
+
+    def started(self, notice: JobNotice) -> None:
+        """Pin the list of keys of an approved job, before its member starts."""
+        with self._store.changing(notice.uid) as record:
+            if record is None or (analysis := self._analysis(notice)) is None:
+                return
+            start = Start(keys=notice.keys, subject=subject_of(analysis), state=state_name(analysis.config))
+            if record.start is None or record.start.subject != start.subject:
+                self._store.write(record.model_copy(update={"start": start}))
+
+    def was_approved(self, notice: JobNotice) -> bool:
+        """Return whether the site has approved a job's analysis, and not withdrawn that."""
+        record = self._store.read(notice.uid)
+        return record is not None and self._updated(record, notice).approval is not None
+
+    def _analysis(self, notice: JobNotice) -> Analysis | None:
+        with suppress(RefusedError):
+            return self._store.analysis(notice.uid, notice.analysis)
+        return None
+
+    def _updated(self, old: JobRecord | None, notice: JobNotice) -> JobRecord:
+        notice = notice.model_copy(update={"member_pass": None})
+        if old and old.notice.uid != notice.uid:  # the file system ignores letter case
+            return JobRecord(notice=notice, clash=old.notice.uid)
+        if old and old.notice.name == notice.name:
+            return old.model_copy(update={"notice": notice})
+        others = (each.notice for each in self._store.all()[0] if each.notice.uid != notice.uid and not each.clash)
+        places = {self._folder.results_folder(each).name.lower(): each.uid for each in others}
+        clash = places.get(self._folder.results_folder(notice).name.lower())
+        return JobRecord(notice=notice, clash=clash, rejection=old.rejection if old else None)
+
+    def _tidy(self, ended: JobRecord) -> None:
+        """Delete the states of old jobs, so that a hub cannot fill the disk with them."""
+        records = [*self._store.all()[0], ended]
+        in_use = {state_name(it.config) for each in records if each.is_open and (it := self._analysis(each.notice))}
+        names = dict.fromkeys(each.start.state for each in reversed(records) if each.start and not each.is_open)
+        states = [path for name in names if name not in in_use and (path := self._folder.state_dir / name).is_dir()]
+        for state in states[KEPT_STATES:]:
+            shutil.rmtree(state, ignore_errors=True)
