@@ -19,11 +19,13 @@ from fedjob_operator.core.observed import (
     PodView,
     ReplicaSeen,
     Reply,
+    SharedReport,
     incarnation_of,
 )
 from fedjob_operator.ports import (
     Answer,
 )
+from fedjob_protocol._federation.admin_api import FederationView, JobView
 from fedjob_protocol._step_api import StepTask, StepView
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
@@ -101,6 +103,8 @@ class Observations:
                 self.update(logs={**self._seen.logs, action.pod.incarnation: answer.text})
             case _, ModelServersSeen():
                 self.update(model_servers=answer)
+            case _, FederationView() | JobView() | SharedReport():
+                self._learn_hub(action, answer)
             case _, OriginSeen():
                 self.update(origin=answer)
             case ((actions.ReadState() | actions.Appoint()), AggregatorState()):
@@ -193,6 +197,17 @@ class Observations:
         if all(key.round == exchange.round for key in known):  # otherwise it is a late answer
             added = {(pod.role, index): reply for index, reply in replies.items()}
             self.update(replies=known | {exchange: {**known.get(exchange, {}), **added}})
+
+    def _learn_hub(self, action: Action, answer: Answer) -> None:
+        hub = self._seen.hub
+        if isinstance(answer, FederationView):
+            self.update(hub=replace(hub, sites=answer.sites))
+        elif isinstance(answer, SharedReport):
+            self.update(hub=replace(hub, report=answer))
+        elif isinstance(answer, JobView):
+            self.update(hub=replace(hub, job=answer, announced=action))
+            if not answer.is_admitted:  # the agents stop these members
+                self.update(members=None)
 
     def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
         """Keep the rest of the first answer: weights depend on it."""

@@ -19,6 +19,8 @@ from fedjob_operator.ports import (
     CallError,
     NameInUseError,
 )
+from fedjob_protocol._federation.admin_api import JobView
+from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol.concurrency import cancel_all
 from fedjob_protocol.errors import backoff_seconds
 from fedjob_protocol.reasons import Reason
@@ -39,6 +41,10 @@ RECHECK_SECONDS = 30.0
 """Interval between checks of pods that were refused."""
 ASK_SECONDS = 5.0
 """Interval between requests for the list of clients."""
+URGENT_SECONDS = 0.15
+"""The same interval while members are expected."""
+MAX_HUB_DELAY_SECONDS = 1.0
+"""Longest back-off of an active job's announcement: its sites may be waiting to hear of the aggregator."""
 ORIGIN_SECONDS = 2.0
 """Interval between searches for another job's checkpoint."""
 SEEN_SECONDS = 1.0
@@ -61,14 +67,27 @@ class Performer:
         """By key; each ends when the action may be repeated."""
         self._failures: dict[str, int] = {}
         self._wanted: dict[str, Action] = {}
+        self._announced: Action | None = None
+        self._superseded: set[asyncio.Task[None]] = set()
         self._creating = asyncio.Semaphore(CREATIONS_AT_ONCE)
 
     def start(self, job: FederatedJob, wanted: Iterable[Action]) -> None:
         """Start the actions of a decision, except those that are running or held back."""
         self._wanted = {action.key: action for action in wanted}
+        self._supersede(self._wanted.get(actions.Announce.KEY))
         for key, action in self._wanted.items():
             if key not in self._tasks:
                 self._tasks[key] = asyncio.get_running_loop().create_task(self._run(job, action), name=key)
+
+    def _supersede(self, announcement: Action | None) -> None:
+        """Cancel the long poll or the back-off of an announcement that is out of date."""
+        if announcement is None or announcement == self._announced:
+            return
+        self._announced = announcement
+        if task := self._tasks.pop(announcement.key, None):
+            task.cancel()
+            self._superseded.add(task)
+            task.add_done_callback(self._superseded.discard)
 
     async def close(self) -> None:
         """Cancel all actions and wait until they have ended.
@@ -76,7 +95,7 @@ class Performer:
         Raises:
             TimeoutError: Some did not end, which is a bug.
         """
-        if left := await cancel_all(self._tasks.values(), CANCEL_SECONDS):
+        if left := await cancel_all([*self._tasks.values(), *self._superseded], CANCEL_SECONDS):
             raise TimeoutError(f"actions did not end: {', '.join(left)}")
 
     async def _run(self, job: FederatedJob, action: Action) -> None:
@@ -115,7 +134,9 @@ class Performer:
         self.observations.fail(action, code=code, message=message, now=self.clock())
         if count <= quick:
             return NAME_DELAY_SECONDS
-        most = MAX_DELAY_SECONDS if isinstance(action, actions.Call) else MAX_POD_DELAY_SECONDS
+        most = MAX_DELAY_SECONDS if isinstance(action, actions.Call | actions.HubCall) else MAX_POD_DELAY_SECONDS
+        if isinstance(action, actions.Announce) and action.state is JobState.ACTIVE:
+            most = MAX_HUB_DELAY_SECONDS
         return backoff_seconds(count - quick, FIRST_DELAY_SECONDS, most) * random.uniform(0.5, 1.0)  # noqa: S311 - jitter
 
 
@@ -124,11 +145,13 @@ def _pause_after(action: Action, answer: Answer) -> float:
     match action:
         case actions.CheckPods() if isinstance(answer, PodCheck) and answer.problem is not None:
             return HANDOVER_SECONDS if answer.reason is Reason.VOLUME_IN_USE else RECHECK_SECONDS
-        case actions.FindOrigin():
+        case actions.FindOrigin() | actions.ListSites():
             return ORIGIN_SECONDS
         case actions.ListReplaced():
-            return ASK_SECONDS
-        case actions.CreatePod() | actions.DeletePod() | actions.DeleteJob() | actions.Appoint():
+            return URGENT_SECONDS if action.is_urgent else ASK_SECONDS
+        case actions.Announce() if isinstance(answer, JobView) and answer.tag == action.seen:
+            return URGENT_SECONDS  # a hub that is stopping does not wait
+        case actions.CreatePod() | actions.DeletePod() | actions.DeleteJob() | actions.Appoint() | actions.ShareCode():
             return SEEN_SECONDS
         case _:
             return 0.0

@@ -8,11 +8,14 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 
+from fedjob_operator.api.resolve import sites_of
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build._analysis import analysis_of, pins_of
 from fedjob_operator.build._key_ids import job_key_id
 from fedjob_operator.build.config import client_config
 from fedjob_operator.core import actions
@@ -43,6 +46,7 @@ from fedjob_operator.ports import (
     StoreUnavailableError,
     UnreadableJobError,
 )
+from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol.concurrency import wait_while
 from fedjob_protocol.errors import backoff_seconds
 from fedjob_protocol.reasons import Reason
@@ -118,6 +122,7 @@ class Reconciler:
         """Version on which the last refused write was based."""
         self._reported: str | None = None
         self._last_write: float | None = None
+        self._built: tuple[object, Analysis | None] = None, None
         self._begin()
 
     def _begin(self) -> None:
@@ -179,6 +184,7 @@ class Reconciler:
             started, now = loop.time(), self.clock()
             seen = self._observations.look(self.pods.pods(), others_lack_room=self.others_lack_room())
             seen = replace(seen, direction=self.direct(job, seen)) if self.direct else seen
+            seen = replace(seen, analysis=self._analysis(job)) if job.status.federation else seen
             platform = replace(self.platform, key_id=job_key_id(job, self.platform.key_id))
             decision = decide(job, seen, now, platform=platform)
             self._performer.start(job, decision.actions)
@@ -225,11 +231,24 @@ class Reconciler:
             case actions.FindOrigin():
                 return await self.store.find_origin(action)
             case actions.ListSites() | actions.Announce() | actions.ShareCode() | actions.ShareReport():
-                if self.hub is None:
-                    raise CallError("this program has no access to federations", code=Reason.FEDERATION_NOT_FOUND)
-                return await self.hub.perform(job, action)
+                return await self._call_hub(job, action)
             case actions.Call():
                 return await self.programs.perform(action)
+
+    async def _call_hub(self, job: FederatedJob, action: actions.HubCall) -> Answer:
+        if self.hub is None:
+            raise CallError("this program has no access to federations", code=Reason.FEDERATION_NOT_FOUND)
+        return await self.hub.perform(job, action)
+
+    def _analysis(self, job: FederatedJob) -> Analysis | None:
+        """Return the analysis of a job in a federation, which is built once for each version of the spec."""
+        pins = pins_of(job, self.hub.code_digest, self.hub.init_digest) if self.hub else pins_of(job)
+        key = job.metadata.generation, job.training_uid, job.status.layout, sites_of(job.spec), pins
+        if key != self._built[0]:
+            self._built = key, None
+            with suppress(ValueError, LookupError):  # the decision reports an invalid spec
+                self._built = key, analysis_of(job, pins) if pins else None
+        return self._built[1]
 
     def _is_outdated(self) -> bool:
         """Return whether a version was reported that was neither read nor written here."""
@@ -247,6 +266,8 @@ class Reconciler:
         """Read the job; start a new term, which fences off the previous operator, before acting on it."""
         known, fresh = self._job, await self.store.read()
         if fresh is None:
+            if known and self.hub:
+                await self.hub.forget(known)
             return None
         version = fresh.metadata.resource_version
         if known and version != known.metadata.resource_version and version in self._versions:

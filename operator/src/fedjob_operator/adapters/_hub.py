@@ -15,12 +15,12 @@ from urllib.parse import urlencode
 import aiohttp
 from pydantic import ValidationError
 
+from fedjob_operator._report.sharing import result_files
 from fedjob_operator.adapters.http import ANSWER_SECONDS, CONNECT_SECONDS, MAX_ANSWER_BYTES, _error, _read
 from fedjob_operator.api.resolve import federation_of
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build._key_ids import has_ed25519
 from fedjob_operator.core.actions import Announce, HubCall, ListSites, ShareCode, ShareReport
-from fedjob_operator.core.conditions import is_finished
 from fedjob_operator.core.observed import SharedReport
 from fedjob_operator.ports import Answer, CallError
 from fedjob_protocol import routes
@@ -92,7 +92,7 @@ class HttpHub:
     async def forget(self, job: FederatedJob) -> None:
         """End a deleted job before its lease does, if the hub answers. Absent sites still get a finished one's end."""
         known = job.status.federation
-        if known and known.analysis and not (is_finished(job.status) and known.is_published):
+        if known and known.analysis and not known.is_published:
             with suppress(CallError, TimeoutError):
                 async with asyncio.timeout(FAREWELL_SECONDS):
                     await self._call(job, "DELETE", JOB_PATH.format(job=job.metadata.uid))
@@ -137,8 +137,6 @@ class HttpHub:
         token = credential(aggregator_key(self.job_key), READER)
         aggregator = HubAccess(url=url, token=token, authority=self._authority(job, url))
         try:
-            from fedjob_operator._report.sharing import result_files  # noqa: PLC0415 - few jobs need its libraries
-
             files = await result_files(job, partial(self._send, aggregator, "GET", most=MAX_READ_BYTES))
             for name, content in files.items():
                 await self._put(job, name, content)
@@ -148,6 +146,8 @@ class HttpHub:
             if self._report_failures[action.key] < REPORT_ATTEMPTS:
                 raise
             return SharedReport(problem=str(error))
+        except ValueError as error:
+            return SharedReport(problem=str(error) or repr(error))
         except Exception as error:  # the sites still get the model
             log.exception("failed to build the report of job %s for its sites", job.metadata.name)
             return SharedReport(problem=f"{type(error).__name__}: {error}")

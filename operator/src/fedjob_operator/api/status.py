@@ -446,7 +446,7 @@ class JobFederation(Answer):
     has_report: Bool | None = None
     """Of a complete job: true once the hub has the report, false if it cannot be built."""
     is_published: Bool | None = None
-    """True once the hub knows the end of the job, and has the model of a complete one."""
+    """True once the hub knows the end of the job, and has the model of a complete one; false if it never will."""
     message: Text | None = None
     """Of a finished job: why the sites lack results."""
 

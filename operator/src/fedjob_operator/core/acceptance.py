@@ -7,14 +7,18 @@ fixed.
 from dataclasses import replace
 from typing import Final
 
+from fedjob_operator.api._federation_rules import unapprovable
 from fedjob_operator.api.privacy_rules import dropped_privacy, privacy_problems
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import layout, num_clients, traits
 from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
 from fedjob_operator.api.status import FederatedJobStatus
+from fedjob_operator.api.table_rules import table_problems
 from fedjob_operator.api.types import ConditionType
 from fedjob_operator.api.v1alpha1 import FederatedJob
-from fedjob_operator.core.actions import CheckPods
+from fedjob_operator.core._federation.admission import hold
+from fedjob_operator.core._federation.sites import changed_sites, listed_sites, needs_hub
+from fedjob_operator.core.actions import CheckPods, ListSites
 from fedjob_operator.core.clients import client_indices
 from fedjob_operator.core.conditions import (
     failed,
@@ -24,6 +28,7 @@ from fedjob_operator.core.conditions import (
 from fedjob_operator.core.context import Context, Platform, Step
 from fedjob_operator.core.continuation import with_record
 from fedjob_operator.core.inventory import creation_reason
+from fedjob_operator.core.observed import Cause
 from fedjob_operator.core.startup import (
     begin_startup,
     suspending,
@@ -47,14 +52,32 @@ def accept(context: Context) -> Step:
     """
     if problems := _spec_problems(context):
         message = shortened(problems, _MAX_PROBLEMS, "; ")
+        if known := context.status.federation:
+            message += f"; the job's sites are {shortened(known.names, _MAX_PROBLEMS)}, and only a new job gets others"
         if not context.platform.has_containers:  # a local run cannot be edited
             return failed(context, context.status, Reason.INVALID_SPEC, message)
         return Step(status=judged(context, Reason.INVALID_SPEC, message))
+    if context.status.federation is None and needs_hub(context.job):
+        return _list_sites(context)
     if not context.spec.suspend and (waiting := check_pods(context)):
         return waiting
     context = replace(context, job=as_accepted(context.job, context.platform))
     status = without_pods(context, accepted(context), Reason.STARTING, "no pod has been created yet")
-    return Step(status=suspending(context, status)) if context.spec.suspend else begin_startup(context, status)
+    if context.spec.suspend:
+        return Step(status=suspending(context, status))
+    return hold(context, status) if needs_hub(context.job) else begin_startup(context, status)
+
+
+def _list_sites(context: Context) -> Step:
+    """Store the sites of the federation. The rules that count clients apply from the next pass on."""
+    if context.seen.is_stopped:
+        return failed(context, context.status, Reason.STOPPED, "stopped by a request")
+    found = listed_sites(context)
+    if not isinstance(found, Cause):
+        return Step(status=found) if found else Step(status=context.status, actions=(ListSites(),))
+    if found.reason is Reason.HUB_UNREACHABLE or context.platform.has_containers:
+        return Step(status=judged(context, found.reason, found.message), actions=(ListSites(),))
+    return failed(context, context.status, found.reason, found.message)
 
 
 def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
@@ -111,6 +134,7 @@ def spec_drift(context: Context) -> str | None:
     job, condition = context.job, context.status.condition(ConditionType.ACCEPTED)
     generation = condition.observed_generation if condition and job.status.holds(ConditionType.ACCEPTED) else None
     problems = [*_dropped(context), *_layout_problems(job)]  # an annotation changes no generation
+    problems += changed_sites(job)
     if generation != job.metadata.generation:
         problems = _spec_problems(context) or problems
     return shortened(problems, _MAX_PROBLEMS, "; ") or None
@@ -147,7 +171,9 @@ def _spec_problems(context: Context) -> list[Problem]:
         return problems
     if context.platform.has_containers:
         return unsupported_on_cluster(spec)
-    return [*training_problems(spec), *privacy_problems(spec)]
+    if needs_hub(context.job):  # `fedjob run` has checked the others before the sites were known
+        problems = [*table_problems(spec), *unapprovable(spec, on_cluster=False)]
+    return [*problems, *training_problems(spec), *privacy_problems(spec)]
 
 
 def _dropped(context: Context) -> list[Problem]:

@@ -22,7 +22,7 @@ TERMINAL: Final = frozenset({Phase.COMPLETE, Phase.FAILED})
 _STOPPED: Final = frozenset({Phase.SUSPENDING, Phase.SUSPENDED})
 TRANSITIONS: Final = MappingProxyType(
     {
-        Phase.PENDING: frozenset({Phase.STARTING, Phase.FAILED}) | _STOPPED,
+        Phase.PENDING: frozenset({Phase.AWAITING_APPROVAL, Phase.STARTING, Phase.FAILED}) | _STOPPED,
         Phase.AWAITING_APPROVAL: frozenset({Phase.STARTING, Phase.WAITING_FOR_CLIENTS, Phase.FAILED}) | _STOPPED,
         Phase.STARTING: frozenset({Phase.AWAITING_APPROVAL, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
         | TERMINAL

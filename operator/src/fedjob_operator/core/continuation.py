@@ -7,9 +7,10 @@ divergence are those of an undisturbed job. Clients get pods only after that.
 from dataclasses import replace
 from datetime import datetime
 
-from fedjob_operator.api.resolve import has_on_demand_pods
+from fedjob_operator.api.resolve import federation_of, has_on_demand_pods
 from fedjob_operator.api.status import CurrentRound, FederatedJobStatus, KeptVolume
 from fedjob_operator.api.volumes import VolumeRecord
+from fedjob_operator.core._federation.sites import with_sites
 from fedjob_operator.core.actions import ReadRounds
 from fedjob_operator.core.adoption import adopted
 from fedjob_operator.core.conditions import aggregator_status, failed, finish, is_finished, progressing
@@ -27,6 +28,9 @@ def with_record(status: FederatedJobStatus, record: VolumeRecord) -> FederatedJo
     """Return the status with the facts about a volume that are not in its round log."""
     clients = status.clients.model_copy(update={"late_indices": record.late_indices})
     layout = record.layout or status.layout
+    named = federation_of(record.spec) if record.spec else status.federation.name if status.federation else None
+    if named and record.sites:
+        status = with_sites(status, named, record.sites)
     return status.model_copy(
         update={"volume": record.volume, "layout": layout, "columns": record.columns, "clients": clients}
     )

@@ -12,6 +12,10 @@ from fedjob_operator.api.resolve import has_formula, has_on_demand_pods, min_cli
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._federation.admission import await_admission, with_admitted_members
+from fedjob_operator.core._federation.announcements import announcements, publish
+from fedjob_operator.core._federation.presence import await_sites, without_sites
+from fedjob_operator.core._federation.sites import num_gone
 from fedjob_operator.core._turns import take_turns
 from fedjob_operator.core.acceptance import (
     accept,
@@ -40,11 +44,11 @@ from fedjob_operator.core.continuation import begin_continuation, replay
 from fedjob_operator.core.csv_columns import compare_columns
 from fedjob_operator.core.divergence import diverges
 from fedjob_operator.core.ended_pods import record_ended, with_recorded
-from fedjob_operator.core.finished import look_after, notify_members, with_resume_hint
+from fedjob_operator.core.finished import look_after, notify_members, wind_up, with_resume_hint
 from fedjob_operator.core.gpu_use import device_rechecks
 from fedjob_operator.core.leadership import appointments, lead
 from fedjob_operator.core.observed import Observed, PodPhase, after
-from fedjob_operator.core.pods import listening, plan_pods, release_pods, replace_uncallable
+from fedjob_operator.core.pods import listening, plan_pods, replace_uncallable
 from fedjob_operator.core.readiness import observe
 from fedjob_operator.core.replacements import with_replacements
 from fedjob_operator.core.rounds import drive, intend, recover
@@ -97,10 +101,9 @@ def _own_job(context: Context) -> Step:
     """Decide about a job whose pods this operator can call."""
     job, platform = context.job, context.platform
     if is_finished(job.status):
-        step = Step(status=job.status, actions=release_pods(context, keep_aggregators=True))
-        step = look_after(context) if platform.looks_after_finished else step
-        return step.acting(*notify_members(context))
-    step = _unfinished(context)
+        step = look_after(context) if platform.looks_after_finished else wind_up(context)
+        return publish(context, step) if job.status.federation else step.acting(*notify_members(context))
+    step = _unfinished(context).acting(*announcements(context))
     status = _with_spec(job, step.status)
     if is_finished(status):
         status = with_resume_hint(context, status)
@@ -128,7 +131,7 @@ def _unfinished(context: Context) -> Step:
         return accept(context)
     finishing = finishing_until(context) if job.spec.suspend else None
     if job.spec.suspend and finishing is None:
-        return suspend(context)
+        return suspend(without_sites(context))
     if problem := spec_drift(context):
         return Step(status=judged(context, Reason.INVALID_SPEC, problem))
     if is_suspended(status):
@@ -140,7 +143,7 @@ def _unfinished(context: Context) -> Step:
             return wait_to_retry(context, status.startup)
         if waiting := await_origin(context):
             return waiting
-    return _train(context).waking(finishing)
+    return (await_admission(context) or _train(with_admitted_members(context))).waking(finishing)
 
 
 def _train(context: Context) -> Step:
@@ -201,12 +204,13 @@ def _advance(context: Context) -> Step:
         return failed(context, status, *failure)
     if status.volume and status.start_time is None:
         return begin_continuation(context, *may_start(context))
-    step = Step(status=status)
-    if status.current_round is not None:
+    waiting = await_sites(context)
+    step = waiting or Step(status=status)
+    if status.current_round is not None and not waiting:
         step = drive(context, status.current_round, state)
     if context.has_standbys:
         step = step.acting(*appointments(context))
-    return _next(context, step) if step.status.current_round is None else step
+    return _next(context, step) if step.status.current_round is None and not waiting else step
 
 
 def _next(context: Context, step: Step) -> Step:
@@ -245,7 +249,7 @@ def may_start(context: Context) -> tuple[bool, datetime | None]:
         return bool(pods.ready), None
     if len(pods.ready) < min_clients(job.spec):
         return False, None
-    if len(pods.ready) + len(pods.lost) >= len(pods.wanted):
+    if len(pods.ready) + len(pods.lost) + num_gone(job.status) >= len(pods.wanted):
         return True, None
     began = job.status.startup.began_at if job.status.startup else now
     ready = (pods.clients[index] for index in pods.ready)
@@ -266,7 +270,7 @@ def _active_limit(context: Context) -> int | None:
 def _active_until(context: Context, status: FederatedJobStatus) -> datetime | None:
     """Return the active deadline of the job, which is extended by the time it was suspended."""
     limit = _active_limit(context)
-    if limit is None or status.start_time is None:
+    if limit is None or status.start_time is None or (status.federation and status.federation.waiting_since):
         return None
     return after(status.start_time, limit + status.suspended_seconds)
 

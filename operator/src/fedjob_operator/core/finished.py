@@ -7,6 +7,7 @@ from fedjob_operator.api.resolve import traits
 from fedjob_operator.api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving
 from fedjob_operator.api.types import Checkpoint, ConditionType
 from fedjob_operator.api.v1alpha1 import GROUP, FederatedJob
+from fedjob_operator.core._federation.announcements import hub_needs_aggregator, is_publishing
 from fedjob_operator.core.actions import Action, DeleteJob, Dismiss, ServeModel
 from fedjob_operator.core.clients import pod_index
 from fedjob_operator.core.conditions import aggregator_status, describe, set_condition
@@ -28,6 +29,18 @@ WANTED: Final = timedelta(minutes=10)
 """Time that the aggregator runs after another job requested the model to begin with it."""
 EXIT_TIME: Final = timedelta(seconds=30)
 """Time that the clients that caused a job's failure have to exit before their pods are deleted."""
+PUBLISH_TIME: Final = timedelta(hours=1)
+"""Shortest time to live of a job whose end has not reached the hub of its federation."""
+
+
+def wind_up(context: Context) -> Step:
+    """Stop the clients of a local run, and start its aggregator again if a hub lacks the results."""
+    step = Step(status=context.status, actions=release_pods(context, keep_aggregators=True))
+    if not hub_needs_aggregator(context):
+        return step
+    leader = take_inventory(context.job, context.seen)[PodRole.AGGREGATOR, leading_index(context.job)]
+    actions, due = serve_model(context, leader)
+    return step.acting(*actions).waking(due)
 
 
 def look_after(context: Context) -> Step:
@@ -37,6 +50,8 @@ def look_after(context: Context) -> Step:
     ttl = job.spec.ttl_seconds_after_finished
     ttl = platform.jobs.ttl_seconds_after_finished if ttl is None else ttl
     end = None if ttl is None else after(finished_at, ttl)
+    if end is not None and is_publishing(context):
+        end = max(end, after(finished_at, PUBLISH_TIME))
     if end is not None and now >= end:
         return Step(status=job.status, actions=(DeleteJob(),))
     until = _served_until(context)
@@ -77,7 +92,7 @@ def _served_until(context: Context) -> datetime:
     job, seen, now = context.job, context.seen, context.now
     if not _has_record(job.status):
         return now
-    if job.spec.serve.replicas > 0 and job.status.holds(ConditionType.COMPLETE):
+    if hub_needs_aggregator(context) or (job.spec.serve.replicas > 0 and job.status.holds(ConditionType.COMPLETE)):
         return END_OF_TIME
     is_due = job.spec.suspend or seen.others_lack_room or _was_released(job)
     released = now if is_due else after(_finished_at(context), context.platform.jobs.release_after_seconds)

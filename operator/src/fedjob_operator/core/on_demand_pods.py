@@ -56,7 +56,8 @@ def last_progress(context: Context, *others: datetime | None) -> datetime:
     """Return when a turn ended last, or a later one of other times. None begins without operator and aggregator."""
     current = context.status.current_round
     since = current.turns.since if current and current.turns else None
-    return max(filter(None, (since, context.seen.began_at, context.leader.since, *others)))
+    continued = context.status.federation.continued_at if context.status.federation else None
+    return max(filter(None, (since, continued, context.seen.began_at, context.leader.since, *others)))
 
 
 def _demand(

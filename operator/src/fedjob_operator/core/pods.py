@@ -17,6 +17,7 @@ from typing_extensions import override
 from fedjob_operator.api.resolve import has_on_demand_pods, min_clients
 from fedjob_operator.api.types import LateJoiners
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core._federation.sites import num_gone
 from fedjob_operator.core.actions import (
     Action,
     ConfigureClient,
@@ -57,6 +58,8 @@ from fedjob_protocol.reasons import RAISED, Reason
 
 MAX_BACKOFF_SECONDS: Final = 30.0
 """Longest pause before a pod that keeps failing is replaced."""
+REGISTER_SECONDS: Final = 30.0
+"""Time in which an agent usually starts its member."""
 QUEUE_LABEL: Final = "kueue.x-k8s.io/queue-name"
 """Label with the queue of a job and its pods."""
 
@@ -322,4 +325,18 @@ def listening(context: Context, step: Step) -> Step:
         return step
     groups = external_groups(context.job)
     has_names = groups is not None and any(group.members for group in groups.groups)
-    return step.acting(ListReplaced(pod=aggregator, groups=groups if has_names else None))
+    return step.acting(
+        ListReplaced(
+            pod=aggregator, groups=groups if has_names else None, is_urgent=_expects_sites(context, aggregator)
+        )
+    )
+
+
+def _expects_sites(context: Context, aggregator: PodView) -> bool:
+    """Return whether the agents of a federation are starting members that the job lacks."""
+    known, pods = context.status.federation, context.pods
+    if known is None or known.admitted_at is None:
+        return False
+    since = max(known.admitted_at, known.waiting_since or known.admitted_at, aggregator.since)
+    is_missing = context.seen.members is None or len(pods.disconnected | pods.joining) > num_gone(context.status)
+    return is_missing and context.now < after(since, REGISTER_SECONDS)
