@@ -20,6 +20,7 @@ from fedjob_client.errors import (
     public_message,
     raised_by_user,
 )
+from fedjob_client.program._mandated import with_mandate
 from fedjob_client.program.code import with_code, with_dockerfile
 from fedjob_client.settings import (
     Settings,
@@ -30,6 +31,7 @@ from fedjob_client.settings import (
 )
 from fedjob_client.site import NO_SITE, Site, SiteData, decisions, read_site
 from fedjob_client.site._algorithms import with_algorithms
+from fedjob_client.site._job_policy import mandate_of, need_of_agent
 from fedjob_client.site.policy_file import check_record_rules
 from fedjob_client.site.proxies import proxies_for
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -129,6 +131,7 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
             config=read_config(os.environ),
             site=policy.read(),
         )
+        settings = with_mandate(settings, os.environ)
         settings.check()
         settings = replace(settings, proxies=proxies_for(servers, os.environ))
     except SettingsError as error:
@@ -146,6 +149,7 @@ def check(
     Exit code 1 means that it would not, or that a file is invalid. To find misspelt fields, use fedjob validate.
     """
     prepare_environment(os.environ)
+    from fedjob_client._agent.approval.trial import policy_to_check  # noqa: PLC0415 - not needed to start
     from fedjob_client.checks.member import disclosures  # noqa: PLC0415 - imports NumPy
     from fedjob_client.secure.job import check_own_key  # noqa: PLC0415
 
@@ -153,6 +157,8 @@ def check(
     has_problem = False
     try:
         site = policy.read()
+        if need_of_agent(site):
+            site = policy_to_check(site, ledgers.folder())
         if site.require.secure_aggregation:
             check_own_key(site, ledgers.folder())
         for group, decision in decisions(site, manifest):
@@ -255,7 +261,7 @@ def _run(settings: Settings) -> NoReturn:
     recorder = MetricsRecorder()
     is_open = settings.token is None and settings.registration_token is None
     risk = f"anyone may use it without {REGISTRATION_TOKEN_VARIABLE}" if is_open else None
-    listening = open_ports("fedjob-client", settings, recorder.registry, risk)
+    listening = None if mandate_of(settings.site) else open_ports("fedjob-client", settings, recorder.registry, risk)
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client.app import serve  # noqa: PLC0415
     from fedjob_client.cuda.choice import simple_backend  # noqa: PLC0415
