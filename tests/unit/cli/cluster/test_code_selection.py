@@ -7,10 +7,10 @@ import pytest
 
 from fedjob._cluster.code.exclusions import Why
 from fedjob._cluster.code.images import lacking, lacking_in_aggregator
-from fedjob._cluster.code.imports import Need
 from fedjob._cluster.code.selection import Selection
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
+from fedjob_protocol._imports import Need
 from tests.support.own_code import write_files
 from tests.support.repository import ROOT
 

@@ -16,7 +16,6 @@ from fedjob._cluster.code.images import (
     library_of,
     packages_of,
 )
-from fedjob._cluster.code.imports import Need
 from fedjob._cluster.code.selection import Selection, module_paths
 from fedjob._cluster.code.state import declares_state
 from fedjob._errors import FedjobError, UsageError, file_errors
@@ -26,6 +25,7 @@ from fedjob_operator.api.resolve import traits
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
+from fedjob_protocol._imports import Need
 from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.code_archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
 from fedjob_protocol.code_settings import dockerfile, entry_modules

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from fedjob._cluster.code.exclusions import NAMED_ONLY, Exclusions, Why, secret_line
-from fedjob._cluster.code.imports import Need, references
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._observer import option
+from fedjob_protocol._imports import Need, references
 from fedjob_protocol.code_archive import MAX_UNPACKED_BYTES
 
 _NEEDED = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
