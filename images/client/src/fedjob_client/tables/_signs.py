@@ -136,10 +136,20 @@ def _coding(part: ColumnSummary, counts: dict[int, int], cell: int) -> tuple[int
 
 def missing_code_rows(numbers: Array) -> int:
     """Return the number of rows with a usual code for a gap that lies apart from all other numbers."""
+    return sum(rows for _, rows in _coded_ends(numbers))
+
+
+def missing_codes(numbers: Array) -> list[float]:
+    """Return these codes."""
+    ends = (side * np.sort(side * numbers)[-rows:] for side, rows in _coded_ends(numbers) if rows)
+    return sorted({code for end in ends for code in end.tolist()})
+
+
+def _coded_ends(numbers: Array) -> list[tuple[int, int]]:
     if len(numbers) <= _TAIL:
-        return 0
+        return []
     ends = ((1, float(numbers.max())), (-1, float(numbers.min())))
-    return sum(_apart(side * numbers, side) for side, end in ends if end in _CODES and side * end > 0)
+    return [(side, _apart(side * numbers, side)) for side, end in ends if end in _CODES and side * end > 0]
 
 
 def _apart(numbers: Array, side: int) -> int:

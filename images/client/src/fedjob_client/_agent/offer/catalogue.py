@@ -1,0 +1,77 @@
+"""The site's part of the catalogue."""
+
+import logging
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from pydantic import ValidationError
+
+from fedjob_client._agent.offer.profiles import read_profiles
+from fedjob_client._agent.offer.row_counts import published_rows
+from fedjob_client.data.parameters import first_error
+from fedjob_client.errors import SettingsError
+from fedjob_client.site import Site
+from fedjob_client.site._columns import column_terms, offered_columns
+from fedjob_client.site._studies import allows_site_estimates
+from fedjob_client.site.offers import declared_format
+from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
+from fedjob_protocol.builtin import DATA_SETS
+from fedjob_protocol.wire import WORD_PATTERN
+
+MAX_OFFER_BYTES: Final = 1_000_000
+"""A hub, like nginx, takes requests of up to 1 MiB."""
+
+_log = logging.getLogger(__name__)
+
+
+def site_offer(policy: Site, state_dir: Path, *, is_sent: bool = True) -> SiteOffer:
+    """Return the offer to send. It blocks while the rows are counted; raises `SettingsError`."""
+    profiles = read_profiles(policy, policy.data.keys() - policy.require.record_privacy.keys(), only_counts=True)
+    for name, profile in profiles.items():
+        if profile.problem:
+            _log.warning("cannot count the rows of %s: %s", name, profile.problem)
+    return stated_offer(policy, published_rows(policy, profiles, state_dir, remembers=is_sent))
+
+
+def stated_offer(policy: Site, rows: Mapping[str, int]) -> SiteOffer:
+    """Return the offer of a policy with these numbers of rows; raise `SettingsError` if it is too large."""
+    rule = policy.require.federation_rule or policy.require.secure_aggregation
+    limits = policy.statistics.model_dump(by_alias=True) if policy.statistics else {}
+    limits["allowSiteEstimates"] = allows_site_estimates(policy)
+    try:
+        offer = SiteOffer(
+            data={name: _data_set(policy, name, rows.get(name)) for name in policy.data if is_data_name(name)},
+            trainers=policy.trainers,
+            algorithms=policy.algorithms,
+            approval=policy.approval or ApprovalMode.ASK,
+            accepts_code=policy.code == "Ask",
+            requires_secure_aggregation=rule is not None,
+            allow=tuple(map(str, rule.allow)) if rule else (),
+            consents=tuple(key for key, value in limits.items() if value is True),
+        )
+    except ValidationError as error:
+        raise SettingsError(f"the policy does not fit into a catalogue: {first_error(error.errors())}") from None
+    if (size := len(offer.model_dump_json(by_alias=True).encode())) > MAX_OFFER_BYTES:
+        raise SettingsError(f"the offer has {size:,} bytes, the limit is {MAX_OFFER_BYTES:,}; offer fewer categories")
+    return offer
+
+
+def is_data_name(name: str) -> bool:
+    """Return whether a job can name a data set."""
+    return len(name) < 64 and bool(re.fullmatch(WORD_PATTERN, name))
+
+
+def _data_set(policy: Site, name: str, rows: int | None) -> OfferedDataSet:
+    reader = declared_format(policy, name)
+    columns = tuple(
+        OfferedColumn(name=column, kind=terms.kind, unit=terms.unit, categories=terms.categories)
+        for column, terms in zip(offered_columns(policy.data[name]), column_terms(policy, name).values(), strict=True)
+    )
+    return OfferedDataSet(
+        format=reader if reader in DATA_SETS else None,
+        rows=rows,
+        columns=columns or None,
+        requires_record_privacy=name in policy.require.record_privacy,
+    )

@@ -1,0 +1,69 @@
+"""Tell a site's owner what the coordinator sees, what stays at the site, and what to check."""
+
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+
+from fedjob_client._agent.offer.catalogue import stated_offer
+from fedjob_client._agent.offer.doubts import Doubts, in_policy_terms
+from fedjob_client._agent.offer.profiles import FileProfile
+from fedjob_client._agent.offer.row_counts import published_rows
+from fedjob_client.data.reading._terms import CONTENTS
+from fedjob_client.site import Site
+from fedjob_client.site._columns import column_terms
+from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, SiteOffer
+from fedjob_protocol.tables.summary import Kind
+from fedjob_protocol.wire import printable
+
+
+def described(
+    policy: Site, profiles: Mapping[str, FileProfile], state_dir: Path | None, command: Callable[[str], str]
+) -> list[str]:
+    """Return the lines. ``command`` turns a quoted ``KEY=VALUE`` into the words that apply it."""
+    sections = {
+        "The coordinator sees:": _seen(stated_offer(policy, published_rows(policy, profiles, state_dir))),
+        "Left out, and hidden from the coordinator and from jobs:": _left_out(policy, profiles),
+        "Please check (this stays at your site):": (
+            f"{name}: {line}" for name in policy.data for line in Doubts(policy, name, command).of(profiles.get(name))
+        ),
+    }
+    lines = []
+    for title, section in sections.items():
+        if found := [printable(f"  {line}") for line in section]:
+            lines += [title, *found]
+    return lines
+
+
+def _seen(offer: SiteOffer) -> Iterator[str]:
+    for name, data in offer.data.items():
+        rows = "no number of rows" if data.rows is None else f"about {data.rows:,} rows"
+        demand = ", only with differential privacy for records" if data.requires_record_privacy else ""
+        yield f"data {name}: {data.format or 'no stated format'}, {rows}{demand}"
+        width = min(30, max((len(column.name) for column in data.columns or ()), default=0))
+        yield from (f"  {column.name:{width}}  {_content(column)}" for column in data.columns or ())
+    yield f"trainers: {', '.join(offer.trainers) or 'none'}"
+    yield f"algorithms: {', '.join(offer.algorithms) or 'none'}"
+    is_asked = offer.approval is ApprovalMode.ASK
+    yield f"approval: {'a person approves each job' if is_asked else 'all jobs that the policy allows run at once'}"
+    yield f"code from the coordinator: {'runs after a person has approved it' if offer.accepts_code else 'never runs'}"
+    exceptions = f", but with {' and '.join(offer.allow)}" if offer.allow else ""
+    yield f"secure sums: {'required' if offer.requires_secure_aggregation else 'not required'}{exceptions}"
+    yield f"consents: {', '.join(offer.consents) or 'none'}"
+
+
+def _content(column: OfferedColumn) -> str:
+    values = ", ".join(repr(value) if "," in value else value for value in column.categories or ())
+    kind = CONTENTS[column.kind] if column.kind else "no stated kind"
+    return kind + (f" in {column.unit}" if column.unit else "") + (f": {values}" if values else "")
+
+
+def _left_out(policy: Site, profiles: Mapping[str, FileProfile]) -> Iterator[str]:
+    for name, profile in profiles.items():
+        offered = column_terms(policy, name)
+        for column in (column for key, column in profile.columns.items() if offered and key not in offered):
+            if column.kind is None:
+                reason = f"cannot be read: {in_policy_terms(column.problem or '', name)}"
+            elif column.kind in (Kind.NUMBER, Kind.CATEGORY):
+                reason = "is not offered"
+            else:
+                reason = f"has {CONTENTS[column.kind]}"
+            yield f"{name}: {column.name!r} {reason}"

@@ -1,0 +1,117 @@
+"""Find what would make a job's result wrong, or make the site refuse it, and the setting that helps."""
+
+import shlex
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from fedjob_client._agent.offer.changes import Change
+from fedjob_client._agent.offer.profiles import ColumnProfile, FileProfile, min_cell
+from fedjob_client._agent.offer.yaml_text import flow
+from fedjob_client.data.reading.keys import name_key
+from fedjob_client.site import Site
+from fedjob_client.site._column_offer import ColumnOffer
+from fedjob_client.site._columns import offered_columns
+from fedjob_client.site.offers import CSV, declared_format
+from fedjob_protocol.builtin import DATA_SETS
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.summary import TABLE, UNUSABLE, Kind
+
+
+def in_policy_terms(message: str, name: str) -> str:
+    """Return a message of the reader with the keys of a policy instead of those of a manifest."""
+    return message.replace("data.parameters.", f"{Change(('data', name), None).key}.")
+
+
+def description(column: ColumnProfile) -> dict[str, Any]:
+    """Return the fields of an offer that describe a column as it is."""
+    fields = {
+        "kind": column.kind.value if column.kind and column.kind not in (Kind.EMPTY, Kind.TEXT) else None,
+        "unit": column.unit,
+        "categories": [*column.common],
+        "allowRare": bool(column.common) and column.has_rare,
+    }
+    return {key: value for key, value in fields.items() if value}
+
+
+@dataclass(frozen=True, slots=True)
+class Doubts:
+    """The doubts about one data set of a policy."""
+
+    policy: Site
+    name: str
+    command: Callable[[str], str]
+
+    def of(self, profile: FileProfile | None) -> Iterator[str]:
+        """Yield a line for each, given the file if it is a table or has arrays."""
+        reader, offer = declared_format(self.policy, self.name), offered_columns(self.policy.data[self.name])
+        if reader not in DATA_SETS:
+            remedy = f"name its format, as in {self._own('mnist', 'name')}, or list your trainer in trainers"
+            yield f"the policy does not say how it is read; {remedy}"
+        elif reader in (TABLE, CSV) and not offer:
+            yield "without an offer, the coordinator sees no columns, and jobs may use all that are not ignored"
+        if profile is None:
+            return
+        yield from (in_policy_terms(line, self.name) for line in (profile.problem, *profile.notes) if line)
+        if not profile.columns:
+            return
+        if not profile.has_header and "columns" not in (self.policy.data[self.name].model_extra or {}):
+            remedy = in_policy_terms("--set 'data.parameters.columns=[age, sex, …]'", self.name)
+            yield f"the file has no names, so identifiers may go unnoticed; to name its columns, draft it with {remedy}"
+        found = {name: profile.columns[key] for name in offer if (key := name_key(name)) in profile.columns}
+        for name in offer:
+            yield from self._column(name, offer[name], found.get(name))
+        yield from self._small_groups(profile.rows or 0, found)
+
+    def _column(self, name: str, offer: ColumnOffer, column: ColumnProfile | None) -> Iterator[str]:
+        if column is None:
+            remedy = f"give its name there with {self._own('NAME', 'offer', name, 'from')}"
+            yield f"every job is refused, since the file has no column {name!r}; {remedy}"
+            return
+        if column.problem:
+            problem = in_policy_terms(column.problem, self.name)
+            yield f"jobs that use {name!r} are refused: {problem}{self._repair(name, offer, column)}"
+        if column.gap_codes and offer.factor == 1 and not offer.shift:
+            remedy = self._own([*offer.missing, *column.gap_codes], "offer", name, "missingValues")
+            yield f"in {name!r}, {' or '.join(map(str, column.gap_codes))} may stand for a gap; if so: {remedy}"
+        elif column.gap_codes:
+            remedy = self._own([*offer.missing, "CODE"], "offer", name, "missingValues")
+            yield f"{name!r} seems to have a code for a gap; if so: {remedy}"
+        if column.rarely_used:
+            values = shortened([*map(repr, column.rarely_used)], 5)
+            yield f"the categories of {name!r} name {values}, which fewer than {min_cell(self.policy)} rows have"
+
+    def _repair(self, name: str, offer: ColumnOffer, column: ColumnProfile) -> str:
+        if column.kind is None:
+            return ""
+        if column.kind in UNUSABLE:
+            key = "categorical" if offer.kind == Kind.CATEGORY else "numeric"
+            listed = (self.policy.data[self.name].model_extra or {}).get(key, ())
+            return f"; if that is a mistake: {self._own([*listed, name], key)}"
+        kept = offer.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"kind", "categories"})
+        return f"; if the file is right: {self._own(description(column) | kept, 'offer', name)}"
+
+    def _small_groups(self, rows: int, columns: Mapping[str, ColumnProfile]) -> Iterator[str]:
+        if (limits := self.policy.statistics) is None:
+            return
+        if rows < limits.min_rows:
+            remedy = f"to take part, although sums may then show your rows: {self._set(1, 'statistics', 'minRows')}"
+            yield f"every job is refused, since the file has fewer than {limits.min_rows} rows; {remedy}"
+        if limits.allow_small_groups or self.name in self.policy.require.record_privacy:
+            return
+        small = [name for name, column in columns.items() if column.has_small_group]
+        coded = [name for name, column in columns.items() if column.common and column.has_rare and name not in small]
+        for names, use in ((small, "such a column"), (coded, "these codes as categories")):
+            if names:
+                found = f"fewer than {limits.min_cell} rows have some value of {shortened([*map(repr, names)], 20)}"
+                yield f"{found}, so jobs that use {use} are refused"
+        if small or coded:
+            joining = self._own({"RARE": "OTHER"}, "offer", (small or coded)[0], "values")
+            yield f"to join a rare value with another: {joining}"
+            yield f"to accept that a job may show such rows: {self._set(True, 'statistics', 'allowSmallGroups')}"
+
+    def _own(self, value: Any, *path: str) -> str:
+        return self._set(value, "data", self.name, *path)
+
+    def _set(self, value: Any, *path: str) -> str:
+        return self.command(shlex.quote(f"{Change(path, value).key}={flow(value)}"))

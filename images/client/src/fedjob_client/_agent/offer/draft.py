@@ -1,0 +1,213 @@
+"""Draft a strict policy from a site's files."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from os.path import expanduser
+from pathlib import Path, PurePath
+from typing import Final
+
+from fedjob_client._agent.folder import AgentFolder
+from fedjob_client._agent.offer.catalogue import is_data_name, stated_offer
+from fedjob_client._agent.offer.changes import Change, changed, read_change
+from fedjob_client._agent.offer.consent import described
+from fedjob_client._agent.offer.doubts import description, in_policy_terms
+from fedjob_client._agent.offer.profiles import NPZ, FileProfile, read_profiles
+from fedjob_client._agent.offer.yaml_text import Document, is_offer, rewritten
+from fedjob_client.data.reading.keys import name_key
+from fedjob_client.errors import DataError, SettingsError
+from fedjob_client.site import BUILT_IN, Site
+from fedjob_client.site._column_offer import by_name
+from fedjob_client.site.offers import OUTCOME, _has_parquet, declared_format
+from fedjob_client.site.policy_file import _parsed, _site_of, check_record_rules
+from fedjob_protocol._federation.catalogue import ApprovalMode
+from fedjob_protocol._study.parameters import ORDINAL
+from fedjob_protocol.builtin import MODEL_TRAITS
+from fedjob_protocol.object_urls import TEST_PATHS, url_parts
+from fedjob_protocol.tables.summary import MIN_CELL, TABLE, Kind, Outcome
+from fedjob_protocol.yaml_files import MAX_BYTES
+
+_TEMPLATE: Final = f"""\
+# The policy of this site. Jobs may do only what it allows, and the coordinator cannot change it.
+# Edit it here, or with `fedjob-client set KEY=VALUE`; the agent needs no restart.
+# `fedjob-client offer` shows what the coordinator sees.
+
+# Refuse analyses that could single out a row.
+strict: true
+
+# Columns that are not in `offer` do not exist for jobs. The draft leaves out identifiers, dates and text.
+# The coordinator sees the name, kind, unit and categories of each column, and your file has to fit them.
+# `allowRare` accepts further values that fewer than minCell rows have, without naming them.
+# Rules stay here, such as {{from: NAME_IN_THE_FILE, factor: 0.4536, missingValues: [999]}}.
+data: {{}}
+
+# The models and methods that jobs may use. FedAvg stands for all that take plain updates.
+trainers: []
+algorithms: [FedAvg, Newton, Study]
+
+statistics:
+  # Fewest rows that must have a value before it is named.
+  minCell: {MIN_CELL}
+  # Each of these can show single rows: smaller groups, nearly the rows of an earlier job, exact times of events.
+  allowSmallGroups: false
+  allowSimilarRows: false
+  allowEventTimes: false
+
+# Ask: a person approves each job. Policy: all jobs that this file allows run at once.
+approval: Ask
+
+# Never, or Ask: jobs may bring code, which runs with your rights after a person has approved it.
+code: Never
+
+# With secureAggregation, the coordinator learns only totals over the sites whose keys you have confirmed.
+require: {{}}
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """The text of a policy, and the lines that its owner agrees to."""
+
+    text: str
+    consent: list[str]
+
+
+def draft_policy(
+    data: Mapping[str, str | Path],
+    federation: str,
+    *,
+    approval: ApprovalMode | str,
+    secure: bool,
+    code: bool,
+    settings: Sequence[str],
+) -> Draft:
+    """Draft a policy with absolute paths. ``settings`` apply before the files are read. Raises `ClientError`."""
+    has_images = any(_format(str(path)) != TABLE for path in data.values())
+    models = [
+        name
+        for name, traits in MODEL_TRAITS.items()
+        if traits.outcome is not Outcome.NONE and (has_images or not traits.takes_images)
+    ]
+    document = _parsed(_TEMPLATE) | {
+        "trainers": [BUILT_IN + name for name in sorted([*models, ORDINAL])],
+        "approval": str(approval),
+        "code": "Ask" if code else "Never",
+        "require": {"secureAggregation": {"federation": federation}} if secure else {},
+    }
+    return with_data(rewritten(_TEMPLATE, document), Path("site.yaml"), federation, data, settings)
+
+
+def with_data(
+    text: str,
+    file: Path,
+    federation: str,
+    data: Mapping[str, str | Path],
+    settings: Sequence[str],
+    state_dir: Path | None = None,
+) -> Draft:
+    """Add data sets to the text of a policy; raise `ClientError`."""
+    changes = [absolute(read_change(setting)) for setting in settings]
+    # A column, or a part of its description, can only be removed once it has been drafted.
+    removals = [each for each in changes if each.value is None and is_offer(each.path[:3]) and each.path[3:]]
+    document = changed(_parsed(text) or {}, [*_entries(data), *(each for each in changes if each not in removals)])
+    whole = {each.path[1] for each in changes if is_offer(each.path) or (len(each.path), each.path[0]) == (2, "data")}
+    document = changed(document, [*_named_columns(document, data.keys() - whole)])
+    policy = _site_of(document, file)
+    for name in {each.path[1] for each in changes if each.path[0] == "data" and each.path[2:]} & policy.data.keys():
+        if not (policy.data[name].path or policy.data[name].name):  # a misspelt name would lose its rules
+            raise SettingsError(f"--set names the data set {name!r}, which has no file; use the name from --data")
+    profiles = read_profiles(policy, policy.data)
+    for name in data.keys() & policy.data.keys():
+        if declared_format(policy, name) == TABLE and not (policy.strict and policy.statistics):
+            raise SettingsError(
+                f"the offer of {name} needs a strict policy; add --set strict=true --set statistics={{}}"
+            )
+        if name in profiles:
+            entry = _drafted(name, document["data"][name], profiles[name], is_whole=name in whole)
+            document = changed(document, [Change(("data", name), entry)])
+    text = rewritten(text, changed(document, removals))
+    return Draft(text, described(checked(text, file, federation), profiles, state_dir, "--set {}".format))
+
+
+def consent_lines(policy: Site, state_dir: Path | None = None) -> list[str]:
+    """Return the lines for a policy that exists; raise `ClientError`."""
+    command = AgentFolder(state_dir or Path(), is_default=state_dir is None).command
+    return described(policy, read_profiles(policy, policy.data), state_dir, lambda words: command(f"set {words}"))
+
+
+def checked(text: str, file: Path, federation: str) -> Site:
+    """Return the policy of a text; raise `SettingsError` if an agent could not use it."""
+    if len(text.encode()) > MAX_BYTES:
+        raise SettingsError(f"the policy would be larger than {MAX_BYTES:,} bytes; offer fewer columns with categories")
+    policy = _site_of(_parsed(text), file)
+    check_record_rules(policy)
+    if (rule := policy.require.federation_rule) and rule.federation != federation:
+        raise SettingsError(f"require.secureAggregation names {rule.federation}; write {federation}")
+    stated_offer(policy, {})
+    return policy
+
+
+def absolute(change: Change) -> Change:
+    """Resolve a file from the current folder, since the policy is in another."""
+    is_file = len(change.path) == 3 and change.path[0] == "data" and change.path[2] in ("path", *TEST_PATHS)
+    if not is_file or not isinstance(change.value, str) or url_parts(change.value):
+        return change
+    return Change(change.path, str(Path(expanduser(change.value)).absolute()))  # noqa: PTH111 - never raises
+
+
+def _format(path: str) -> str | None:
+    if path.endswith("/") or Path(path).is_dir():
+        return TABLE if _has_parquet(path) else None
+    return NPZ if PurePath(path).suffix.lower() == ".npz" else TABLE
+
+
+def _entries(data: Mapping[str, str | Path]) -> Iterable[Change]:
+    for name, given in data.items():
+        if not is_data_name(name):
+            raise SettingsError(
+                f"--data: {name!r} is no name for jobs; use up to 63 letters and digits, as in patients"
+            )
+        path = absolute(Change(("data", name, "path"), str(given)))
+        if reader := _format(path.value):
+            yield Change(("data", name, "name"), reader)
+        yield path
+
+
+def _named_columns(document: Document, names: Iterable[str]) -> Iterable[Change]:
+    """Add the columns that other settings name to an offer that is not complete yet, which would hide them."""
+    for name in names:
+        entry = data.get(name) if isinstance(data := document.get("data"), dict) else None
+        if not isinstance(entry, dict) or not isinstance(entry.get("offer"), dict):
+            continue
+        named = (entry[key] for key in (*OUTCOME, "numeric", "categorical") if key in entry)
+        for column in (str(cell) for each in named for cell in (each if isinstance(each, list) else [each])):
+            if name_key(column) not in map(name_key, entry["offer"]):
+                yield Change(("data", name, "offer", column), {})
+
+
+def _drafted(name: str, entry: Document, profile: FileProfile, *, is_whole: bool) -> Document:
+    """Complete an entry. If its owner has set the offer as a whole, no column is added."""
+    key = Change(("data", name), None).key
+    if profile.problem:
+        raise DataError(in_policy_terms(profile.problem, name))
+    if profile.has_doubtful_header:
+        raise DataError(
+            f"{entry['path']}: the names of the columns look like a row of data, which must not be published; add "
+            f"--set {key}.header=0 --set '{key}.columns=[age, sex, …]', or set header to the line with the names"
+        )
+    if not profile.columns:
+        return entry
+    given = {name_key(at): (at, rule) for at, rule in (by_name(entry["offer"]) if "offer" in entry else {}).items()}
+    if lacking := sorted(given.keys() - profile.columns.keys()):
+        raise DataError(f"{entry['path']}: has no column {lacking[0]!r} for {key}.offer; correct the name")
+    offer, ignored = {}, {*map(name_key, entry.get("ignore", ()))}
+    for at, column in profile.columns.items():
+        is_usable = column.kind in (Kind.NUMBER, Kind.CATEGORY) and at not in ignored
+        if at in given or (is_usable and not (is_whole and given)):
+            spelt, rule = given.get(at, (column.name, {}))
+            offer[spelt] = rule if "categories" in rule else description(column) | rule
+    if not offer:
+        remedy = f"if one is misjudged, list it in {key}.numeric or {key}.categorical with --set"
+        raise DataError(f"{entry['path']}: has no column of numbers or categories to offer; {remedy}")
+    # The first row of a later export must not be taken for names either.
+    header = {"header": 0} if profile.begins_with_row else {}
+    return {field: value for field, value in entry.items() if field != "offer"} | header | {"offer": offer}

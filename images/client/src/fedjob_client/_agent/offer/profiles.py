@@ -1,0 +1,105 @@
+"""What a site's files hold. A child process reads them, so that the agent keeps neither rows nor NumPy in memory."""
+
+import subprocess
+import sys
+from collections.abc import Iterable
+from typing import Any, Final
+
+from pydantic import TypeAdapter
+
+from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading._terms import ColumnTerms
+from fedjob_client.site import Site
+from fedjob_client.site._columns import column_terms, listed_kinds
+from fedjob_client.site.offers import declared_format
+from fedjob_protocol.tables.summary import TABLE, Kind
+from fedjob_protocol.wire import Line, Message
+
+NPZ: Final = "npz"
+READING_SECONDS: Final = 1800.0
+
+
+class FileQuery(Message):
+    """A file, and the policy's settings for it."""
+
+    format: str
+    path: str
+    parameters: dict[str, Any]
+    offered: dict[str, ColumnTerms]
+    listed: dict[str, Kind]
+    min_cell: int
+    only_counts: bool
+
+
+class ColumnProfile(Message):
+    """A column after its rule. All of this stays at the site."""
+
+    name: Line
+    kind: Kind | None = None
+    """``None`` if it cannot be read."""
+    problem: Line | None = None
+    """Why it cannot be read, or how it contradicts the policy."""
+    unit: Line | None = None
+    common: tuple[int | Line, ...] = ()
+    """Of a category, or of a few codes: the values with at least ``minCell`` rows."""
+    has_rare: bool = False
+    rarely_used: tuple[Line, ...] = ()
+    """The policy's categories that some rows have, but fewer than ``minCell``."""
+    has_small_group: bool = False
+    gap_codes: tuple[int | float, ...] = ()
+    """Numbers that may stand for a gap."""
+
+
+class FileProfile(Message):
+    """A file as the policy reads it."""
+
+    problem: Line | None = None
+    rows: int | None = None
+    columns: dict[str, ColumnProfile] = {}  # noqa: RUF012 - pydantic copies it
+    """By key; also those that are not offered."""
+    has_header: bool = True
+    begins_with_row: bool = False
+    """True if not even a title is above the rows."""
+    has_doubtful_header: bool = False
+    """True if the guessed names look like the rows below them."""
+    notes: tuple[Line, ...] = ()
+
+
+QUERIES: Final = TypeAdapter(dict[str, FileQuery])
+PROFILES: Final = TypeAdapter(dict[str, FileProfile])
+
+
+def min_cell(policy: Site) -> int:
+    """Return the fewest rows that a value needs to be named."""
+    return (policy.statistics or Disclosure()).min_cell
+
+
+def read_profiles(policy: Site, names: Iterable[str], *, only_counts: bool = False) -> dict[str, FileProfile]:
+    """Read those of some data sets that are tables or arrays. A failure is in the profile."""
+    queries = {
+        name: FileQuery(
+            format=reader,
+            path=path,
+            parameters=policy.data[name].model_extra or {},
+            offered=column_terms(policy, name),
+            listed=listed_kinds(policy.data[name]),
+            min_cell=min_cell(policy),
+            only_counts=only_counts,
+        )
+        for name in names
+        if (path := policy.data[name].path)
+        and ((reader := declared_format(policy, name)) == NPZ or (reader == TABLE and policy.statistics))
+    }
+    return PROFILES.validate_json(_in_child(queries)) if queries else {}
+
+
+def _in_child(queries: dict[str, FileQuery]) -> bytes:
+    command, given = [sys.executable, "-P", "-m", f"{__package__}.profiling"], QUERIES.dump_json(queries)
+    try:
+        return subprocess.run(command, input=given, capture_output=True, timeout=READING_SECONDS, check=True).stdout  # noqa: S603 - our module
+    except subprocess.CalledProcessError as error:
+        last = error.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        cause = f"its reader ended with code {error.returncode}: {last or 'check that there is enough memory'}"
+    except (OSError, subprocess.TimeoutExpired) as error:
+        cause = str(error)
+    return PROFILES.dump_json(dict.fromkeys(queries, FileProfile(problem=f"the file cannot be read: {cause}")))
