@@ -2,16 +2,14 @@
 
 import json
 import re
-import shutil
-import subprocess
 from collections import deque
-from contextlib import contextmanager
 
 import numpy as np
 import pytest
 from aiohttp import web
 
 from tests.integration.client_support import a_client, a_config, an_aggregator, an_api
+from tests.support.nginx import needs_nginx, nginx
 from tests.support.outside import hand_started
 from tests.support.proxied_study import MASKED, SITES, audit_lines, proxied_study
 from tests.support.runs import fedjob, live_run, manifest, write_manifest
@@ -119,23 +117,9 @@ def test_metrics_that_a_proxy_refuses_are_a_warning_with_the_remedy(tmp_path, si
 
 
 @slow
-@pytest.mark.skipif(shutil.which("nginx") is None, reason="no nginx on this machine")
-def test_behind_the_defaults_of_nginx_a_job_names_the_setting_that_lets_it_go_on(tmp_path):
+@needs_nginx
+def test_behind_a_small_limit_of_nginx_a_job_names_the_setting_that_lets_it_go_on(tmp_path):
     inner, outer = (f"127.0.0.1:{free_port()}" for _ in range(2))
-
-    @contextmanager
-    def nginx(setting):
-        kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-        folders = "".join(f"{kind}_temp_path {tmp_path}/{kind};" for kind in kinds)
-        server = f"server {{ listen {outer}; {setting} location / {{ proxy_pass http://{inner}; }} }}"
-        head = f"daemon off; master_process off; pid {tmp_path}/pid; error_log {tmp_path}/log; events {{}}"
-        (tmp_path / "nginx.conf").write_text(f"{head} http {{ access_log off; {folders} {server} }}", encoding="utf-8")
-        with subprocess.Popen(["nginx", "-c", str(tmp_path / "nginx.conf")], stderr=subprocess.DEVNULL) as process:
-            try:
-                yield
-            finally:
-                process.kill()
-
     wide = {"name": "mlp", "parameters": {"hiddenSizes": [1500, 1500]}}
     groups = [{"name": "sites", "external": {"minClients": 1}}]
     job = manifest("proxied", rounds=1, model=wide, data={"name": "digits"}, clientGroups=groups)
@@ -143,9 +127,9 @@ def test_behind_the_defaults_of_nginx_a_job_names_the_setting_that_lets_it_go_on
         live_run(write_manifest(tmp_path, job), tmp_path / "run", "--listen", inner) as run,
         hand_started(tmp_path, f"http://{outer}"),
     ):
-        with nginx(""):
+        with nginx(tmp_path, outer, inner, "client_max_body_size 512k;"):
             run.wait_until(lambda: REMEDY in run.output, "the remedy")
             assert "is too large for a proxy" in run.output
             run.wait_until(lambda: REMEDY in next_step(tmp_path), "the remedy in the description")
-        with nginx(f"{REMEDY};"):
+        with nginx(tmp_path, outer, inner, f"{REMEDY};"):
             assert run.finish() == 0, run.output

@@ -13,6 +13,7 @@ import aiohttp
 import numpy as np
 import pytest
 
+from fedjob_aggregator._hub.forwarding import Forwarder, Passage
 from fedjob_aggregator.follower import Peer, PeerError
 from fedjob_aggregator.http.proxy import Forwarded
 from fedjob_client.local.encoding import encode_update
@@ -38,6 +39,7 @@ from tests.support.aggregators import JOB, aggregator, base_of, model
 from tests.support.builders import pod
 from tests.support.cluster.jobs import a_job
 from tests.support.runs import environment, fedjob, live_run, write_manifest
+from tests.support.served import served
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
 KEY = "the job's key"
@@ -162,6 +164,20 @@ async def test_each_caller_refuses_another_pod_and_another_job(url, name, author
         await forward(named(url, name), authority)
     with pytest.raises(PeerError, match=problem):
         replicate(named(url, name), authority)
+
+
+@WRONG
+async def test_a_hub_forwards_only_to_the_pod_that_was_announced(url, name, authority, problem, caplog):
+    passages = {
+        "right": Passage(named(url, "aggregator-1"), OURS, ""),
+        "wrong": Passage(named(url, name), authority, ""),
+    }
+    forwarder = Forwarder(lambda job, _: passages[job])
+    async with served(forwarder) as hub, aiohttp.ClientSession(headers={"Fedjob-Site": "pass"}) as session:
+        codes = [(await (await session.get(f"{hub}/jobs/{job}/v1/models/0")).json())["code"] for job in passages]
+        await forwarder.close()
+    assert codes == ["bad-token", "unavailable"]
+    assert problem in caplog.text
 
 
 async def test_a_pod_does_not_answer_without_tls(url):

@@ -1061,7 +1061,8 @@ spec:
                           default: 1
                         members:
                           description: 'Names of the clients, each with a token of its own. More can be added at the end,
-                            up to minClients. Default: none; all clients use one token.'
+                            up to minClients. Default: none; all clients use one token. With `federation`: some of its sites,
+                            which cannot be changed. Default: all that it has when the job is accepted.'
                           type: array
                           maxItems: 1000
                           items:
@@ -1089,7 +1090,26 @@ spec:
                             message: cannot be changed
                             reason: FieldValueForbidden
                             fieldPath: .name
+                        federation:
+                          description: 'Name of a federation, whose sites approve the job and take part through its hub. The
+                            job can have no other external group. Default: none.'
+                          type: string
+                          pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                          minLength: 1
+                          maxLength: 40
                       x-kubernetes-validations:
+                      - rule: '!has(self.federation) || !has(self.tokenSecretRef)'
+                        message: is not for a federation, whose sites need no tokens; remove it
+                        reason: FieldValueForbidden
+                        fieldPath: .tokenSecretRef
+                      - rule: '!has(self.federation) || self.minClients == 1'
+                        message: is not for a federation; to go on without some sites, set spec.minClients and spec.roundPolicy.minReports
+                        reason: FieldValueForbidden
+                        fieldPath: .minClients
+                      - rule: '!has(self.federation) || self.members.size() == oldSelf.members.size()'
+                        message: cannot be changed in a federation, whose sites approve the list; start a new job
+                        reason: FieldValueForbidden
+                        fieldPath: .members
                       - rule: oldSelf.members.size() == 0 || (self.members.join(',') + ',').startsWith(oldSelf.members.join(',')
                           + ',')
                         message: 'names can only be added at the end: the position is the client''s index'
@@ -1103,6 +1123,11 @@ spec:
                         message: cannot be changed
                         reason: FieldValueForbidden
                         fieldPath: .tokenSecretRef
+                      - rule: has(self.federation) == has(oldSelf.federation) && (!has(self.federation) || self.federation
+                          == oldSelf.federation)
+                        message: cannot be changed
+                        reason: FieldValueForbidden
+                        fieldPath: .federation
                   required:
                   - name
                   x-kubernetes-validations:
@@ -1223,8 +1248,8 @@ spec:
                     maxLength: 71
                   groups:
                     description: 'Groups whose pods get the code. Evaluator and servers follow the first group of the job;
-                      members never get code. Default: all groups that run a trainer or an algorithm of yours. Aggregators
-                      get it for a `module:Class`.'
+                      members get code only in a federation, if their group is listed. Default: all groups of pods that run
+                      a trainer or an algorithm of yours. Aggregators get it for a `module:Class`.'
                     type: array
                     maxItems: 64
                     items:
@@ -1868,6 +1893,11 @@ spec:
             - model
             - clientGroups
             x-kubernetes-validations:
+            - rule: '!self.clientGroups.exists(g, has(g.external) && has(g.external.federation)) || self.clientGroups.exists_one(g,
+                has(g.external))'
+              message: the group of a federation must be the only external one
+              reason: FieldValueInvalid
+              fieldPath: .clientGroups
             - rule: '!has(self.privacy) || !has(self.privacy.secureAggregation) || self.clientPods != ''PerRound'''
               message: must be PerJob with secure sums
               reason: FieldValueInvalid
@@ -1878,26 +1908,28 @@ spec:
               reason: FieldValueInvalid
               fieldPath: .strategy.weighting
             - rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !has(self.strategy.parameters.byzantine) || !(self.clientGroups.all(g,
-                has(g.external) || has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
-                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
-                has(g.external) ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas
-                : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound) == int
-                ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
+                has(g.external) ? (!has(g.external.federation) || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
+                && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
+                || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max() :
+                (has(g.replicas) ? g.replicas : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound)
+                == int ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n == 0 ? 1 : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n + 99) / 100)) : n].all(w, w >= 2 * self.strategy.parameters.byzantine + 3))'
               message: 'is too high: clientsPerRound must be at least 2 * byzantine + 3'
               reason: FieldValueInvalid
               fieldPath: .strategy.parameters.byzantine
-            - rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !has(self.strategy.parameters.byzantine) || !has(self.roundPolicy.minReports)
+            - rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !has(self.strategy.parameters.byzantine) || !(self.clientGroups.all(g,
+                has(g.external) ? (!has(g.external.federation) || g.external.members.size() > 0) : has(g.replicas))) || !has(self.roundPolicy.minReports)
                 || self.roundPolicy.minReports >= 2 * self.strategy.parameters.byzantine + 3'
               message: 'is too high: minReports must be at least 2 * byzantine + 3'
               reason: FieldValueInvalid
               fieldPath: .strategy.parameters.byzantine
-            - rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !(self.clientGroups.all(g, has(g.external) || has(g.replicas)))
-                || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
-                || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max() :
-                (has(g.replicas) ? g.replicas : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound)
-                == int ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
+            - rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
+                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
+                has(g.external) ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas
+                : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound) == int
+                ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n == 0 ? 1 : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n + 99) / 100)) : n].all(w, w <= 1000))'
               message: is more than the limit of Krum and MultiKrum (1000)
@@ -1907,22 +1939,24 @@ spec:
               message: without spec.data, each group needs data.name or its own trainer
               reason: FieldValueRequired
               fieldPath: .clientGroups
-            - rule: '!(self.clientGroups.all(g, has(g.external) || has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
-                && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
-                || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max() :
-                (has(g.replicas) ? g.replicas : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound)
-                == int ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
+            - rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) || g.external.members.size()
+                > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
+                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
+                has(g.external) ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas
+                : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound) == int
+                ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n == 0 ? 1 : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n + 99) / 100)) : n].all(w, w <= n))'
               message: is more than the number of clients
               reason: FieldValueInvalid
               fieldPath: .roundPolicy.clientsPerRound
             - rule: '!(type(self.roundPolicy.overSelect) == int || self.roundPolicy.overSelect.matches(''^([1-9][0-9]?|100)%$''))
-                || !(self.clientGroups.all(g, has(g.external) || has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
-                && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
-                || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max() :
-                (has(g.replicas) ? g.replicas : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound)
-                == int ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
+                || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) || g.external.members.size()
+                > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
+                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
+                has(g.external) ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas
+                : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound) == int
+                ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n == 0 ? 1 : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n + 99) / 100)) : n].all(w, w > n || w + (type(self.roundPolicy.overSelect) == int ? int(self.roundPolicy.overSelect)
                 : (int(self.roundPolicy.overSelect.substring(0, self.roundPolicy.overSelect.size() - 1)) * w == 0 ? 1 : (int(self.roundPolicy.overSelect.substring(0,
@@ -1930,30 +1964,33 @@ spec:
               message: clientsPerRound and overSelect together are more than the number of clients
               reason: FieldValueInvalid
               fieldPath: .roundPolicy.overSelect
-            - rule: '!has(self.roundPolicy.minReports) || !(self.clientGroups.all(g, has(g.external) || has(g.replicas)))
-                || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
-                || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max() :
-                (has(g.replicas) ? g.replicas : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound)
-                == int ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
+            - rule: '!has(self.roundPolicy.minReports) || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
+                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$''))) || [self.clientGroups.map(g,
+                has(g.external) ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas
+                : 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound) == int
+                ? int(self.roundPolicy.clientsPerRound) : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n == 0 ? 1 : (int(self.roundPolicy.clientsPerRound.substring(0, self.roundPolicy.clientsPerRound.size()
                 - 1)) * n + 99) / 100)) : n].all(w, self.roundPolicy.minReports <= w))'
               message: is more than clientsPerRound
               reason: FieldValueInvalid
               fieldPath: .roundPolicy.minReports
-            - rule: '!has(self.minClients) || !(self.clientGroups.all(g, has(g.external) || has(g.replicas))) || self.minClients
-                <= self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas)
-                ? g.replicas : 0)).sum()'
+            - rule: '!has(self.minClients) || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) ||
+                g.external.members.size() > 0) : has(g.replicas))) || self.minClients <= self.clientGroups.map(g, has(g.external)
+                ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas : 0)).sum()'
               message: is more than the number of clients
               reason: FieldValueInvalid
               fieldPath: .minClients
-            - rule: '!(self.clientGroups.all(g, has(g.external) || has(g.replicas))) || self.clientGroups.map(g, has(g.external)
-                ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas) ? g.replicas : 0)).sum() > 0'
+            - rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) || g.external.members.size()
+                > 0) : has(g.replicas))) || self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max()
+                : (has(g.replicas) ? g.replicas : 0)).sum() > 0'
               message: 'have no clients: all groups have 0 replicas'
               reason: FieldValueInvalid
               fieldPath: .clientGroups
-            - rule: '!(self.clientGroups.all(g, has(g.external) || has(g.replicas))) || self.clientGroups.map(g, has(g.external)
-                ? [g.external.minClients, g.external.members.size()].max() : has(g.maxReplicas) && (!has(g.replicas) || g.maxReplicas
-                > g.replicas) ? g.maxReplicas : has(g.replicas) ? g.replicas : 0).sum() <= 10000'
+            - rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation) || g.external.members.size()
+                > 0) : has(g.replicas))) || self.clientGroups.map(g, has(g.external) ? [g.external.minClients, g.external.members.size()].max()
+                : has(g.maxReplicas) && (!has(g.replicas) || g.maxReplicas > g.replicas) ? g.maxReplicas : has(g.replicas)
+                ? g.replicas : 0).sum() <= 10000'
               message: have too many clients in total; the limit is 10000
               reason: FieldValueInvalid
               fieldPath: .clientGroups
@@ -2060,6 +2097,7 @@ spec:
                 type: string
                 enum:
                 - Pending
+                - AwaitingApproval
                 - Starting
                 - Running
                 - WaitingForClients
@@ -2353,6 +2391,96 @@ spec:
                   - first
                   - count
                 x-kubernetes-list-type: atomic
+              federation:
+                description: 'With `external.federation`: the sites and their verdicts.'
+                type: object
+                properties:
+                  name:
+                    description: Name of the federation.
+                    type: string
+                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    minLength: 1
+                    maxLength: 40
+                  sites:
+                    description: The sites in the order of their indices, fixed when the job is accepted.
+                    type: array
+                    minItems: 1
+                    maxItems: 1000
+                    items:
+                      description: A site of the job's federation.
+                      type: object
+                      properties:
+                        name:
+                          description: Name of the site.
+                          type: string
+                          pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                          minLength: 1
+                          maxLength: 40
+                        verdict:
+                          description: NotJoined, Unanswered, AwaitingApproval, AwaitingKeys, Approved, Rejected (by a person),
+                            Refused (by its policy) or Removed.
+                          type: string
+                          maxLength: 1024
+                        message:
+                          description: Its reason for a rejection or a refusal; only for the first 10.
+                          type: string
+                          maxLength: 1024
+                      required:
+                      - name
+                    x-kubernetes-list-type: atomic
+                  analysis:
+                    description: Digest of the analysis that the sites approve, written before it is announced.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  keys:
+                    description: Digest of the list of the sites' keys.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  code:
+                    description: Digest of the code in the analysis.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  initFrom:
+                    description: Digest of the initial model in the analysis.
+                    type: string
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    maxLength: 71
+                  approvedRounds:
+                    description: Most rounds that the sites have approved. Up to this, `spec.rounds` needs no new approval.
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  admittedAt:
+                    description: Time at which the hub admitted this analysis; unset while it does not.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                  waitingSince:
+                    description: Set while a job that has started waits for sites. This uses no attempts, and extends activeDeadlineSeconds.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                  continuedAt:
+                    description: End of the last such wait. Time limits count from here at the earliest.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                  hasReport:
+                    description: 'Of a complete job: true once the hub has the report, false if it cannot be built.'
+                    type: boolean
+                  isPublished:
+                    description: True once the hub knows the end of the job, and has the model of a complete one.
+                    type: boolean
+                  message:
+                    description: 'Of a finished job: why the sites lack results.'
+                    type: string
+                    maxLength: 1024
+                required:
+                - name
+                - sites
               startup:
                 description: The current attempt to start the job; unset once the first round is open.
                 type: object
@@ -3212,7 +3340,7 @@ spec:
                 format: date-time
                 maxLength: 64
               suspendedSeconds:
-                description: Seconds that the job was suspended since its start, which extend activeDeadlineSeconds.
+                description: Seconds that the job was suspended or waited for a federation, which extend activeDeadlineSeconds.
                 type: integer
                 minimum: 0
                 maximum: 9007199254740991

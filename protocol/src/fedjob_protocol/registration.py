@@ -54,6 +54,7 @@ class ExternalGroups(Message):
 
 
 Printable = Annotated[str, Field(pattern=r"^[!-~]{1,253}$")]
+_PieceBytes = Annotated[int, Field(ge=64 << 10)]
 
 
 class RegisterRequest(BaseModel):
@@ -85,6 +86,8 @@ class RegisteredAnswer(BaseModel):
     """Index of the client; ``None`` if it sent no ``boot_id``."""
     token: Annotated[str, Field(pattern=r"^[!-~]{1,1024}$")] | None = None
     """Credential for further requests; ``None`` if none is needed."""
+    piece_bytes: _PieceBytes | None = Field(default=None, exclude_if=is_absent)
+    """Size of the pieces in which the server takes larger uploads; absent if it takes them only whole."""
 
 
 class ListedClient(BaseModel):
@@ -132,6 +135,8 @@ class PollAnswer(Answer):
     status: ShortText | None = None
     """State of a server of training sessions: ``IDLE`` or ``CLIENTS_TRAINING``."""
     requests: Annotated[tuple[MemberRequest, ...], Field(max_length=MAX_REQUESTS)] = ()
+    piece_bytes: _PieceBytes | None = Field(default=None, exclude_if=is_absent)
+    """As at the registration, which outlasts a change of the server's version."""
 
 
 class MemberAnswer(Message):

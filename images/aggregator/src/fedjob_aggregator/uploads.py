@@ -59,6 +59,8 @@ BLOCKS_PER_TURN: Final = 8
 """Blocks of one upload after which a worker thread turns to the next upload."""
 HEADER_SLACK_BYTES: Final = 64 << 10
 """Room in the header of an update for padding, metadata and spaces."""
+_PAUSE_FACTOR: Final = 5
+"""An upload in pieces may pause for this many times the idle time, which outlasts the restart of a hub."""
 
 
 # Headers
@@ -408,6 +410,8 @@ class RequestBody:
     """Returns a small body."""
     move: Callable[[Reception, int], Awaitable[None]] | None
     """Moves a body of this length into a reception; ``None`` while an earlier request of the connection is answered."""
+    is_resumable: bool = False
+    """True if it comes in pieces, and so outlasts its connections."""
 
 
 class Incoming:
@@ -445,6 +449,7 @@ class UploadReceiver:
         self._area = area
         self._kernels = kernels
         self._upload_limit = asyncio.Semaphore(max_uploads)
+        self._max_uploads = max_uploads
         self._idle_seconds = idle_seconds
         self._workers = ThreadPoolExecutor(max_workers=os.cpu_count() or 1, thread_name_prefix="verify")
         self._incoming: dict[int | range, Incoming] = {}
@@ -579,7 +584,7 @@ class UploadReceiver:
         except OSError as error:
             raise Refusal(ErrorCode.STORAGE_FULL, f"the upload cannot be staged: {error}") from error
         reception = Reception(sink, verifier, self._workers)
-        watch = asyncio.create_task(self._watch(reception, incoming))
+        watch = asyncio.create_task((self._watch_pieces if body.is_resumable else self._watch)(reception, incoming))
         try:
             await body.move(reception, length)
             await reception.room()
@@ -599,6 +604,15 @@ class UploadReceiver:
             await asyncio.sleep(self._idle_seconds)
         detail = f"nothing arrived for {self._idle_seconds:g} s after {seen} bytes"
         incoming.interrupt(Refusal(ErrorCode.TRUNCATED, detail))
+
+    async def _watch_pieces(self, reception: Reception, incoming: Incoming) -> None:
+        """Cancel an upload whose pieces have stopped; much sooner if another one waits for its place."""
+        seen, silence, step = 0, 0.0, self._idle_seconds / 4
+        while silence < self._idle_seconds * (0.5 if len(self._incoming) > self._max_uploads else _PAUSE_FACTOR):
+            await asyncio.sleep(step)
+            silence = silence + step if reception.received_bytes == seen and reception.space() else 0.0
+            seen = reception.received_bytes
+        incoming.interrupt(Refusal(ErrorCode.TRUNCATED, f"no piece arrived for {silence:g} s after {seen} bytes"))
 
 
 def _contribution(entry: SumEntry, attempt: Attempt, transfer_seconds: float) -> Contribution:

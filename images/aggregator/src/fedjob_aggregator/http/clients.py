@@ -11,6 +11,7 @@ from starlette.responses import JSONResponse, Response
 from fedjob_aggregator.http.v1 import CLIENT, client_of
 from fedjob_aggregator.service import Service
 from fedjob_aggregator.sessions import TrainingDesk
+from fedjob_protocol._pieces import PIECE_BYTES
 from fedjob_protocol.aggregator_api import ClientReplacements, ReplacedClients
 from fedjob_protocol.http_application import (
     answer,
@@ -64,6 +65,8 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             shown=request.headers.get(TOKEN_HEADER),
             protocol=request.headers.get(PROTOCOL_HEADER),
         )
+        if registered.client is not None:
+            registered.piece_bytes = PIECE_BYTES
         return JSONResponse(registered.model_dump(exclude_none=True), 201)
 
     arguments = described(RegisteredAnswer, takes=RegisterRequest, status=201)
@@ -87,6 +90,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             connected=registrations.about_connected(),
             status=None if desk is None else str(desk.state),
             requests=requests,
+            piece_bytes=PIECE_BYTES,
         )
         return answer(found)
 

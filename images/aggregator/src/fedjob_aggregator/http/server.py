@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 import httptools
+import numpy as np
 import uvicorn
 from typing_extensions import override
 from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
@@ -83,6 +84,23 @@ class AggregatorProtocol(BoundedProtocol):
         self.cycle.message_event.set()
 
 
+class _Buffer:
+    """Memory that takes a whole body, in place of a `Reception`."""
+
+    def __init__(self, length: int) -> None:
+        self.memory = np.empty(length, dtype=np.uint8).data
+        self.received_bytes = 0
+
+    def space(self) -> memoryview:
+        return self.memory[self.received_bytes :]
+
+    def advance(self, count: int) -> None:
+        self.received_bytes += count
+
+    async def room(self) -> None:
+        """Return at once."""
+
+
 class DirectBody(asyncio.BufferedProtocol):
     """The body of the current request, received directly into its staging area."""
 
@@ -90,11 +108,17 @@ class DirectBody(asyncio.BufferedProtocol):
         self._http = http
         self._keeps_alive = keeps_alive
         self._remaining = length
-        self._reception: Reception | None = None
+        self._reception: Reception | _Buffer | None = None
         self._wake = asyncio.Event()
         self._scratch = memoryview(b"")
 
-    async def into(self, reception: Reception, length: int) -> None:
+    async def whole(self) -> memoryview:
+        """Return the body, whose length the caller has checked; raise as `into`."""
+        buffer = _Buffer(self._remaining)
+        await self.into(buffer, self._remaining)
+        return buffer.memory
+
+    async def into(self, reception: Reception | _Buffer, length: int) -> None:
         """Move the whole body into a reception.
 
         Raises:

@@ -14,10 +14,12 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
 from fedjob_aggregator.aggregation.next_model import tensors_in
+from fedjob_aggregator.http._pieces import PiecewiseUploads
 from fedjob_aggregator.http.server import BODY_EXTENSION
 from fedjob_aggregator.service import Service
 from fedjob_aggregator.uploads import RequestBody, UploadHeaders
 from fedjob_protocol import routes
+from fedjob_protocol._pieces import LENGTH_HEADER, PIECE_HEADER
 from fedjob_protocol.aggregator_api import (
     STATE_KEY,
     AggregatorState,
@@ -72,6 +74,11 @@ UPLOAD_HEADERS: Final = [
     parameter(str(field.alias), "header", field.description, required=name != "training", kind="string")
     for name, field in UploadHeaders.model_fields.items()
     if field.description
+]
+_PIECE_HEADERS: Final = [
+    *UPLOAD_HEADERS,
+    parameter(LENGTH_HEADER, "header", "Length of an upload in pieces. Without a piece, 202 tells which have arrived."),
+    parameter(PIECE_HEADER, "header", "Number of the piece in the body, from 0; the answer is 204."),
 ]
 
 SUM_BODY: Final[Mapping[str, Any]] = {
@@ -136,19 +143,30 @@ def _body_of(request: Request) -> RequestBody:
     return RequestBody(read=partial(read_body, request), move=None if large is None else large["body"].into)
 
 
+async def _take_update(
+    service: Service, number: int, client: int, headers: UploadHeaders, body: RequestBody
+) -> Response:
+    update = await service.upload(number, client, headers, body)
+    return answer(Accepted(round=number, client=client, digest=update.digest, examples=update.examples))
+
+
+async def _take_masked(
+    service: Service, number: int, party: int, headers: UploadHeaders, body: RequestBody
+) -> Response:
+    await service.upload_masked(number, party, headers, body)
+    return answer(Status(status="added"))
+
+
 # Routes
 
 
 def v1_routes(service: Service) -> APIRouter:
     """Return the routes of ``/v1``."""
     router = APIRouter(tags=["v1"])
-    for add in (
-        _add_client_routes,
-        _add_secure_routes,
-        _add_reading_routes,
-        _add_operator_routes,
-        _add_replication_routes,
-    ):
+    pieces = PiecewiseUploads()
+    _add_client_routes(router, service, pieces)
+    _add_secure_routes(router, service, pieces)
+    for add in (_add_reading_routes, _add_operator_routes, _add_replication_routes):
         add(router, service)
     return router
 
@@ -172,15 +190,14 @@ def _add_operator_routes(router: APIRouter, service: Service) -> None:
         return answer(await service.evaluate(round_of(request), evaluation))
 
 
-def _add_client_routes(router: APIRouter, service: Service) -> None:
+def _add_client_routes(router: APIRouter, service: Service, pieces: PiecewiseUploads) -> None:
     @router.put(
-        routes.UPDATE_PATH, **described(Accepted, body=UPLOAD_BODY, parameters=[ROUND, CLIENT, *UPLOAD_HEADERS])
+        routes.UPDATE_PATH, **described(Accepted, body=UPLOAD_BODY, parameters=[ROUND, CLIENT, *_PIECE_HEADERS])
     )
     async def upload(request: Request) -> Response:
         """Upload a delta in float32, or in round 0 the initial model. The same bytes again change nothing."""
-        round_number, client, headers = round_of(request), client_of(request), parse_headers(request.headers)
-        update = await service.upload(round_number, client, headers, _body_of(request))
-        return answer(Accepted(round=round_number, client=client, digest=update.digest, examples=update.examples))
+        take = partial(_take_update, service, round_of(request), client_of(request))
+        return await pieces.serve(request, parse_headers(request.headers), _body_of(request), take)
 
     hosted = parameter("clients", "path", "First and last client of the host, such as `250-499`.", kind="string")
 
@@ -204,7 +221,7 @@ def _add_client_routes(router: APIRouter, service: Service) -> None:
         return answer(service.view(round_number))
 
 
-def _add_secure_routes(router: APIRouter, service: Service) -> None:
+def _add_secure_routes(router: APIRouter, service: Service, pieces: PiecewiseUploads) -> None:
     party = parameter("client", "path", "Index of the party: of the client, or of a host's first one.")
     body = {"required": True, "content": {MASKED_MEDIA_TYPE: SUM_BODY["content"][SUM_MEDIA_TYPE]}}
 
@@ -217,12 +234,11 @@ def _add_secure_routes(router: APIRouter, service: Service) -> None:
         service.report_ready(round_of(request), report)
         return answer(Status(status="ready"))
 
-    @router.put(routes.MASKED_PATH, **described(Status, body=body, parameters=[ROUND, party, *UPLOAD_HEADERS]))
+    @router.put(routes.MASKED_PATH, **described(Status, body=body, parameters=[ROUND, party, *_PIECE_HEADERS]))
     async def upload_masked(request: Request) -> Response:
         """Upload a party's masked input. The same bytes again change nothing."""
-        headers = parse_headers(request.headers)
-        await service.upload_masked(round_of(request), client_of(request), headers, _body_of(request))
-        return answer(Status(status="added"))
+        take = partial(_take_masked, service, round_of(request), client_of(request))
+        return await pieces.serve(request, parse_headers(request.headers), _body_of(request), take)
 
     @router.put(routes.SEEDS_PATH, **described(RoundView, takes=Seeds, parameters=[ROUND]))
     async def unmask(request: Request) -> Response:

@@ -152,6 +152,7 @@ class Membership:
     def _accept(self, registered: RegisteredAnswer) -> None:
         self._problem = self._round = None
         self._transfer.token, self._index = registered.token, registered.client
+        self._transfer.piece_bytes = registered.piece_bytes
         _log.info(
             "201: registered with the aggregator at %s as client %s; %d clients are registered there",
             self._transfer.server_url,
@@ -176,7 +177,7 @@ class Membership:
                 await asyncio.sleep(max(began + SHORTEST_POLL_SECONDS - loop.time(), 0.0))
             if self._problem is not None:
                 _log.info("%s answers again", self._transfer.server_url)
-            self._problem = None
+            self._problem, self._transfer.piece_bytes = None, answer.piece_bytes
             received = tuple(request.id for request in taken)
             for request in taken:
                 task = asyncio.create_task(self._answer(request))

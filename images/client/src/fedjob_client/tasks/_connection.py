@@ -1,4 +1,4 @@
-"""Send requests to the server. Each passes `Connection._request`, where a member writes its line in the audit log."""
+"""Send requests to the server. All pass `Connection`, where a member writes the lines of its audit log."""
 
 import asyncio
 import re
@@ -11,14 +11,17 @@ from typing import Final
 from urllib.parse import urlsplit
 
 import aiohttp
+from pydantic import ValidationError
 
 from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes
 from fedjob_client.site._outgoing import OTHER, Outgoing
 from fedjob_client.site.proxies import Proxy
+from fedjob_client.tasks._pieces import PieceRequests, PieceSender
 from fedjob_client.tasks._responses import TransferError, read_answer, read_bounded, refusal_of
 from fedjob_client.tasks._session import only_https, payload_of
 from fedjob_protocol import routes
 from fedjob_protocol._federation.routes import SITE_HEADER
+from fedjob_protocol._pieces import LENGTH_HEADER, PIECE_HEADER, PIECE_SECONDS, PiecesView
 from fedjob_protocol.client_api import ModelOrigin
 from fedjob_protocol.privacy.tls import TlsError, verified
 
@@ -41,6 +44,8 @@ class Connection:
         """Token that a member received when it registered."""
         self.site_pass: str | None = None
         """Pass of a member at the hub of a federation."""
+        self.piece_bytes: int | None = None
+        """Size of the pieces of a member's uploads, if its server takes pieces."""
         self.proxies: Mapping[str, Proxy] = {}
         """Proxies of a member, by the URL of its server."""
         self._write_line: Callable[[Outgoing, str, int, str], None] | None = None
@@ -81,6 +86,45 @@ class Connection:
         headers = {"Content-Type": "application/json", **(self._authority() if headers is None else headers)}
         async with self._request(method, url, headers, body.encode(), seconds=seconds, about=about) as response:
             return await (read_answer(response) if most is None else read_bounded(response, most))
+
+    async def _put(
+        self, url: str, headers: Mapping[str, str], body: EncodedUpdate, *, seconds: float, about: Outgoing
+    ) -> None:
+        """Upload a body to the URL in a task, in pieces if it is large and the server takes them."""
+        url = self._url(url)
+        if self.piece_bytes is not None and body.size > self.piece_bytes:
+            sender = PieceSender(body, self.piece_bytes, self._piece_requests(url, headers, body, about))
+            await sender.run(max(seconds, SHORTEST_TRY_SECONDS))
+            return
+        async with self._request("PUT", url, headers, body, seconds=seconds, about=about) as response:
+            await read_answer(response)
+
+    def _piece_requests(
+        self, url: str, headers: Mapping[str, str], body: EncodedUpdate, about: Outgoing
+    ) -> PieceRequests:
+        """Return the steps of an upload in pieces. One line covers a try, as its requests hold only that message."""
+        headers, server = {**headers, LENGTH_HEADER: str(body.size)}, self.server_url
+        short = {name: value for name, value in headers.items() if name != routes.TRAINING_HEADER}
+
+        async def audit() -> None:
+            if self._write_line is not None:
+                line = replace(about, sent_bytes=body.size)
+                await asyncio.to_thread(self._write_line, line, server, body.size, body.digest)
+
+        async def ask() -> PiecesView | None:
+            async with self._request("PUT", url, headers, seconds=SILENCE_SECONDS, about=None) as response:
+                raw = await read_bounded(response)
+            try:
+                return PiecesView.model_validate_json(raw) if response.status == HTTPStatus.ACCEPTED else None
+            except ValidationError as error:
+                raise TransferError(f"{url} does not answer with the state of the upload", retryable=True) from error
+
+        async def send(number: int, piece: EncodedUpdate) -> None:
+            numbered = {**short, PIECE_HEADER: str(number)}
+            async with self._request("PUT", url, numbered, piece, seconds=PIECE_SECONDS, about=None):
+                pass
+
+        return PieceRequests(audit=audit, ask=ask, send=send)
 
     @asynccontextmanager
     async def _request(

@@ -1,18 +1,14 @@
 """Read the responses of the aggregator, each within a limit of its size."""
 
 import asyncio
-import re
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
 
 import aiohttp
-import numpy as np
 from pydantic import ValidationError
 
-from fedjob_protocol.client_api import ModelOrigin
 from fedjob_protocol.errors import ErrorCode, FedJobError, ProblemDetails
-from fedjob_protocol.tensors import Digest
 
 MAX_ANSWER_BYTES: Final = 64 << 10
 """Largest part of a response that is read, except for models."""
@@ -30,29 +26,6 @@ class TransferError(FedJobError):
         self.message = message
         self.retryable = retryable
         self.code = code
-
-
-async def read_model(response: aiohttp.ClientResponse, model: ModelOrigin, most: int) -> tuple[memoryview, str]:
-    """Return the file of a model with at most so many bytes, and its digest."""
-    declared = response.headers.get("Content-Length", "").strip()
-    if not re.fullmatch("[0-9]{1,20}", declared):
-        raise TransferError(f"{model.model_url} answers without a valid Content-Length", retryable=False)
-    length = int(declared)
-    has = f"{model.model_url} has {length} bytes"
-    if length > most:
-        raise TransferError(f"{has}, the limit is {most}", retryable=False, code=ErrorCode.TOO_LARGE)
-    try:
-        data = np.empty(length, dtype=np.uint8).data  # only written pages use memory, so a false length costs nothing
-    except MemoryError:
-        raise TransferError(f"{has}, more than fit into memory", retryable=False, code=ErrorCode.TOO_LARGE) from None
-    hasher, received = Digest(), 0
-    async for chunk in response.content.iter_any():  # never more than the length
-        data[received : received + len(chunk)] = chunk
-        received += len(chunk)
-        hasher.update(chunk)
-    if received != length:
-        raise TransferError(f"{model.model_url} ended after {received} of {length} bytes", retryable=True)
-    return data, hasher.digest()
 
 
 async def read_answer(response: aiohttp.ClientResponse) -> bytes:

@@ -12,6 +12,7 @@ from typing_extensions import override
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.site._authority import server_context
 from fedjob_protocol import routes
+from fedjob_protocol._pieces import MAX_IN_FLIGHT
 from fedjob_protocol.privacy.tls import PodTls, require_https, trusting
 
 ANSWER_SECONDS: Final = 300.0
@@ -45,7 +46,7 @@ def open_session(
         headers=headers,
         auto_decompress=False,
         cookie_jar=aiohttp.DummyCookieJar(),
-        connector=aiohttp.TCPConnector(limit=8, ssl=context),
+        connector=aiohttp.TCPConnector(limit=8 + MAX_IN_FLIGHT, ssl=context),
         request_class=PatientRequest,
         middlewares=() if tls is None else (only_https,),
     )

@@ -15,7 +15,8 @@ from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes, evenly_sp
 from fedjob_client.local.model_files import LoadedModel, decoded
 from fedjob_client.site._outgoing import OTHER, Outgoing
 from fedjob_client.tasks._connection import Connection
-from fedjob_client.tasks._responses import TransferError, read_answer, read_bounded, read_model
+from fedjob_client.tasks._download import Download
+from fedjob_client.tasks._responses import TransferError, read_bounded
 from fedjob_client.tasks._session import open_session
 from fedjob_client.tasks.machine import pause_seconds
 from fedjob_client.tasks.metrics import MetricsRecorder
@@ -59,6 +60,8 @@ class Transfer(Connection):
         """The last model."""
         self.max_model_bytes = sys.maxsize
         """Largest model that a member downloads, whatever its server says."""
+        self._broken: Download | None = None
+        """A member's last download, if it broke off."""
 
     async def load(self, source: ModelOrigin, *, seconds: float, with_state: bool = False) -> LoadedModel:
         """Return a model, fetched unless it is the last one; ``with_state`` adds the arrays of the algorithm.
@@ -113,12 +116,7 @@ class Transfer(Connection):
 
     async def fetch(self, model: ModelOrigin, *, seconds: float) -> tuple[memoryview, str]:
         """Return a model's file and its digest; verify the size and, if it is known, the digest."""
-        headers = {"Accept-Encoding": "identity", **self._authority()}
-        if model.token is not None:
-            headers[routes.TOKEN_HEADER] = model.token  # instead of the client's own
-        url, other_job = self._url(model.model_url), model if model.token and model.digest and not self._roots else None
-        async with self._request("GET", url, headers, seconds=seconds, other_job=other_job) as response:
-            data, digest = await read_model(response, model, min(model.max_model_bytes, self.max_model_bytes))
+        data, digest = await self._download(model, seconds)
         self._recorder.received_bytes.inc(len(data))
         if model.digest not in {None, digest}:
             raise TransferError(
@@ -128,15 +126,38 @@ class Transfer(Connection):
             )
         return data, digest
 
+    async def _download(self, model: ModelOrigin, seconds: float) -> tuple[memoryview, str]:
+        """Fetch a file. A member resumes it: at once after progress, otherwise in the next call."""
+        headers = {"Accept-Encoding": "identity", **self._authority()}
+        if model.token is not None:
+            headers[routes.TOKEN_HEADER] = model.token  # instead of the client's own
+        url, other_job = self._url(model.model_url), model if model.token and model.digest and not self._roots else None
+        clock = asyncio.get_running_loop().time
+        download = Download(model, min(model.max_model_bytes, self.max_model_bytes))
+        if self._broken is not None and self._broken.model == model:
+            download = self._broken
+        self._broken, deadline = None, clock() + seconds
+        while True:
+            before, asked = download.kept_bytes, headers | download.headers()
+            try:
+                async with self._request(
+                    "GET", url, asked, seconds=deadline - clock(), other_job=other_job
+                ) as response:
+                    return await download.read(response)
+            except TransferError as error:
+                if not (self._roots and error.retryable):
+                    raise
+                if download.kept_bytes <= before or clock() >= deadline:
+                    self._broken = download
+                    raise
+
     async def upload(
         self, target: Destination, update: EncodedUpdate, *, seconds: float, about: Outgoing = OTHER
     ) -> None:
         """Send an update without copying it."""
         headers = self._upload_headers(target, update, routes.SAFETENSORS_MEDIA_TYPE)
         told = {"examples": update.examples, **json.loads(headers[routes.TRAINING_HEADER])}
-        url, about = self._url(target.upload_url), replace(about, told=told)
-        async with self._request("PUT", url, headers, update, seconds=seconds, about=about) as response:
-            await read_answer(response)
+        await self._put(target.upload_url, headers, update, seconds=seconds, about=replace(about, told=told))
         self._recorder.sent_bytes.inc(update.size)
 
     async def upload_sum(
@@ -161,10 +182,9 @@ class Transfer(Connection):
         self, target: Destination, masked: memoryview, *, seconds: float, about: Outgoing = OTHER
     ) -> None:
         """Send the masked input of a party."""
-        url, body = self._url(target.upload_url), encoded_bytes(masked)
+        body = encoded_bytes(masked)
         headers = self._upload_headers(target, body, MASKED_MEDIA_TYPE)
-        async with self._request("PUT", url, headers, body, seconds=seconds, about=about) as response:
-            await read_answer(response)
+        await self._put(target.upload_url, headers, body, seconds=seconds, about=about)
         self._recorder.sent_bytes.inc(body.size)
 
     def _upload_headers(self, target: Destination, update: EncodedUpdate, media_type: str) -> dict[str, str]:

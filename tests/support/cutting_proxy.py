@@ -1,0 +1,61 @@
+"""A TCP proxy that counts bytes, and cuts connections after given amounts."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from urllib.parse import urlsplit
+
+
+@dataclass
+class Direction:
+    """The traffic of all connections in one direction."""
+
+    passed_bytes: int = 0
+    cuts: list[int] = field(default_factory=list)
+    """Rising totals. The connection that reaches one is cut."""
+
+
+@dataclass
+class Link:
+    """The state of a proxy."""
+
+    url: str = ""
+    up: Direction = field(default_factory=Direction)
+    down: Direction = field(default_factory=Direction)
+    stays_down: bool = False
+    """True if a cut ends all connections, also later ones, until `is_down` is reset."""
+    is_down: bool = False
+
+
+@asynccontextmanager
+async def cutting_proxy(target: str) -> AsyncIterator[Link]:
+    """Serve a proxy in front of a URL on loopback."""
+    link, writers, tasks = Link(), [], []
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way: Direction) -> None:
+        with suppress(OSError):
+            while (block := await reader.read(64 << 10)) and not link.is_down:
+                way.passed_bytes += len(block)
+                if way.cuts and way.passed_bytes >= way.cuts[0]:
+                    del way.cuts[0]
+                    link.is_down = link.stays_down
+                    break
+                writer.write(block)
+                await writer.drain()
+        writer.transport.abort()
+
+    async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        tasks.append(asyncio.current_task())
+        writers.append(writer)
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", urlsplit(target).port)
+        await asyncio.gather(copy(reader, far_writer, link.up), copy(far_reader, writer, link.down))
+
+    async with await asyncio.start_server(connect, "127.0.0.1", 0) as server:
+        link.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        try:
+            yield link
+        finally:
+            for writer in writers:
+                writer.transport.abort()
+            await asyncio.gather(*tasks)
