@@ -10,6 +10,7 @@ __all__ = [
     "ClusterError",
     "DataError",
     "Description",
+    "Federation",
     "FedjobError",
     "FedjobWarning",
     "FlowerApp",
@@ -41,6 +42,7 @@ old_names.install()
 
 if TYPE_CHECKING:
     from fedjob._api.arguments import ClusterArguments, RunArguments
+    from fedjob._api.federation import Federation
     from fedjob._api.flower import FlowerApp
     from fedjob._api.functions import doctor, fetch_data, list_runs, open  # noqa: A004 - like gzip.open
     from fedjob._api.job import Job
@@ -72,7 +74,8 @@ else:
         """Import the library on first use: that takes longer than all of ``fedjob --help``."""
         if name == "__version__":
             return importlib.import_module("fedjob_protocol.routes").__version__
-        for home in ("_errors", "_api.run", "_api.job", "_api.functions", "_api.flower") if name in __all__ else ():
+        homes = "_errors", "_api.run", "_api.job", "_api.functions", "_api.federation", "_api.flower"
+        for home in homes if name in __all__ else ():
             if name in (found := vars(importlib.import_module(f"fedjob.{home}"))):
                 return found[name]
         return old_names.moved(__name__, name)

@@ -33,6 +33,8 @@ class RunArguments(TypedDict, total=False):
     """PEM file with its key."""
     insecure: bool
     """Accept clients of other machines without a token."""
+    include: StrPath | Iterable[StrPath]
+    """Glob patterns of more files to send to the sites of a federation."""
 
 
 class ClusterArguments(TypedDict, total=False):
@@ -58,9 +60,15 @@ def plan_of(home: Path, code: Code, folder: StrPath | None, given: RunArguments,
         resume=resume,
         events=absolute(given.get("tensorboard")),
         mlflow=given.get("mlflow"),
+        include=patterns_of(given.get("include", ())),
         listen=parse_address(given["listen"]) if given.get("listen") else None,
         environment=Security(tls_cert=certificate, tls_key=key, insecure=given.get("insecure")).environment(),
     )
+
+
+def patterns_of(given: StrPath | Iterable[StrPath]) -> tuple[str, ...]:
+    """Return one glob pattern or several as texts."""
+    return tuple(map(str, [given] if isinstance(given, str | os.PathLike) else given))
 
 
 def cluster_of(given: ClusterArguments) -> Cluster:

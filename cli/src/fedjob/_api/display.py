@@ -16,6 +16,7 @@ from fedjob_operator.api.rules import local_notes
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import TERMINAL
+from fedjob_protocol.errors import shortened
 from fedjob_protocol.wire import printable
 
 MAX_ROWS: Final = 40
@@ -41,6 +42,8 @@ def live_output() -> Callable[[str], None] | None:
 
 def cell_text(value: object) -> str:
     """Format the value in a cell."""
+    if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
+        return printable(shortened(value, MAX_ROWS // 4))
     if isinstance(value, str) and value.startswith("sha256:"):
         return f"{value[:19]}…"
     return "" if value is None else f"{value:.5g}" if isinstance(value, float) else printable(str(value))

@@ -10,15 +10,19 @@ from typing import Any, Final, NamedTuple, Self, Unpack, cast
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
-from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, plan_of
+from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, patterns_of, plan_of
 from fedjob._api.display import bullets, folded, heading
 from fedjob._api.records import Records
 from fedjob._api.run import Run, launch
 from fedjob._api.trainers import locate, locate_strategy
-from fedjob._cluster.submission import SubmitOptions, create_job
+from fedjob._cluster.submission import SubmitOptions
 from fedjob._engine.execution import start_job
 from fedjob._engine.hosting import hosting_here
-from fedjob._errors import UsageError, file_errors
+from fedjob._errors import FedjobError, UsageError, file_errors
+from fedjob._federation.checks import check_offers
+from fedjob._federation.folder import NO_HUB
+from fedjob._federation.hub import find_hub
+from fedjob._federation.submission import submit_job
 from fedjob._local.code import Code
 from fedjob._local.locations import local_path, location
 from fedjob._manifest.checks import check_here, home_of, own_modules
@@ -37,7 +41,7 @@ from fedjob._results.partition import class_count, count_examples, draw, padded
 from fedjob._results.source import source_of
 from fedjob._results.survey import findings, survey_rows
 from fedjob_operator.api.problems import Problem, field_names
-from fedjob_operator.api.resolve import num_clients, study_parameters
+from fedjob_operator.api.resolve import federation_of, lacks_sites, num_clients, study_parameters
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._study.parameters import StudyParameters
@@ -67,6 +71,15 @@ def _table_parameters(given: Mapping[str, Any]) -> dict[str, Any]:
     return data
 
 
+def split_parameters(given: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the parameters of the tables, and those of the study."""
+    if fields := sorted(given.keys() & FederatedJobSpec.model_fields.keys()):
+        raise UsageError(f"{fields[0]} is a field of the job, not of its tables; add .replace({fields[0]}=…)")
+    data, of_study = _table_parameters(given), {*field_names(StudyParameters)} - {"positive"}
+    study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
+    return data, study
+
+
 class Job:
     """A valid manifest, with the folder at which its relative paths start. It never changes.
 
@@ -84,7 +97,7 @@ class Job:
     folder: Path
     """Start of relative data paths."""
     notes: tuple[str, ...]
-    """The guesses and choices that `from_tables` made, and its warnings."""
+    """The guesses and choices that `from_tables` or `Federation.job` made, and its warnings."""
 
     def __init__(
         self,
@@ -153,8 +166,7 @@ class Job:
         """
         if isinstance(tables, Mapping):
             raise UsageError("tables is a list of files; each site is named after its file")
-        if fields := sorted(parameters.keys() & FederatedJobSpec.model_fields.keys()):
-            raise UsageError(f"{fields[0]} is a field of the job, not of its tables; add .replace({fields[0]}=…)")
+        data, study = split_parameters({"formula": formula, **parameters})
         files = [tables] if isinstance(tables, str | os.PathLike) or hasattr(tables, "to_csv") else list(tables)
         if not all(isinstance(file, str | os.PathLike) for file in files):
             raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
@@ -162,9 +174,6 @@ class Job:
             isinstance(sites, Mapping) and all(isinstance(at, Mapping) for at in sites.values())
         ):
             raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
-        data = _table_parameters({"formula": formula, **parameters})
-        of_study = {*field_names(StudyParameters)} - {"positive"}
-        study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
         request = Request(
             tables=[location(cast("StrPath", file)) for file in files],
             parameters=data,
@@ -267,14 +276,16 @@ class Job:
             self._code.write(path.parent)
         return text
 
-    def validate(self) -> list[Problem]:
+    def validate(self, **where: Unpack[ClusterArguments]) -> list[Problem]:
         """Import trainers and algorithm, and return the problems that keep the job from running on this machine only.
 
         With differential privacy, it logs `budget()`, and warns if that ends the job early. It warns of known leaks.
+        A job of a federation is compared with its catalogue; `ClusterArguments` select one on a cluster.
         """
         job, problems = probed(self._job, self._code, self.folder)
         with self._code.import_path() as path:
             problems += validated(job, self.folder, path)
+        problems += self._against_catalogue(job, where)
         if job.spec.strategy.traits and not self.spec.strategy.traits:
             inform(f"note: for kubectl apply, write below spec.strategy: `{traits_line(job.spec.strategy.traits)}`")
         if found := self.budget():
@@ -282,6 +293,18 @@ class Job:
         for line in privacy_warnings(job.spec):
             warn(f"warning: {line}")
         return problems
+
+    def _against_catalogue(self, job: FederatedJob, where: ClusterArguments) -> list[Problem]:
+        if (name := federation_of(job.spec)) is None:
+            return []
+        try:
+            offers = find_hub(name, cluster_of(where) if where else None, self.folder).offers()
+        except FedjobError as error:
+            if error.reason != NO_HUB:
+                raise
+            return [Problem("spec.clientGroups", f"the catalogue was not checked: {error.message}")]
+        check_offers(job, offers, self._code)
+        return []
 
     def budget(self) -> Forecast | None:
         """Return the epsilon of all rounds, and the noise that `maxEpsilon` needs; `None` without a budget."""
@@ -359,10 +382,9 @@ class Job:
             replace: Delete a job of the same name first.
             **where: See `ClusterArguments`.
         """
-        patterns = tuple(map(str, [include] if isinstance(include, str | os.PathLike) else include))
-        options = SubmitOptions(code=code, include=patterns, image=image, replace=replace)
+        options = SubmitOptions(code=code, include=patterns_of(include), image=image, replace=replace)
         cluster = cluster_of(where)
-        create_job(cluster, self._job, self._code, options)
+        submit_job(cluster, self._job, self._code, options)
         return Run(source_of(self.name, cluster), code=self._code)
 
     @override
@@ -379,11 +401,10 @@ class Job:
 
     def _title(self) -> str:
         spec = self.spec
+        count = "all" if lacks_sites(spec) else num_clients(spec)
         if study := study_parameters(spec):
-            return f"{self.name}: {study.formula.text}, {num_clients(spec)} sites"
-        return (
-            f"{self.name}: {spec.model.name}, {spec.strategy.name}, {num_clients(spec)} clients, {spec.rounds} rounds"
-        )
+            return f"{self.name}: {study.formula.text}, {count} sites"
+        return f"{self.name}: {spec.model.name}, {spec.strategy.name}, {count} clients, {spec.rounds} rounds"
 
     def _repr_html_(self) -> str:
         texts = {"manifest": self.to_yaml(), **self._code.modules}

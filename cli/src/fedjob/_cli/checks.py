@@ -7,6 +7,7 @@ from pathlib import Path
 from fedjob._api.job import Job
 from fedjob._cli.output import answer, wants_json
 from fedjob._cli.run import load_for_here
+from fedjob._cluster.client import Cluster
 from fedjob._engine.hosting import hosting_here
 from fedjob._errors import ManifestError
 from fedjob._manifest.checks import home_of
@@ -14,7 +15,7 @@ from fedjob._manifest.trial import TRIAL, trial_settings
 from fedjob_protocol.system import replace_process
 
 
-def validate(file: Path, overrides: tuple[str, ...]) -> None:
+def validate(file: Path, overrides: tuple[str, ...], cluster: Cluster | None = None) -> None:
     """Check a manifest, and import its trainers.
 
     Raises:
@@ -22,7 +23,7 @@ def validate(file: Path, overrides: tuple[str, ...]) -> None:
     """
     try:
         job = Job.from_yaml(file, *overrides)
-        notes = job.validate()
+        notes = job.validate(namespace=cluster.namespace, context=cluster.context) if cluster else job.validate()
     except ManifestError as error:
         answer({"problems": error.problems})
         raise

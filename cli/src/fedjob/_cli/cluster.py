@@ -10,8 +10,9 @@ from fedjob._cli.watch import watch
 from fedjob._cluster.client import Cluster, parsed
 from fedjob._cluster.doctor import check_cluster
 from fedjob._cluster.job import ClusterJob
-from fedjob._cluster.submission import SubmitOptions, create_job, resume_job
+from fedjob._cluster.submission import SubmitOptions, resume_job
 from fedjob._errors import EXIT_FAILED
+from fedjob._federation.submission import submit_job
 from fedjob._local.code import Code
 from fedjob._manifest.checks import home_of
 from fedjob._manifest.reading import load_manifest
@@ -29,7 +30,7 @@ def submit(
     job = load_manifest(file, overrides)
     is_dry = options is not None and options.dry_run
     with redirect_stdout(sys.stderr):  # scripts read the name of the job from the first line
-        created = create_job(cluster, job, Code(home_of(file)), options)
+        created = submit_job(cluster, job, Code(home_of(file)), options or SubmitOptions())
     _changed(cluster, created, "created (dry run)" if is_dry else "created", is_dry=is_dry)
     return watch(job.metadata.name, cluster) if watch_it and not is_dry else 0
 

@@ -20,8 +20,9 @@ def describe(target: str, cluster: Cluster | None) -> None:
     found, moments = describe_source(source, job), read_timeline(source, job)
     rows = [{"at": moment.at.isoformat(), "text": moment.text, "warning": moment.is_warning} for moment in moments]
     privacy = {"privacy": document} if (document := privacy_document(job)) else {}
+    federation = {"federation": job.status.federation} if job.status.federation else {}
     answer(
-        {"job": job.metadata.name, **asdict(found), **privacy, "timeline": rows},
+        {"job": job.metadata.name, **asdict(found), **privacy, **federation, "timeline": rows},
         *(f"{name + ':':<10}{value}" for name, value in facts(job, found) if value),
         "\ntimeline (UTC)",
         *(

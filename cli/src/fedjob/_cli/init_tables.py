@@ -1,15 +1,20 @@
-"""``fedjob init --table``."""
+"""``fedjob init --table`` and ``--federation``."""
 
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
 from pydantic.alias_generators import to_camel
 
+from fedjob._cli.federation import cluster_options
 from fedjob._cli.output import answer, say
+from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._federation.draft import draft_for
+from fedjob._federation.hub import running_hub
 from fedjob._manifest.tables import Request, draft, site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob._results.survey import contents, findings
@@ -29,7 +34,7 @@ _USAGES: Final = {
 _RECODE: Final = re.compile(r"(?:(?P<site>[^:={]*):)?(?P<column>.+?)=\s*(?P<rules>\{.*)", re.DOTALL)
 
 
-def init_tables(file: Path, options: Mapping[str, Any]) -> None:
+def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None = None) -> None:
     """Write the manifest of a study, given the options of the command.
 
     Raises:
@@ -44,12 +49,11 @@ def init_tables(file: Path, options: Mapping[str, Any]) -> None:
     if not (folder := file.parent.resolve()).is_dir():
         raise UsageError(f"there is no folder {file.parent}; create it first")
     request = _request(options, folder)
-    try:
+    if options.get("federation") is not None:
+        _from_catalogue(file, request, options, cluster)
+        return
+    with _explained(file):
         found = draft(request)
-    except FedjobError as error:
-        if error.exit_code == EXIT_USAGE:
-            raise
-        raise FedjobError(f"{error.message}\n{_remedy(file, error.message)}") from error
     survey = found.rehearsal.survey
     for line in findings(survey):
         say(line)
@@ -69,6 +73,33 @@ def init_tables(file: Path, options: Mapping[str, Any]) -> None:
         f"wrote {file}",
         f"run it with: fedjob run {shlex.quote(str(file))}",
     )
+
+
+def _from_catalogue(file: Path, request: Request, options: Mapping[str, Any], cluster: Cluster | None) -> None:
+    name = options["federation"]
+    offers = running_hub(name, cluster, request.folder).offers()
+    with _explained(file):
+        found = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
+    lines = [*(f"note: {line}" for line in found.notes), *(f"warning: {line}" for line in found.warnings)]
+    title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
+    with file_errors(file), file.open("x", encoding="utf-8") as stream:
+        stream.write(manifest_text(found.document, [title, *lines], []))
+    answer(
+        {"files": [str(file)], "notes": found.notes, "warnings": found.warnings},
+        *lines,
+        f"wrote {file}",
+        f"run it with: fedjob {'submit' if cluster else 'run'} {shlex.quote(str(file))}{cluster_options(cluster)}",
+    )
+
+
+@contextmanager
+def _explained(file: Path) -> Iterator[None]:
+    try:
+        yield
+    except FedjobError as error:
+        if error.exit_code == EXIT_USAGE:
+            raise
+        raise FedjobError(f"{error.message}\n{_remedy(file, error.message)}") from error
 
 
 def _remedy(file: Path, problem: str) -> str:

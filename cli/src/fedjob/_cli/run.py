@@ -61,6 +61,7 @@ class RunOptions:
     """Open the page in the user's browser."""
     substitute: bool = False
     """Aggregate with the nearest strategy of fedjob instead of a Flower app's own."""
+    include: tuple[str, ...] = ()
     security: Security = field(default_factory=Security)
 
 
@@ -91,6 +92,7 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
         events=options.events,
         mlflow=options.mlflow,
         listen=options.listen,
+        include=options.include,
         environment=options.security.environment(),
     )
     if file.is_dir():
@@ -198,6 +200,8 @@ def _command(options: RunOptions, *arguments: str) -> str:
         words += ["--mlflow", options.mlflow]
     if options.substitute:
         words.append("--replace-aggregation")
+    for pattern in options.include:
+        words += ["--include", pattern]
     for setting in options.run_config:
         words += ["--run-config", setting]
     for change in options.overrides:

@@ -1,6 +1,7 @@
 """Notice that a run is resumed with other code. That is allowed, since it may be a correction."""
 
 import hashlib
+from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
@@ -16,13 +17,18 @@ from fedjob_protocol.algorithms._references import module_of
 DIGEST_ANNOTATION: Final = "fedjob.dev/code-digest"
 
 
-def with_code_digest(job: FederatedJob, code: Code) -> FederatedJob:
-    """Return the job with the digest of the Python files that its trainers and algorithm import, if known."""
+def with_code_digest(job: FederatedJob, code: Code, frozen: Collection[str] = ()) -> FederatedJob:
+    """Return the job with the digest of the Python files that its trainers and algorithm import, if known.
+
+    The run keeps its own copy of the ``frozen`` files, so these do not count.
+    """
     modules = own_modules(job)
     annotations = {name: text for name, text in job.metadata.annotations.items() if name != DIGEST_ANNOTATION}
     with suppress(UsageError, OSError):
         files = Selection(code, modules).files if modules else {}
-        if sources := [content for name, content in sorted(files.items()) if name.endswith(".py")]:
+        if sources := [
+            content for name, content in sorted(files.items()) if name.endswith(".py") and name not in frozen
+        ]:
             annotations[DIGEST_ANNOTATION] = hashlib.sha256(b"\0".join(sources)).hexdigest()
     return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
 

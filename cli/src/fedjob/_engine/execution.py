@@ -2,31 +2,34 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Final
 
 from fedjob._engine.code_changes import warn_of_changes, with_code_digest
+from fedjob._engine.federation import HubLink, kept_link, new_link
 from fedjob._engine.listening import algorithm_hints, join_command, open_listening, public_url
 from fedjob._engine.loop import execute
 from fedjob._engine.packing import packed
 from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import check_resumed, created, resumed, with_certificate
 from fedjob._engine.runner import Runner
-from fedjob._engine.security import TLS_CERT_VARIABLE
+from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import UsageError, file_errors
+from fedjob._federation.folder import find_folder
 from fedjob._local.code import MODULES_FOLDER, Code
 from fedjob._local.downloads import fetch_missing
 from fedjob._local.folder import RUNS, RunFolder, choose
 from fedjob._manifest.checks import check_here, flower_notes
 from fedjob._manifest.flower import FLOWER_TRAINER, left_out
 from fedjob._manifest.traits import with_traits
-from fedjob._observer import inform, observer, warn
+from fedjob._observer import inform, observer, option, warn
 from fedjob._page.serve import PageServer
 from fedjob._results.tracking import Tracking, check_trackers, trackers_of
 from fedjob_operator.adapters.local import LocalSettings
+from fedjob_operator.api.resolve import federation_of
 from fedjob_operator.api.rules import local_notes
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import has_external
@@ -40,7 +43,7 @@ MAX_CLAIMS: Final = 100
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """Options of a run. The command line and the API make one, and nothing changes it."""
+    """Options of a run. The command line and the API make one."""
 
     home: Path
     """Start of relative data paths, and working folder of the programs; absolute."""
@@ -56,31 +59,74 @@ class Plan:
     """Address of the aggregator. Default: a free port of 127.0.0.1."""
     environment: Mapping[str, str]
     """Of the programs."""
+    include: tuple[str, ...] = ()
+    """Patterns of further files for the sites of a federation."""
+    sends_code: bool | None = None
+    """Whether they get the user's classes. Default: unless they all have them."""
+    link: HubLink | None = None
+    """To the hub of the job's federation; `checked` adds it."""
 
 
 def start_job(job: FederatedJob, plan: Plan, forks: ForkServer | None = None) -> Runner:
     """Check a job, download its data, and start it."""
+    return Runner(partial(run_job, *checked(job, plan)), forks)
+
+
+def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
+    """Check a job and download its data; return it with its traits, and the plan with its link to a hub."""
     check_trackers(plan.events, plan.mlflow)
-    job = with_traits(job, plan.code, plan.home)
+    federation, link = federation_of(job.spec), None
+    if federation and plan.listen:
+        raise UsageError(f"the sites of {federation} reach this job through their hub; remove {option('--listen')}")
+    if plan.include and not federation:
+        raise UsageError(f"{option('--include')} adds files for the sites of a federation, but the job has none")
+    if federation and plan.resume:
+        run = choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs)
+        link, job = kept_link(run, find_folder(federation, plan.home)), _with_kept_traits(job, run.load())
+    if not (link and job.spec.strategy.traits):  # the user's files need not be those that such a run goes on with
+        job = with_traits(job, plan.code, plan.home)
     check_here(job, plan.home)
+    if federation and not plan.resume:
+        link = new_link(job, plan.home, plan.code, plan.include, sends_code=plan.sends_code)
     fetch_missing(job)
-    return Runner(partial(run_job, job, plan), forks)
+    return job, replace(plan, link=link)
+
+
+def _with_kept_traits(job: FederatedJob, stored: FederatedJob) -> FederatedJob:
+    strategy = job.spec.strategy.model_copy(update={"traits": job.spec.strategy.traits or stored.spec.strategy.traits})
+    return job.model_copy(update={"spec": job.spec.model_copy(update={"strategy": strategy})})
+
+
+def create_run(wanted: FederatedJob, plan: Plan) -> RunFolder:
+    """Write a checked job to a new folder, for another process to resume."""
+    with _claimed(wanted, plan) as folder:
+        _store(wanted, plan, folder)
+    return folder
+
+
+def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[FederatedJob, str]:
+    """Write a job and its code to a locked folder; return it as it runs, and its import path."""
+    link, code_path = plan.link, plan.code.write(folder.path / MODULES_FOLDER)
+    has_certificate = link.has_tls if link else bool(plan.listen and plan.environment.get(TLS_CERT_VARIABLE))
+    wanted = with_certificate(with_code_digest(wanted, plan.code, link.files if link else {}), has_one=has_certificate)
+    if link:
+        wanted, code_path = link.noted_in(wanted), link.store(folder, code_path)
+        link.warn_of_edits(plan.code)
+    wanted = packed(wanted, folder.load() if plan.resume else None, code_path)
+    with file_errors(folder.job_file):
+        if plan.resume:
+            warn_of_changes(resumed(wanted, folder), wanted)
+        else:
+            created(wanted, folder, plan.home, plan.code.folder)
+    return wanted, code_path
 
 
 def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
     """Run a valid job to its end."""
-    wanted = with_code_digest(wanted, plan.code)
     listening = open_listening(wanted, plan.listen, plan.environment)
-    wanted = with_certificate(wanted, has_one=bool(listening and plan.environment.get(TLS_CERT_VARIABLE)))
     with listening or nullcontext(), _claimed(wanted, plan) as folder:
-        code_path = plan.code.write(folder.path / MODULES_FOLDER)
-        wanted = packed(wanted, folder.load() if plan.resume else None, code_path)
+        wanted, code_path = _store(wanted, plan, folder)
         preload(runner.forks, wanted, code_path)
-        with file_errors(folder.job_file):
-            if plan.resume:
-                warn_of_changes(resumed(wanted, folder), wanted)
-            else:
-                created(wanted, folder, plan.home, plan.code.folder)
         announce(wanted, folder)
         is_app = wanted.spec.client_groups[0].trainer == FLOWER_TRAINER
         limits = left_out(wanted.metadata.annotations) if is_app else []
@@ -95,11 +141,17 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
             code_path=code_path,
             forks=runner.forks,
             listening=listening,
-            environment=plan.environment,
+            environment=_environment(plan),
         )
-        job = supervise(folder, plan, runner, partial(execute, settings, runs=plan.runs))
+        job = supervise(folder, plan, runner, partial(execute, settings, runs=plan.runs, link=plan.link))
         caution(limits)
         return job
+
+
+def _environment(plan: Plan) -> Mapping[str, str]:
+    """A hub calls its aggregators on loopback, where a certificate for the public address would not match."""
+    unwanted = (TLS_CERT_VARIABLE, TLS_KEY_VARIABLE) if plan.link else ()
+    return {name: value for name, value in plan.environment.items() if name not in unwanted}
 
 
 @contextmanager

@@ -10,7 +10,7 @@ from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import ManifestError, UsageError
 from fedjob._observer import option
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import client_privacy, has_tls, strategy_settings, traits
+from fedjob_operator.api.resolve import client_privacy, federation_of, has_tls, strategy_settings, traits
 from fedjob_operator.api.spec import External
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.algorithms._declared import study_of
@@ -148,6 +148,8 @@ def open_listening(
     Raises:
         FedjobError: If it is missing, not safe or in use.
     """
+    if federation_of(job.spec):
+        return None
     external = {index: group.external for index, group in enumerate(job.spec.client_groups) if group.external}
     if address is None:
         if not external:

@@ -8,6 +8,7 @@ from typing import Protocol
 
 import aiohttp
 
+from fedjob._engine.federation import HubLink
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RUNS, RunFolder
 from fedjob_operator.adapters.http import HttpPrograms
@@ -47,6 +48,7 @@ async def execute(
     stopped: asyncio.Event | None = None,
     director: Directing | None = None,
     runs: Path = RUNS,
+    link: HubLink | None = None,
 ) -> FederatedJob:
     """Run the job in a folder until it is finished, and stop its processes.
 
@@ -56,6 +58,7 @@ async def execute(
         stopped: Once it is set, the job ends with its last model.
         director: Directs the rounds.
         runs: Parent of the runs that the job may start from.
+        link: To the hub of the job's federation.
 
     Raises:
         FedjobError: If the file of the job disappears.
@@ -64,10 +67,12 @@ async def execute(
     pods = LocalPods(settings, clock=utc_now)
     connector = aiohttp.TCPConnector(limit=0, keepalive_timeout=60)
     async with aiohttp.ClientSession(connector=connector) as session:
+        hub = link.adapter(session, settings) if link else None
         reconciler = Reconciler(
             store=JobFile(folder.job_file, among=[folder.path.parent, runs]),
             pods=pods,
             programs=HttpPrograms(session, job_key=settings.job_key),
+            hub=hub,
             clock=utc_now,
             on_change=on_change,
             platform=replace(LOCAL, fails_at_once=True),  # the user is there to correct the mistake
@@ -84,6 +89,10 @@ async def execute(
         try:
             async with background(stop(), "stop"):
                 job = await reconciler.run()
+        except asyncio.CancelledError:
+            if hub:
+                await hub.pause(folder.load())
+            raise
         finally:
             await pods.close()
     if job is None:

@@ -21,7 +21,7 @@ from fedjob._manifest.reading import load_manifest
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import clients_per_round, over_select
+from fedjob_operator.api.resolve import clients_per_round, federation_of, over_select
 from fedjob_operator.api.rules import local_notes, spec_problems
 from fedjob_operator.api.spec import External
 from fedjob_operator.api.types import Phase, dump
@@ -82,6 +82,9 @@ def session_template(options: ServerOptions) -> FederatedJob:
     if options.file is None and options.overrides:
         raise UsageError("--set changes a manifest, but none is given")
     given = load_manifest(options.file, options.overrides) if options.file else FederatedJob.from_document(_DEFAULT)
+    if name := federation_of(given.spec):
+        remedy = f"start `fedjob federation serve {name}`, and then `fedjob run`"
+        raise ManifestError([Problem("spec.clientGroups", f"the sites of {name} register at no server; {remedy}")])
     if len(given.spec.client_groups) > 1:
         message = "a server needs exactly one client group, which describes all registered clients"
         raise ManifestError([Problem("spec.clientGroups", message)])

@@ -10,13 +10,14 @@ import urllib3
 from pydantic import BaseModel, ValidationError
 
 from fedjob._cluster.client import Cluster
+from fedjob._cluster.federation import ClusterHub
 from fedjob._errors import FedjobError, ProgramError, UsageError
 from fedjob._federation.folder import NO_HUB, FederationFolder, check_name, find_folder
 from fedjob._local.http import error_detail
 from fedjob._observer import observer
 from fedjob_protocol._federation import routes
-from fedjob_protocol._federation.admin_api import FederationView
-from fedjob_protocol._federation.catalogue import Catalogue
+from fedjob_protocol._federation.admin_api import FederationView, SiteState
+from fedjob_protocol._federation.catalogue import Catalogue, SiteOffer
 from fedjob_protocol._federation.site_api import Invitation
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
@@ -88,6 +89,11 @@ class Hub:
         """Return the offers of its sites."""
         return self._ask(Catalogue, "GET", routes.CATALOGUE_PATH)
 
+    def offers(self) -> dict[str, SiteOffer | None]:
+        """Return the sites that a job has by default, each with its offer once it has joined."""
+        sites, catalogue = self.view().sites, self.catalogue()
+        return {site.name: catalogue.sites.get(site.name) for site in sites if site.state is not SiteState.LEFT}
+
     def invite(self, site: str) -> Invitation:
         """List a site and return its invitation, which replaces an unused one."""
         check_name(site, "site")
@@ -118,8 +124,6 @@ def find_hub(name: str, cluster: Cluster | None = None, near: Path | None = None
     """Return the hub of a federation without calling it; ``near`` is the folder of a manifest."""
     if cluster is None:
         return Hub(name, LocalHub(find_folder(name, near)))
-    from fedjob._cluster.federation import ClusterHub  # noqa: PLC0415
-
     check_name(name, "federation")
     return Hub(name, ClusterHub(cluster, name))
 

@@ -25,6 +25,8 @@ class Code:
     """Start of imports; absolute."""
     modules: Mapping[str, str] = field(default_factory=dict)
     """Source of the modules that were made from notebook cells, by file name."""
+    goes_to_sites: bool = False
+    """True if a submission also sends it to the sites of the job's federation."""
 
     @classmethod
     def of_run(cls, run: RunFolder, folder: Path | None = None) -> Self:

@@ -41,7 +41,7 @@ POLL_SECONDS = 0.2
 LOCK_SECONDS = 0.2
 """Timeout of the lock; `fedjob list` holds it for a moment to see whether a job runs."""
 LOOK_SECONDS = 0.02
-_OWN = re.compile(r"job\.json(\.new)?|lock|logs|run|clients|fedjob-code|aggregator(-\d+)?")
+_OWN = re.compile(r"job\.json(\.new)?|lock|logs|run|clients|fedjob-code|sent-code|aggregator(-\d+)?")
 """Names of the files and folders of a run."""
 Line = TypeVar("Line", bound=BaseModel)
 

@@ -42,7 +42,7 @@ STUDY_ROUNDS: Final = 1000
 MAX_STEM: Final = 34
 """Characters of a file's name that its group keeps; with a number, a name has at most 40."""
 _COMPRESSED: Final = (".gz", ".bz2", ".xz", ".zst", ".zip")
-_NUMBERS: Final = "the label has more than two numbers ({} makes them yes and no)"
+NUMBERS: Final = "the label has more than two numbers ({} makes them yes and no)"
 _OBSTACLES: Final = {
     FitState.COLLINEAR: "are collinear",
     FitState.SEPARATED: "separate the outcomes",
@@ -68,6 +68,10 @@ class Request:
     """The formula, and the parameters that only a formula has."""
     sites: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     """Further parameters of the data set, by the name of a group or of its file."""
+    data: str = TABLE
+    """The name of the data set."""
+    external: Mapping[str, Any] | None = None
+    """Instead of `tables`: that field of the group of a federation's sites."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +98,8 @@ def draft(request: Request) -> Draft:
     return _for_formula(request) if request.study else _for_label(request)
 
 
-def _for_formula(request: Request) -> Draft:
+def formula_document(request: Request, sites: int) -> tuple[dict[str, Any], list[str]]:
+    """Return the manifest for a formula as far as it needs no data, and the choices in it."""
     data = dict(request.parameters)
     given = {**request.study, "model": request.model, "positive": data.pop("positive", None)}
     strategy = {"name": STUDY, "parameters": {name: value for name, value in given.items() if value is not None}}
@@ -111,10 +116,17 @@ def _for_formula(request: Request) -> Draft:
     if study.model is None and has_ordered_outcome(study):
         document["spec"]["strategy"]["parameters"]["model"] = ORDINAL
     is_open = "site_estimates" not in study.model_fields_set
-    if is_open and not privacy and len(request.tables) > 1 and has_single_effect(study):
+    if is_open and not privacy and sites > 1 and has_single_effect(study):
         document["spec"]["strategy"]["parameters"]["siteEstimates"] = True
         choices.append(f"siteEstimates is set, so the report also has the effect of {study.by} at each site")
+    return document, choices
+
+
+def _for_formula(request: Request) -> Draft:
+    document, choices = formula_document(request, len(request.tables))
     job = check_document(document)
+    study, privacy = study_parameters(job.spec), client_privacy(job.spec)
+    assert study is not None
     rehearsal = rehearse(job if privacy and privacy.columns else _without_privacy(job), request.folder)
     if privacy and not rehearsal.survey.errors:
         choices += [] if privacy.columns else declare_for_formula(document["spec"], rehearsal)
@@ -185,13 +197,11 @@ def _with_group_names(request: Request) -> Request:
     return replace(request, sites=sites)
 
 
-def _check(request: Request) -> None:
-    tables, problem = request.tables, None
-    formula, label, time, event, clients = map(option, ("--formula", "--label", "--time", "--event", "--clients"))
-    outcome, groups = request.parameters.keys() & {"label", "time", "event"}, group_names([*map(Path, tables)])
-    if not tables:
-        problem = f"name the file of each site with {option('--table')} FILE"
-    elif request.study and "formula" not in request.study:
+def check_outcome(request: Request) -> None:
+    """Raise `UsageError` unless a request names its outcome in exactly one way."""
+    formula, label, time, event = map(option, ("--formula", "--label", "--time", "--event"))
+    outcome, problem = request.parameters.keys() & {"label", "time", "event"}, None
+    if request.study and "formula" not in request.study:
         flag = option(f"--{to_snake(min(request.study)).replace('_', '-')}")
         problem = f"{flag} needs a formula; write one such as {formula} 'outcome ~ arm + age', without {label}"
     elif request.study and outcome:
@@ -202,7 +212,16 @@ def _check(request: Request) -> None:
         problem += f"name the outcome either with {label} COLUMN, or with {time} COLUMN and {event} COLUMN"
     elif not request.study and request.model == ORDINAL:
         problem = f"the model ordinal needs a formula; write one such as {formula} 'grade ~ arm + age', without {label}"
-    elif unknown := [name for name in request.sites if name not in groups]:
+    if problem:
+        raise UsageError(problem)
+
+
+def _check(request: Request) -> None:
+    if not (tables := request.tables):
+        raise UsageError(f"name the file of each site with {option('--table')} FILE")
+    check_outcome(request)
+    groups, clients, problem = group_names([*map(Path, tables)]), option("--clients"), None
+    if unknown := [name for name in request.sites if name not in groups]:
         problem = f"there is no site {unknown[0]!r}; use the name that its file gives it: {shortened(groups, 20)}"
     elif request.clients and len(tables) > 1:
         problem = f"{clients} divides one table, but there are {len(tables)}; omit it to get a client for each"
@@ -212,32 +231,42 @@ def _check(request: Request) -> None:
         raise UsageError(problem)
 
 
+def stated_model(request: Request) -> tuple[str, str] | None:
+    """Return the model that follows from the options alone, and the reason for it."""
+    if request.model:
+        return request.model, ""
+    if "time" in request.parameters:
+        return "cox", "the outcome is the time until an event"
+    return ("logistic", f"{option('--positive')} makes two classes") if "positive" in request.parameters else None
+
+
+def label_document(request: Request, model: str) -> dict[str, Any]:
+    """Return the manifest for a model to predict, as far as it needs no data."""
+    return _document(request, model, _strategy(request, model))
+
+
 def _chosen(request: Request) -> tuple[str, str, Rehearsal]:
     """Return the model, the reason for it, and its rehearsal."""
 
     def tried(model: str) -> Rehearsal:
-        job = check_document(_document(request, model, _strategy(request, model)))
+        job = check_document(label_document(request, model))
         return rehearse(_without_privacy(job), request.folder, fits=job.spec.strategy.name == NEWTON)
 
-    if request.model:
-        return request.model, "", tried(request.model)
-    if "time" in request.parameters:
-        return "cox", "the outcome is the time until an event", tried("cox")
-    if "positive" in request.parameters:
-        return "logistic", f"{option('--positive')} makes two classes", tried("logistic")
+    if stated := stated_model(request):
+        return *stated, tried(stated[0])
     try:
         found = tried("logistic")
     except FedjobError as refusal:
         # A site refuses thousands of labels as classes. Any other error comes again.
         try:
-            return "linear", _NUMBERS.format(option("--positive")), tried("linear")
+            return "linear", NUMBERS.format(option("--positive")), tried("linear")
         except FedjobError:
             raise refusal from None
     if not any(_has_many_labels(site.summary) for site in found.survey.sites):
         return "logistic", "the label has two classes", found
     labels = level_rows(site.summary.label for site in found.survey.sites)
     if all(re.fullmatch(r"-?[0-9][0-9.]*(e[-+]?[0-9]+)?", key) for key in labels):
-        return "linear", _NUMBERS.format(option("--positive")), tried("linear")
+        return "linear", NUMBERS.format(option("--positive")), tried("linear")
     return "softmax", "the label has more than two classes", tried("softmax")
 
 
@@ -261,11 +290,13 @@ def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[st
         path if isinstance(path, str) else os.path.relpath(path.parent.resolve() / path.name, request.folder)
         for path in request.tables
     ]
-    data: dict[str, Any] = {"name": TABLE}
+    data: dict[str, Any] = {"name": request.data}
     groups: list[dict[str, Any]] = [
         {"name": name, "replicas": 1, "data": {"path": path}}
         for name, path in zip(group_names([*map(Path, request.tables)]), paths, strict=True)
     ]
+    if request.external:
+        groups = [{"name": "sites", "external": dict(request.external)}]
     if request.clients:
         data |= {"path": paths[0], "partition": {"scheme": "IID"}}
         groups = [{"name": groups[0]["name"], "replicas": request.clients}]

@@ -10,6 +10,7 @@ from typing import Final
 from fedjob._cluster.evidence import missing_operator, telling_log
 from fedjob._cluster.unreported import Unreported, program_title, read_unreported
 from fedjob._errors import FedjobError
+from fedjob._federation.overview import by_finding
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
 from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_round
@@ -113,6 +114,7 @@ def description(
         warnings=(
             *(tables.warnings if tables else ()),
             *(item.message for item in status.warnings or ()),
+            *([status.federation.message] if status.federation and status.federation.message else []),
             *(f"{text.rstrip('.')}. {remedy_for(job, why, text, target)}" for why, text in _pod_problems(job)),
         ),
     )
@@ -266,6 +268,13 @@ def hosts(job: FederatedJob) -> str:
     return "; ".join(parts)
 
 
+def _verdicts(job: FederatedJob) -> list[str]:
+    """Return a line for each verdict of the sites of a federation."""
+    sites = job.status.federation.sites if job.status.federation else ()
+    pairs = ((site.name, ": ".join(filter(None, (site.verdict or "not asked yet", site.message)))) for site in sites)
+    return [f"{names}: {verdict}" for verdict, names in by_finding(pairs).items()]
+
+
 def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
     """Return the lines of a description, each with its title; some are empty."""
     status = job.status
@@ -283,6 +292,7 @@ def facts(job: FederatedJob, found: Description) -> list[tuple[str, str]]:
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("privacy", privacy_line(job)),
         ("clients", f"{summary.clients} ready{lost}" if status.phase in WITH_CLIENTS and found.reason else ""),
+        *(("sites", line) for line in _verdicts(job)),
         ("hosts", hosts(job)),
         ("GPUs", summary.gpus),
         (

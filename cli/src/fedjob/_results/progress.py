@@ -14,7 +14,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_operator.core.inventory import NOT_LISTED, ORDINARY
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.reasons import ROUTINE
+from fedjob_protocol.reasons import ROUTINE, Reason
 
 LARGE: Final = 1e6
 """Metrics from this value on are shown with an exponent."""
@@ -56,7 +56,9 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     lines = [line for line in _findings(status) if line not in known]
     changed = (status.phase, status.reason) != (before.phase, before.reason)
     changed |= not _client_problems(status).issubset(_client_problems(before))
-    if status.phase is Phase.STARTING and _has_few_members(job):
+    if status.reason == Reason.AWAITING_APPROVAL:
+        changed |= status.message != before.message
+    elif status.phase is Phase.STARTING and _has_few_members(job):
         changed |= status.message != before.message and NOT_LISTED not in (status.message or "")
     elif NOT_LISTED in (status.message or ""):
         changed = False
@@ -98,13 +100,14 @@ def _findings(status: FederatedJobStatus) -> list[str]:
     """Return the notes and warnings about the clients' tables, and the warnings about the result."""
     survey = status.survey or status.columns
     warnings = [*(survey.warnings if survey else ()), *(item.message for item in status.warnings or ())]
+    warnings += [status.federation.message] if status.federation and status.federation.message else []
     return [*(f"note: {note}" for note in (survey.notes if survey else ())), *(f"warning: {text}" for text in warnings)]
 
 
 def _has_few_members(job: FederatedJob) -> bool:
     """Return whether the job has few enough external clients to print a line for each one that joins."""
     outside = [group.external.min_clients for group in job.spec.client_groups if group.external]
-    return 0 < sum(outside) <= MAX_NAMED_MEMBERS
+    return job.status.federation is None and 0 < sum(outside) <= MAX_NAMED_MEMBERS
 
 
 def _client_problems(status: FederatedJobStatus) -> set[str]:

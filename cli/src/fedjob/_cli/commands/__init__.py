@@ -1,5 +1,5 @@
 """Declarations of the commands, by topic. Each imports its code when it runs, so that ``--help`` is fast."""
 
-from fedjob._cli.commands import managing, preparing, results, running
+from fedjob._cli.commands import federation, managing, preparing, results, running
 
-__all__ = ["managing", "preparing", "results", "running"]
+__all__ = ["federation", "managing", "preparing", "results", "running"]

@@ -24,16 +24,29 @@ if TYPE_CHECKING:
 @click.option("--image", metavar="NAME", help="Run the clients in this image, with the trainer's files.")
 @click.option("--replace", is_flag=True, help="Delete a job of the same name first.")
 @click.option("--dry-run", is_flag=True, help="Check the job and list its files, but change nothing.")
-@CLUSTER
-def submit_command(file: Path, overrides: tuple[str, ...], watch_it: bool, cluster: "Cluster", **options: Any) -> None:
+@click.option("--federation", metavar="NAME", help="Hand the job to `fedjob federation serve` on this machine instead.")
+@ON_CLUSTER
+def submit_command(
+    file: Path,
+    overrides: tuple[str, ...],
+    watch_it: bool,
+    cluster: "Cluster | None",
+    federation: str | None,
+    **options: Any,
+) -> None:
     """Create the job in FILE on a cluster, with its code.
 
     Exit code 2: wrong manifest or code, nothing was created.
     """
     from fedjob._cli.cluster import submit
+    from fedjob._cluster.client import Cluster
     from fedjob._cluster.submission import SubmitOptions
 
-    sys.exit(submit(cluster, file, overrides, watch_it=watch_it, options=SubmitOptions(**options)))
+    if federation is not None:
+        from fedjob._cli.handover import submit_to
+
+        sys.exit(submit_to(federation, cluster, file, overrides, watch_it=watch_it, options=SubmitOptions(**options)))
+    sys.exit(submit(cluster or Cluster(), file, overrides, watch_it=watch_it, options=SubmitOptions(**options)))
 
 
 @cli.command("list")

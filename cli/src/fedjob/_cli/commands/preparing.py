@@ -6,25 +6,37 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from fedjob._cli.commands.options import EXISTING_FOLDER, FILE, MANIFEST, OVERRIDES, SUBSTITUTE, PathType, folder_option
+from fedjob._cli.commands.options import (
+    EXISTING_FOLDER,
+    FILE,
+    MANIFEST,
+    ON_CLUSTER,
+    OVERRIDES,
+    SUBSTITUTE,
+    PathType,
+    folder_option,
+)
 from fedjob._cli.commands.root import cli
 from fedjob._cli.output import answer
 
 if TYPE_CHECKING:
-    pass
+    from fedjob._cluster.client import Cluster
 
 
 @cli.command("validate")
 @MANIFEST
 @OVERRIDES
-def validate_command(file: Path, overrides: tuple[str, ...]) -> None:
+@ON_CLUSTER
+def validate_command(file: Path, overrides: tuple[str, ...], cluster: "Cluster | None") -> None:
     """Check the manifest in FILE and import its trainers.
+
+    A job of a federation is also compared with its catalogue; -n selects one on a cluster.
 
     Exit codes: 0 valid, 2 invalid, with one line for each problem.
     """
     from fedjob._cli.checks import validate
 
-    validate(file, overrides)
+    validate(file, overrides, cluster)
 
 
 @cli.command("try")
@@ -99,6 +111,8 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     type=PathType(exists=True, objects=True),
     help="Table of one site: a file, a parquet folder or an object URL. Can be repeated.",
 )
+@click.option("--federation", metavar="NAME", help="Instead of --table: use the catalogue of this federation.")
+@click.option("--data", metavar="NAME", help="With --federation: the data set of the sites.  [default: the only one]")
 @click.option("--formula", metavar="FORMULA", help="Model to estimate, as in R: 'outcome ~ arm + age + .site'.")
 @click.option("--by", metavar="COLUMN", help="Column whose groups Table 1 and the survival curves compare.")
 @click.option("--subset", metavar="CONDITION", help="Rows to analyse, such as 'age >= 18'.")
@@ -124,19 +138,28 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     help="Rules for a column, such as 'south:crp={from: CRP_mgdl, factor: 10}'. Can be repeated.",
 )
 @click.option("--model", metavar="NAME", help="Model, such as linear or poisson.  [default: chosen by the outcome]")
-@click.option("--secure-aggregation", is_flag=True, default=None, help="Use secure sums, which reveal only totals.")
+@click.option(
+    "--secure-aggregation/--no-secure-aggregation",
+    default=None,
+    help="Use secure sums, which reveal only totals.  [default: in a federation of three or more sites]",
+)
 @click.option("--clients", type=click.IntRange(1, 10_000), help="Divide one table among this many clients.")
 @OVERRIDES
-def init_command(file: Path | None, flower: Path | None, *, substitute: bool, **study: Any) -> None:
+@ON_CLUSTER
+def init_command(
+    file: Path | None, flower: Path | None, cluster: "Cluster | None", *, substitute: bool, **study: Any
+) -> None:
     """Write a commented manifest to FILE (default: job.yaml).
 
     With --table, read the tables, choose a model for them, and write what was found as comments. --formula
-    estimates effects from all complete rows; --label builds a model to predict.
+    estimates effects from all complete rows; --label builds a model to predict. With --federation, no file is read.
     """
     if extra := click.get_current_context().args:
         raise click.UsageError(f"unexpected argument {extra[0]!r}; put --table before each table, and quote a formula")
     if substitute and flower is None:
         raise click.UsageError("--replace-aggregation needs --flower")
+    if study["federation"] is None and (study["data"] or (cluster and (cluster.namespace or cluster.context))):
+        raise click.UsageError("--data, --namespace and --context need --federation; name a file with --table")
     overrides = study.pop("overrides") if flower else ()
     if all(value in (None, ()) for value in study.values()):
         from fedjob._cli.init import init
@@ -145,6 +168,6 @@ def init_command(file: Path | None, flower: Path | None, *, substitute: bool, **
     elif flower is None:
         from fedjob._cli.init_tables import init_tables
 
-        init_tables(file or Path("job.yaml"), study)
+        init_tables(file or Path("job.yaml"), study, cluster)
     else:
         raise click.UsageError("--flower cannot be combined with the options for tables")

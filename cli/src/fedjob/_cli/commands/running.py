@@ -55,6 +55,7 @@ def _programs() -> Iterator["ForkServer"]:
     "--run-config", multiple=True, metavar="KEY=VALUE ...", help="Override settings of a Flower app, as in flwr run."
 )
 @SUBSTITUTE
+@click.option("--include", metavar="GLOB", multiple=True, help="Also send these files to the sites of a federation.")
 @click.option("--open", "opens_page", is_flag=True, help="Open the page of the run in your browser.")
 @security_options
 @TENSORBOARD

@@ -26,11 +26,20 @@ _SECRET_TEXT: Final = re.compile(
 _ASSIGNMENT: Final = rb"(?im)(password|passwd|secret|(secret|api|access)[_-]?key|(access|auth|api)[_-]?token)"
 _IN_CODE: Final = re.compile(_ASSIGNMENT + rb"""["']?\]? *(: *str *)?[:=] *["'][^\s"'{$<]{8,}["']""")
 _IN_SETTINGS: Final = re.compile(_ASSIGNMENT + rb"""["']? *[:=] *["']?[^\s"'{$<]{6}""")
+_PRIVATE_MARKERS: Final = (
+    "serve/lock",
+    "party.key",
+    "_federation/site.json",
+    "_used_rows.sqlite",
+    "_fingerprints",
+)
+"""Files by which the folder of a hub and the state folder of a site are known."""
 
 
 class Why(StrEnum):
     """Reasons, as they are shown."""
 
+    FEDERATION = "private to a hub or a site"
     SECRET = "looks like a secret"  # noqa: S105 - a reason
     LINK = "link that leaves the folder"
     ENVIRONMENT = "environment or cache"
@@ -41,14 +50,19 @@ class Why(StrEnum):
     UNUSED = "not used by the trainer"
 
 
-NAMED_ONLY: Final = frozenset({Why.SECRET, Why.LINK, Why.ENVIRONMENT})
-"""A pattern does not override these; the file's exact path does."""
+NAMED_ONLY: Final = frozenset({Why.FEDERATION, Why.SECRET, Why.LINK, Why.ENVIRONMENT})
+"""A pattern does not override these; the file's exact path does, apart from the first."""
 
 
 def secret_line(path: Path, content: bytes) -> int | None:
     """Return the number of a line that looks like a credential."""
     found = _SECRET_TEXT.search(content) or (_IN_CODE if path.suffix == ".py" else _IN_SETTINGS).search(content)
     return content.count(b"\n", 0, found.start()) + 1 if found else None
+
+
+def is_invitation(path: Path, content: bytes) -> bool:
+    """Return whether a file is an invitation under another name."""
+    return path.suffix != ".py" and all(b'"%s"' % key in content for key in (b"hub", b"site", b"secret", b"expiresAt"))
 
 
 class Exclusions:
@@ -68,6 +82,7 @@ class Exclusions:
         is_data = any(map(target.is_relative_to, self._data)) or path.suffix not in SETTINGS
         names = [path.name, target.name] if is_code else [target.name, *(step.name for step in steps)]
         holds = {
+            Why.FEDERATION: self.is_private(path),
             Why.SECRET: any(map(_SECRET_NAME.fullmatch, names)),
             Why.LINK: not target.is_relative_to(self._folder),
             Why.ENVIRONMENT: any(map(_is_environment, steps)),
@@ -78,6 +93,14 @@ class Exclusions:
             Why.DATA: is_file and not is_code and (is_data or path.stat().st_size > MAX_SETTINGS_BYTES),
         }
         return next((why for why, applies in holds.items() if applies), None)
+
+    def is_private(self, path: Path) -> bool:
+        """Return whether a path leads to an invitation, or to the keys or records of a federation."""
+        target = path.resolve()
+        folders = (
+            {target, *target.parents} - {*self._folder.parents} - ({self._folder} if target.suffix == ".py" else set())
+        )
+        return ".invitation" in (*path.suffixes, *target.suffixes) or any(map(_is_private_folder, folders))
 
     def _is_ignored(self, path: Path) -> bool:
         """Follow git: the nearest file with a match decides, and nothing returns from an ignored folder."""
@@ -116,3 +139,8 @@ def _steps(top: Path, path: Path) -> list[Path]:
 def _is_environment(path: Path) -> bool:
     is_known = path.name in {".git", ".ipynb_checkpoints", "__pycache__", "node_modules", "site-packages"}
     return is_known or any(os.path.lexists(path / marker) for marker in ("pyvenv.cfg", "conda-meta"))
+
+
+def _is_private_folder(path: Path) -> bool:
+    is_parent = path.name == "federations" and not any(path.glob("*.py"))
+    return is_parent or any(os.path.lexists(path / marker) for marker in _PRIVATE_MARKERS)

@@ -21,7 +21,7 @@ from fedjob._cluster.code.state import declares_state
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._observer import inform, option, warn
-from fedjob_operator.api.resolve import traits
+from fedjob_operator.api.resolve import federation_group, runs_own_code, traits
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
@@ -55,10 +55,11 @@ def archive_for(
         UsageError: If the code cannot be sent, or the job is certain to fail for want of a module.
     """
     trainers, algorithm = list(_trainers(job)), _for_aggregator(cluster, job, code, include)
+    for_sites = _for_sites(job, code) if code.goes_to_sites else []
     default = Image.CUSTOM if all(trainer.has_image for trainer in trainers) else default_image(cluster)
     # No image has the classes of cells, and all pods must run the same algorithm.
-    is_wanted = is_wanted or bool(code.modules or algorithm)
-    sent = []
+    is_wanted = is_wanted or bool(code.modules or algorithm or for_sites)
+    sent = [*for_sites]
     for trainer in trainers:
         image = Image.CUSTOM if trainer.has_image else default
         if not any(module_paths(code, module) for module in trainer.entries):
@@ -84,15 +85,57 @@ def archive_for(
     needs = selection if plain == sent and not algorithm else _select(job, code, plain, include)
     has_torch = "torch" in _libraries(needs, Need.OPTIONAL)
     _check_libraries(needs, default_image(cluster, has_torch=True) if has_torch and default is Image.STOCK else default)
-    _describe(selection, code, len(content))
+    _describe(selection, code, len(content), has_sites=bool(for_sites))
     if is_fallback:
         inform(f"a trainer of that name in the chart's image would run instead; {option('--code', 'True')} prevents it")
     groups = list(dict.fromkeys(trainer.group for trainer in sent))
-    fields = {"groups": groups, "torch": has_torch, "fallback": is_fallback}
+    fields = {
+        "groups": groups if for_sites else _without_sites(job, groups),
+        "torch": has_torch,
+        "fallback": is_fallback,
+    }
     names = [group.trainer or "" for group in job.spec.client_groups if group.name in groups and not group.external]
     if has_state := job.spec.client_state is None and declares_state(selection.files, names):
         inform("the trainer is Stateful, so each client gets a volume claim; spec.clientState changes that")
     return Archive(content, sorted(selection.files), fields, has_state)
+
+
+def site_modules(job: FederatedJob) -> dict[str, list[str]]:
+    """Return each ``module:Class`` that the sites of a job's federation run, with the modules that it starts from."""
+    spec, group = job.spec, federation_group(job.spec)
+    apps = [spec.model.parameters.get(name) for name in ("clientapp", "serverapp")]
+    found = {group.trainer: entry_modules(group.trainer, apps)} if group and group.trainer else {}
+    if group and (module := module_of(spec.strategy.name)) and traits(spec).has_site_code:
+        found[spec.strategy.name] = [module]
+    return found
+
+
+def archive_for_sites(job: FederatedJob, code: Code, include: tuple[str, ...]) -> bytes:
+    """Pack the classes that the sites of a run on this machine import; raise `UsageError` if they cannot be sent."""
+    selection = _select(job, code, _for_sites(job, code), include)
+    try:
+        content = _packed(selection)
+    except UsageError as error:
+        raise UsageError(f"{error.message}; send less, or ask the sites to install and list your classes") from None
+    _describe(selection, code, len(content), has_sites=True)
+    return content
+
+
+def _for_sites(job: FederatedJob, code: Code) -> list[_Trainer]:
+    """A site has its own libraries, like a group with an image."""
+    group, classes = federation_group(job.spec), site_modules(job).items()
+    own = {name: modules for name, modules in classes if any(module_paths(code, module) for module in modules)}
+    return [_Trainer(group.name, name.partition(":")[0], own[name], has_image=True) for name in own] if group else []
+
+
+def _without_sites(job: FederatedJob, groups: list[str]) -> list[str]:
+    """Give an evaluator its group's code by the default of ``spec.code.groups``, since named sites get it too."""
+    if (sites := federation_group(job.spec)) is None or sites.name not in groups:
+        return groups
+    if any(runs_own_code(job.spec, group) and group.name not in groups for group in job.spec.client_groups):
+        remedy = f"send it to all with {option('--code', 'True')}, or name an image in spec.evaluation.template"
+        raise UsageError(f"the evaluator needs code that neither the sites nor all groups of pods get; {remedy}")
+    return []
 
 
 def warn_unsent(error: FedjobError) -> None:
@@ -202,8 +245,10 @@ def _packed(selection: Selection) -> bytes:
     raise UsageError(f"the code has {found}; the largest files are {largest}", remedy=remedy)
 
 
-def _describe(selection: Selection, code: Code, size: int) -> None:
+def _describe(selection: Selection, code: Code, size: int, *, has_sites: bool = False) -> None:
     inform(f"packed from {code.folder} ({size:,} bytes): {', '.join(sorted(selection.files))}")
+    if has_sites:
+        inform("these files go to the sites, and run there once a person has approved them")
     if selection.missed:
         remedy = f"put data on a volume or in an object store, or name a small file in {option('--include')}"
         warn(f"warning: the trainer names {shortened(selection.missed, SHOWN, ', ')}, which is not sent; {remedy}")

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from fedjob._cluster.code.exclusions import NAMED_ONLY, Exclusions, Why, secret_line
+from fedjob._cluster.code.exclusions import NAMED_ONLY, Exclusions, Why, is_invitation, secret_line
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._observer import option
@@ -117,7 +117,8 @@ class Selection:
         cell, is_named = self._code.modules.get(name), path in self._named
         if cell is None and not (path.is_file() and name.isprintable()):
             return
-        why = None if cell is not None or is_named else self._rules.reason(path)
+        is_free = cell is not None or (is_named and not self._rules.is_private(path))
+        why = None if is_free else self._rules.reason(path)
         line = None
         if why is None or (path in self._included and why not in NAMED_ONLY):
             size = path.stat().st_size if cell is None else len(cell)
@@ -125,11 +126,13 @@ class Selection:
                 self.sizes[name] = size
                 return
             content = path.read_bytes() if cell is None else cell.encode()
-            if is_named or (line := secret_line(path, content)) is None:
+            why = Why.FEDERATION if is_invitation(path, content) else Why.SECRET
+            if why is Why.SECRET and (is_named or (line := secret_line(path, content)) is None):
                 self.files[name], self.sizes[name] = content, size
                 return
-            why = Why.SECRET
         self.left_out[name] = why
+        if why is Why.FEDERATION and (is_named or need is not Need.SPARE):
+            raise UsageError(f"{name} is {why}, and is never sent; keep your code apart from such files")
         if need is not Need.SPARE:
             found = f"line {line} {why}" if line else why
             remedy = "read secrets from environment variables" if why is Why.SECRET else "change that"

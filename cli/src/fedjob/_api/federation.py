@@ -1,0 +1,114 @@
+"""A federation, as its coordinator sees it."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Unpack
+
+from typing_extensions import override
+
+from fedjob._api.arguments import ClusterArguments, StrPath, cluster_of, plan_of
+from fedjob._api.display import heading
+from fedjob._api.job import Job, split_parameters
+from fedjob._api.records import Records
+from fedjob._api.run import Run
+from fedjob._engine.submitted import check_federation, hand_over
+from fedjob._errors import FedjobError
+from fedjob._federation.draft import draft_for
+from fedjob._federation.hub import running_hub
+from fedjob._federation.invitations import write_invitations
+from fedjob._federation.overview import column_rows, job_lines, site_rows, term_lines
+from fedjob._local.locations import local_path
+from fedjob._manifest.tables import Request
+from fedjob._observer import observer, warn
+from fedjob_protocol._federation.admin_api import FederationView
+from fedjob_protocol._federation.catalogue import Catalogue
+
+
+class Federation:
+    """Sites that have joined a hub. Each call asks the hub anew.
+
+    Args:
+        name: Its name, as in `fedjob federation serve`, whose folder is looked for in the current one and above.
+        **where: Any of the `ClusterArguments` selects the resource `Federation` on a cluster instead.
+    """
+
+    name: str
+    """Name of the federation."""
+
+    def __init__(self, name: str, **where: Unpack[ClusterArguments]) -> None:
+        self.name, self._where = name, where
+        self._hub = running_hub(name, cluster_of(where) if where else None)
+
+    def sites(self) -> Records[FederationView]:
+        """Return a record for each site: its state, its data, and whether it has confirmed the keys."""
+        view = self._hub.view()
+        return Records(site_rows(view, self._hub.catalogue()), view, job_lines(view))
+
+    def catalogue(self) -> Records[Catalogue]:
+        """Return a record for each offered column, or several if sites differ. The notes have their policies."""
+        catalogue = self._hub.catalogue()
+        return Records(column_rows(catalogue), catalogue, term_lines(catalogue))
+
+    def invite(self, *sites: str, out: StrPath = ".") -> list[Path]:
+        """Write `SITE.invitation` to the folder `out`, and return the files. Anyone who has one can join with it."""
+        written = [*write_invitations(self._hub, sites, local_path(out).absolute())]
+        for note in filter(None, (each.note for each in written)):
+            warn(note)
+        return [each.file for each in written]
+
+    def remove(self, *sites: str) -> None:
+        """Lock sites out at once. Jobs that need them fail, and the others confirm the shorter list of keys."""
+        self._hub.remove(*sites)
+
+    def rotate(self) -> None:
+        """Replace the hub's key and certificate authority. The sites follow by themselves."""
+        self._hub.rotate()
+
+    def job(
+        self,
+        data: str | None = None,
+        *,
+        formula: str | None = None,
+        name: str = "study",
+        model: str | None = None,
+        secure_aggregation: bool | None = None,
+        privacy: Mapping[str, Any] | None = None,
+        **parameters: Any,
+    ) -> Job:
+        """Draft a job from the catalogue, as `fedjob init --federation` does. Its `notes` explain the choices.
+
+        Args:
+            data: Name of the data set. Default: the only one.
+            formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`.
+            name: Name of the job, which the sites see.
+            model: A built-in model. Default: chosen by the outcome.
+            secure_aggregation: Use secure sums. Default: from three sites on.
+            privacy: Further settings of that field of the spec.
+            **parameters: As for `Job.from_tables`, such as `by` and `subset`, or `label` instead of a formula.
+        """
+        given, study = split_parameters({"formula": formula, **parameters})
+        request = Request(tables=(), parameters=given, folder=Path.cwd(), model=model, privacy=privacy, study=study)
+        found = draft_for(self.name, self._hub.offers(), request, data=data, secure=secure_aggregation)
+        job = Job.from_dict(found.document).replace(name=name)
+        job.notes = (*(f"warning: {line}" for line in found.warnings), *(f"note: {line}" for line in found.notes))
+        for line in found.warnings:
+            warn(line)
+        return job
+
+    def submit(self, job: Job) -> Run:
+        """Hand a job to `fedjob federation serve`, or to the federation's cluster. It goes on without this process."""
+        check_federation(job._job, self.name)
+        if self._where:
+            return job.submit(**self._where)
+        plan = plan_of(job.folder, job._code, None, {}, resume=False)
+        return Run(hand_over(job._job, plan, observer().continuation), code=job._code)
+
+    @override
+    def __repr__(self) -> str:
+        return f"<Federation {self.name}>"
+
+    def _repr_html_(self) -> str | None:
+        try:
+            return heading(f"Federation {self.name}") + self.sites()._repr_html_()
+        except FedjobError:
+            return None

@@ -1,0 +1,104 @@
+"""Commands of a federation's coordinator."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from fedjob._cli.commands.options import FOLDER, ON_CLUSTER, PORT, PathType
+from fedjob._cli.commands.root import cli
+
+if TYPE_CHECKING:
+    from fedjob._cluster.client import Cluster
+
+NAME = click.argument("name", metavar="NAME")
+SITES = click.argument("sites", metavar="SITE...", nargs=-1, required=True)
+PEM = PathType(exists=True, dir_okay=False)
+
+
+@cli.group("federation")
+def federation_group() -> None:
+    """Coordinate sites that join once and approve each job."""
+
+
+@federation_group.command("serve")
+@NAME
+@click.option("--url", metavar="URL", help="Address at which the sites reach the hub. Required at the first start.")
+@click.option("--host", help="Address to listen on.  [default: all; loopback for a loopback URL or --plain]")
+@click.option("--port", type=PORT, help="Port to listen on.  [default: that of the URL]")
+@click.option("--tls-cert", type=PEM, help="PEM file with a certificate for the URL.  [default: the hub issues one]")
+@click.option("--tls-key", type=PEM, help="PEM file with the key of --tls-cert.")
+@click.option("--behind-proxy", is_flag=True, default=None, help="Let a proxy show its own certificate to the sites.")
+@click.option("--plain", is_flag=True, default=None, help="Listen without TLS, behind a proxy that adds it.")
+@click.option("--insecure", is_flag=True, default=None, help="Allow connections without TLS from other machines.")
+@click.option("--forget-options", "forgets", is_flag=True, help="Drop the remembered options, apart from the URL.")
+@click.option("--open", "opens_page", is_flag=True, help="Open the page of the federation in your browser.")
+def serve_command(name: str, forgets: bool, opens_page: bool, **options: Any) -> None:
+    """Run the hub of a federation, and submitted jobs.
+
+    Creates or resumes the folder federations/NAME, which remembers the options until the URL changes. The variable
+    FEDJOB_FEDERATIONS names another parent folder.
+    """
+    from fedjob._cli.serve import serve
+
+    serve(name, options, forgets=forgets, opens_page=opens_page)
+
+
+@federation_group.command("invite")
+@NAME
+@SITES
+@click.option("--out", type=FOLDER, default=".", help="Folder for the files.")
+@ON_CLUSTER
+def invite_command(name: str, sites: tuple[str, ...], out: Path, cluster: "Cluster | None") -> None:
+    """Write SITE.invitation, with which a site joins.
+
+    Invite a site again if its invitation has expired, or if it has lost its key.
+    """
+    from fedjob._cli.federation import invite
+
+    invite(name, sites, out, cluster)
+
+
+@federation_group.command("show")
+@NAME
+@ON_CLUSTER
+def show_command(name: str, cluster: "Cluster | None") -> None:
+    """Show the sites, their data and columns, and the jobs."""
+    from fedjob._cli.federation import show
+
+    show(name, cluster)
+
+
+@federation_group.command("page")
+@NAME
+@click.option("--browser/--no-browser", "has_browser", default=True, help="Open the page in your browser.")
+@ON_CLUSTER
+def page_command(name: str, has_browser: bool, cluster: "Cluster | None") -> None:
+    """Show sites, data and pending approvals in your browser."""
+    from fedjob._cli.federation import show_page
+
+    show_page(name, cluster, has_browser=has_browser)
+
+
+@federation_group.command("remove")
+@NAME
+@SITES
+@ON_CLUSTER
+def remove_command(name: str, sites: tuple[str, ...], cluster: "Cluster | None") -> None:
+    """Lock sites out at once. Jobs that need them fail."""
+    from fedjob._cli.federation import remove
+
+    remove(name, sites, cluster)
+
+
+@federation_group.command("rotate")
+@NAME
+@ON_CLUSTER
+def rotate_command(name: str, cluster: "Cluster | None") -> None:
+    """Replace the hub's key and certificate authority.
+
+    The old key signs the new one, so the sites follow without a step of their own.
+    """
+    from fedjob._cli.federation import rotate
+
+    rotate(name, cluster)

@@ -1,0 +1,116 @@
+"""``fedjob federation invite``, ``show``, ``page``, ``remove`` and ``rotate``."""
+
+import shlex
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing, suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+from fedjob._cli.output import answer, say
+from fedjob._cluster.client import Cluster
+from fedjob._federation.hub import running_hub
+from fedjob._federation.invitations import JOINED, write_invitations
+from fedjob._federation.overview import MAX_NAMED, column_rows, job_lines, next_steps, site_rows, term_lines
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.privacy.settings import MIN_PARTIES
+from fedjob_protocol.wire import printable
+
+
+def cluster_options(cluster: Cluster | None) -> str:
+    """Return the options that a command in a hint needs to reach the same place."""
+    if cluster is None:
+        return ""
+    context = ["--context", cluster.named_context] if cluster.named_context else []
+    return f" {shlex.join(['--namespace', cluster.current_namespace, *context])}"
+
+
+def invite(name: str, sites: Sequence[str], out: Path, cluster: Cluster | None) -> None:
+    """Write invitations, and say how to pass them on."""
+    written = []
+    for each in write_invitations(running_hub(name, cluster), sites, out):
+        say(f"wrote {each.file}" + (f"\nnote: {each.note}" if each.note else ""))
+        written.append(each)
+    answer(
+        {"invitations": [{"site": each.site, "file": each.file, "expiresAt": each.expires_at} for each in written]},
+        "Send each site its own file by a channel that you trust, such as encrypted mail: anyone who has it can join",
+        f"as that site. It works once, until {_cell(written[0].expires_at)}. The site then runs, with its own table:",
+        f"  fedjob-client join {written[0].file.name} --data NAME=FILE",
+        "Tell all sites the same NAME, such as patients.",
+    )
+
+
+def show(name: str, cluster: Cluster | None) -> None:
+    """Print sites, catalogue and jobs."""
+    hub = running_hub(name, cluster)
+    view, catalogue = hub.view(), hub.catalogue()
+    columns = [row | {"sites": "all"} if row["sites"] == [*catalogue.sites] else row for row in column_rows(catalogue)]
+    answer(
+        view.model_dump(mode="json", by_alias=True, exclude_none=True) | {"catalogue": catalogue},
+        f"federation {view.name} at {view.url}",
+        *_table(site_rows(view, catalogue)),
+        *_table(columns),
+        *_section("policies", term_lines(catalogue)),
+        *_section("jobs", job_lines(view)),
+        *_section("next", next_steps(view, cluster_options(cluster))),
+    )
+
+
+def _section(title: str, lines: Iterable[str]) -> list[str]:
+    indented = [f"  {printable(line)}" for line in lines]
+    return ["", f"{title}:", *indented] if indented else []
+
+
+def _table(rows: Sequence[Mapping[str, Any]]) -> list[str]:
+    if not rows:
+        return []
+    cells = [[*map(str.upper, rows[0])], *([*map(_cell, row.values())] for row in rows)]
+    widths = [min(max(map(len, column)), 40) for column in zip(*cells, strict=True)]
+    return ["", *("   ".join(map(str.ljust, row, widths)).rstrip() for row in cells)]
+
+
+def _cell(value: object) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, datetime):
+        return f"{value:%Y-%m-%d %H:%M} UTC"
+    return printable(shortened(value, MAX_NAMED) if isinstance(value, list) else str(value or "-"))
+
+
+def show_page(name: str, cluster: Cluster | None, *, has_browser: bool) -> None:
+    """Serve the coordinator's page until interrupted."""
+    from fedjob._cli.page import open_browser  # noqa: PLC0415 - slow, and the other commands do not need these
+    from fedjob._cli.signals import interrupt_on_signals  # noqa: PLC0415
+    from fedjob._page.federation import FederationPage  # noqa: PLC0415
+
+    hub = running_hub(name, cluster)
+    hub.view()
+    interrupt_on_signals()
+    with closing(FederationPage(hub)) as page, suppress(KeyboardInterrupt):
+        answer({"url": page.url}, f"{page.url} shows the page until you press Ctrl-C")
+        if has_browser:
+            open_browser(page.url)
+        while True:
+            time.sleep(60)
+
+
+def remove(name: str, sites: Sequence[str], cluster: Cluster | None) -> None:
+    """Lock sites out, and say what that means for the others."""
+    hub = running_hub(name, cluster)
+    had_joined = any(site.name in sites and site.state in JOINED for site in hub.view().sites)
+    view = hub.remove(*sites)
+    lines = [f"removed {', '.join(sites)} from {name}"]
+    if had_joined and (others := sum(site.state in JOINED for site in view.sites)):
+        lines.append("the list of keys has changed: the other sites compare `fedjob-client keys`, and confirm its code")
+        lines += [f"secure sums need {MIN_PARTIES} sites, but {name} has {others}"] * (others < MIN_PARTIES)
+    answer(view, *lines)
+
+
+def rotate(name: str, cluster: Cluster | None) -> None:
+    """Replace the hub's key and authority."""
+    answer(
+        running_hub(name, cluster).rotate(),
+        f"the hub of {name} has a new key and authority, which the sites accept since the old key has signed them",
+        "if the old key was stolen, its thief can sign one too: invite all sites again",
+    )

@@ -1,0 +1,133 @@
+"""The link of a run on this machine to the hub of its federation, and the code that its sites approve."""
+
+import hashlib
+import os
+import shutil
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+import aiohttp
+
+from fedjob._cluster.code.packing import archive_for_sites
+from fedjob._errors import FedjobError, ResultError, UsageError, file_errors
+from fedjob._federation.checks import check_offers
+from fedjob._federation.folder import FederationFolder, find_folder
+from fedjob._federation.hub import running_hub
+from fedjob._local.code import Code
+from fedjob._local.folder import RunFolder
+from fedjob._observer import option, warn
+from fedjob_operator.adapters._hub import CallError, HttpHub
+from fedjob_operator.adapters.local import LocalSettings
+from fedjob_operator.api.resolve import federation_of, has_tls
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol._durable import write_durably
+from fedjob_protocol._federation.admin_api import HubAccess
+from fedjob_protocol.code_archive import digest_of, unpack
+from fedjob_protocol.code_settings import ARCHIVE_KEY
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.process import CannotListenError, check_reach
+
+SENT_FOLDER: Final = "sent-code"
+"""Subfolder of a run with the archive for its sites, and with its content in ``files``."""
+SENT_ANNOTATION: Final = "fedjob.dev/sent-code"
+"""The digest of that archive."""
+
+
+@dataclass(frozen=True, slots=True)
+class HubLink:
+    """All that a run needs of its federation."""
+
+    folder: FederationFolder
+    archive: bytes | None
+    has_tls: bool
+
+    @property
+    def files(self) -> Mapping[str, bytes]:
+        """The content of the archive."""
+        return unpack(self.archive, digest_of(self.archive)) if self.archive else {}
+
+    def noted_in(self, job: FederatedJob) -> FederatedJob:
+        """Return a job that records the digest of the archive."""
+        notes = {name: text for name, text in job.metadata.annotations.items() if name != SENT_ANNOTATION}
+        notes |= {SENT_ANNOTATION: digest_of(self.archive)} if self.archive else {}
+        return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": notes})})
+
+    def store(self, run: RunFolder, import_path: str) -> str:
+        """Keep the archive in a locked run, and return an import path on which its files come first."""
+        if self.archive is None:
+            return import_path
+        folder = (run.path / SENT_FOLDER / "files").resolve()
+        with file_errors(folder):
+            write_durably(folder.with_name(ARCHIVE_KEY), [self.archive])
+            shutil.rmtree(folder, ignore_errors=True)
+            for name, content in self.files.items():
+                (folder / name).parent.mkdir(parents=True, exist_ok=True)
+                (folder / name).write_bytes(content)
+        return f"{folder}{os.pathsep}{import_path}"
+
+    def warn_of_edits(self, code: Code) -> None:
+        """Warn if the user's files are not those that a resumed run goes on with."""
+        with file_errors(code.folder):
+            files = {name: sent for name, sent in self.files.items() if (code.folder / name).is_file()}
+            edited = [name for name, sent in files.items() if (code.folder / name).read_bytes() != sent]
+        if edited:
+            found = f"this run keeps the code that went to its sites, without your changes to {shortened(edited, 8)}"
+            warn(f"warning: {found}; start a new run to use them")
+
+    def adapter(self, session: aiohttp.ClientSession, settings: LocalSettings) -> HttpHub:
+        """Return the hub as the operator's loop calls it."""
+
+        async def access(_name: str) -> HubAccess:
+            try:
+                return self.folder.access()
+            except FedjobError as error:
+                raise CallError(error.message) from error
+
+        async def code(_job: FederatedJob) -> bytes:
+            return self.archive or b""
+
+        sent, start = digest_of(self.archive) if self.archive else None, _initial_digest(settings)
+        return HttpHub(session, job_key=settings.job_key, access=access, code=code, code_digest=sent, init_digest=start)
+
+
+def _initial_digest(settings: LocalSettings) -> str | None:
+    job = RunFolder(settings.folder).load()
+    if (origin := job.spec.model.init_from) is None or origin.file is None:
+        return None
+    if job.status.federation and job.status.rounds.committed >= 0:  # the file is not read again
+        return job.status.federation.init_from
+    with file_errors(file := Path(settings.trainer_path, origin.file)), file.open("rb") as stream:
+        return f"sha256:{hashlib.file_digest(stream, 'sha256').hexdigest()}"
+
+
+def new_link(
+    job: FederatedJob, home: Path, code: Code, include: tuple[str, ...], *, sends_code: bool | None
+) -> HubLink:
+    """Compare a job with the catalogue, and pack its code; raise `FedjobError` if the sites could not run it."""
+    hub = running_hub(federation_of(job.spec) or "", near=home)
+    url = urlsplit(hub.view().url)
+    if has_tls(job.spec) and url.scheme != "https":
+        try:
+            check_reach(url.hostname or "", "", is_insecure=False)
+        except CannotListenError:
+            found = f"spec.privacy demands TLS, but the sites reach {hub.name} at {url.geturl()}"
+            raise UsageError(f"{found}; serve it with an https URL") from None
+    is_sent = check_offers(job, hub.offers(), code, sends_code=True if include and sends_code is None else sends_code)
+    if not is_sent and (include or sends_code):
+        flag = option("--include" if include else "--code")
+        raise UsageError(f"the sites get no trainer or algorithm from {code.folder}; remove {flag}")
+    archive = archive_for_sites(job, code, include) if is_sent else None
+    return HubLink(find_folder(hub.name, home), archive, has_tls=url.scheme == "https")
+
+
+def kept_link(run: RunFolder, federation: FederationFolder) -> HubLink:
+    """Return the link of an existing run. It may start before the hub does, which checks it again."""
+    file, digest = run.path / SENT_FOLDER / ARCHIVE_KEY, run.load().metadata.annotations.get(SENT_ANNOTATION)
+    with file_errors(file):
+        archive = file.read_bytes() if digest and file.exists() else None
+    if digest and digest_of(archive or b"") != digest:
+        raise ResultError(f"{file}, the code of the sites, is missing or damaged; restore it, or start a new run")
+    return HubLink(federation, archive, has_tls=True)  # this keeps what the run has recorded

@@ -1,0 +1,159 @@
+"""Jobs that `fedjob federation serve` runs. Each is an ordinary run, with a ticket until it ends or is stopped."""
+
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from pydantic import ValidationError
+from typing_extensions import override
+
+from fedjob._engine.execution import Plan, checked, create_run, run_job
+from fedjob._engine.federation import kept_link
+from fedjob._engine.runner import Runner
+from fedjob._errors import FedjobError, JobStoppedError, ProgramError, UsageError, file_errors
+from fedjob._federation.folder import FederationFolder
+from fedjob._federation.hub import POLL_SECONDS, START_SECONDS
+from fedjob._local.code import Code
+from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._observer import Observer, inform, observed_by, observer, warn
+from fedjob_operator.api.resolve import federation_of
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_protocol._durable import write_durably
+from fedjob_protocol.wire import Answer
+
+
+class Ticket(Answer):
+    """The file ``UID.json`` in the queue of a federation."""
+
+    folder: Path
+    continuation: str
+    """The words with which its submitter resumes the run after stopping it."""
+    problem: str = ""
+    """Why `serve` could not run it. The next `serve` tries again."""
+
+    def save(self, file: Path) -> None:
+        """Write it durably."""
+        with file_errors(file):
+            write_durably(file, [self.model_dump_json(by_alias=True).encode()])
+
+
+def check_federation(job: FederatedJob, name: str) -> None:
+    """Raise `UsageError` unless a job is for this federation."""
+    if (own := federation_of(job.spec)) != name:
+        found = f"job {job.metadata.name} is for {f'the federation {own}' if own else 'no federation'}, not {name}"
+        raise UsageError(f"{found}; give its client group `external: {{federation: {name}}}`")
+
+
+def hand_over(job: FederatedJob, plan: Plan, continuation: Callable[[Path], str]) -> RunFolder:
+    """Create the run of a federation's job, and wait until `serve` has taken it."""
+    job, plan = checked(job, plan)
+    assert plan.link is not None
+    if not (federation := plan.link.folder).is_served():
+        raise UsageError(f"the hub of {federation.name} runs without `fedjob federation serve`; use `fedjob run`")
+    run = create_run(job, plan)
+    file = federation.queue / f"{run.load().metadata.uid}.json"
+    Ticket(folder=run.path.resolve(), continuation=continuation(run.path)).save(file)
+    deadline = time.monotonic() + START_SECONDS
+    while not run.page_file.exists() and (ticket := _read(file)):
+        if ticket.problem:
+            file.unlink(missing_ok=True)
+            raise ProgramError(f"`fedjob federation serve` cannot run {run.path}: {ticket.problem}")
+        if time.monotonic() > deadline or not federation.is_served():
+            warn(f"warning: {run.path} has not started; it does once `fedjob federation serve {federation.name}` runs")
+            break
+        time.sleep(POLL_SECONDS)
+    return run
+
+
+def _read(file: Path) -> Ticket | None:
+    try:
+        return Ticket.model_validate_json(file.read_bytes())
+    except (OSError, ValidationError):
+        return None
+
+
+class _TicketObserver(Observer):
+    """Passes on the reports of one run without its rounds."""
+
+    def __init__(self, ticket: Ticket) -> None:
+        self._ticket, self._outer = ticket, observer()
+
+    @override
+    def inform(self, text: str) -> None:
+        self._outer.inform(text)
+
+    @override
+    def warn(self, text: str) -> None:
+        self._outer.warn(f"{self._ticket.folder}: {text}")
+
+    @override
+    def continuation(self, folder: Path) -> str:
+        return self._ticket.continuation
+
+
+class SubmittedJobs:
+    """Runs the job of each ticket in a thread, until `close`."""
+
+    def __init__(self, federation: FederationFolder) -> None:
+        self._federation, self._is_closing = federation, False
+        self._runners: dict[Path, Runner | None] = {}
+
+    def start_new(self) -> None:
+        """Start the jobs that this process has not seen."""
+        files = {*self._federation.queue.glob("*.json")}
+        for file in sorted(files - self._runners.keys()):
+            self._runners[file] = self._start(file)
+        for file in self._runners.keys() - files:
+            if (runner := self._runners[file]) is None or runner.has_ended():
+                del self._runners[file]
+
+    def close(self) -> None:
+        """Interrupt all jobs, and keep their tickets."""
+        self._is_closing, runners = True, [*filter(None, self._runners.values())]
+        for runner in runners:
+            runner.stop()
+        for runner in runners:
+            runner.join()
+
+    def _start(self, file: Path) -> Runner | None:
+        if (ticket := _read(file)) is None:
+            warn(f"warning: {file} cannot be read; delete it, and resume its run with `fedjob run --resume`")
+            return None
+        with observed_by(_TicketObserver(ticket)):
+            return Runner(partial(self._work, file, ticket))
+
+    def _work(self, file: Path, ticket: Ticket, runner: Runner) -> FederatedJob:
+        try:
+            job = self._run(RunFolder(ticket.folder), file.stem, runner)
+        except JobStoppedError as error:
+            if not self._is_closing:
+                file.unlink(missing_ok=True)
+                inform(f"{ticket.folder}: {error.message}")
+            raise
+        except Exception as error:  # nobody asks this runner for its result
+            warn(f"{error}; the next start of `serve` tries again")
+            with suppress(FedjobError):
+                ticket.model_copy(update={"problem": str(error) or repr(error)}).save(file)
+            raise
+        file.unlink(missing_ok=True)
+        inform(f"{ticket.folder}: {job.status.phase}: {job.status.message}")
+        return job
+
+    def _run(self, run: RunFolder, uid: str, runner: Runner) -> FederatedJob:
+        if not run.job_file.exists() or (job := run.load()).metadata.uid != uid:
+            raise JobStoppedError("the submitted run is gone; if you have moved it, use `fedjob run --resume`")
+        if run.is_running():
+            raise JobStoppedError("another process has taken over the submitted run")
+        plan = Plan(
+            home=Path(job.metadata.annotations[MANIFEST_FOLDER_ANNOTATION]),
+            code=Code.of_run(run),
+            folder=run.path,
+            runs=run.path.parent,
+            resume=True,
+            environment=dict(os.environ),
+            link=kept_link(run, self._federation),
+        )
+        return run_job(job, plan, runner)

@@ -1,0 +1,206 @@
+"""Draft the manifest of a study from the catalogue, as `fedjob._manifest.tables` does from files. Pure."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from fedjob._errors import DataError, ManifestError, UsageError
+from fedjob._federation.checks import Fit, Offers
+from fedjob._federation.offered_values import Parts, has_words, name_of, spellings, stated_factors, united
+from fedjob._federation.overview import MAX_NAMED
+from fedjob._federation.policy_checks import UNEQUAL_WEIGHTS
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.tables import (
+    NUMBERS,
+    Request,
+    check_outcome,
+    formula_document,
+    label_document,
+    stated_model,
+)
+from fedjob._observer import option
+from fedjob_operator.api.resolve import is_secure, study_parameters, traits
+from fedjob_operator.api.rules import builtin_problems
+from fedjob_protocol._federation.units import OUTCOME, Columns, listed_keys, offered_columns, used_columns
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.privacy.settings import MIN_PARTIES
+from fedjob_protocol.tables._keys import key_among, name_key, value_key
+from fedjob_protocol.tables.columns import in_order
+from fedjob_protocol.tables.summary import TABLE, UNUSABLE, Outcome
+
+
+@dataclass(frozen=True, slots=True)
+class FederationDraft:
+    """A manifest, with the choices that were made for its author."""
+
+    document: dict[str, Any]
+    notes: tuple[str, ...]
+    warnings: tuple[str, ...]
+
+
+def draft_for(name: str, offers: Offers, request: Request, *, data: str | None, secure: bool | None) -> FederationDraft:
+    """Draft a job for the sites that offer some data; raise `FedjobError` if they would not run it."""
+    _check_options(request)
+    data, notes = _data_name(name, offers, data), []
+    having = {site: offer for site, offer in offers.items() if offer is None or data in offer.data}
+    if others := [site for site in offers if site not in having]:
+        notes.append(f"members leaves out {shortened(others, MAX_NAMED)}, without the data {data}")
+    privacy = dict(request.privacy or {})
+    if secure is None and not privacy.keys() & {"secureAggregation", "secure_aggregation"}:
+        secure = len(having) >= MIN_PARTIES
+        notes.append(_sums_note(having))
+    privacy = {"secureAggregation": {}, **privacy} if secure else privacy
+    external = {"federation": name} | ({"members": [*having]} if others else {})
+    request = replace(request, data=data, external=external, privacy=privacy or None)
+    document, choices = formula_document(request, len(having)) if request.study else _for_label(request, offers)
+    notes += [*choices, *_ignore_partial(document["spec"], Fit(check_document(document), offers))]
+    fit = Fit(check_document(document), offers)
+    fit.check_columns()
+    _check_event(fit)
+    if is_secure(fit.job.spec):
+        notes += _for_secure_sums(document["spec"], fit)
+    warnings = Fit(check_document(document), offers).check(is_draft=True)
+    return FederationDraft(document, (*notes, *fit.notes()), tuple(warnings))
+
+
+def _check_options(request: Request) -> None:
+    given = request.parameters
+    of_files = {
+        "--table": request.tables,
+        "--clients": request.clients,
+        "--columns": given.get("columns"),
+        "--recode": request.sites or given.get("recode"),
+    }
+    if flag := next((flag for flag, value in of_files.items() if value), None):
+        raise UsageError(f"{option(flag)} is not for a federation, where each site's policy says how its file is read")
+    check_outcome(request)
+
+
+def _data_name(federation: str, offers: Offers, given: str | None) -> str:
+    sets = [(site, *item) for site, offer in offers.items() if offer for item in offer.data.items()]
+    if not (names := sorted({name for _, name, _ in sets})):
+        step = f"wait for {shortened([*offers], MAX_NAMED)} to join" if offers else "invite sites first"
+        raise UsageError(
+            f"no site of {federation} offers data yet; {step}, and see: fedjob federation show {federation}"
+        )
+    if given not in names and (given is not None or len(names) > 1):
+        found = f"the sites offer {shortened(names, MAX_NAMED)}{f', but not {given!r}' if given else ''}"
+        raise UsageError(f"{found}; name one with {option('--data')}")
+    for site, name, data in sets:
+        if name == (given or names[0]) and data.format not in (None, TABLE):
+            raise UsageError(f"{site} offers {name} as {data.format}, not as a table; write the manifest by hand")
+    return given or names[0]
+
+
+def _sums_note(offers: Offers) -> str:
+    demanding = [site for site, offer in offers.items() if offer and offer.requires_secure_aggregation]
+    if len(offers) < MIN_PARTIES:
+        agreement = "; they agree to that with `fedjob-client confirm`" if demanding else ""
+        return f"secure sums are off, as they cannot hide fewer than three sites; you see each site's sums{agreement}"
+    if demanding:
+        return f"secure sums are on, as demanded by {shortened(demanding, MAX_NAMED)}"
+    return "secure sums are on, so you learn only totals; the sites have to confirm the code of their keys"
+
+
+def _columns(fit: Fit) -> Columns:
+    return offered_columns(fit.offers, fit.config.data.name)
+
+
+def _for_label(request: Request, offers: Offers) -> tuple[dict[str, Any], list[str]]:
+    if not (chosen := stated_model(request)):
+        fit = Fit(check_document(label_document(request, "logistic")), offers)
+        if (label := name_key(request.parameters["label"])) not in _columns(fit):
+            fit.check_columns()
+        chosen = _model_for(_columns(fit).get(label, {}))
+    model, reason = chosen
+    document = label_document(request, model)
+    if problems := [*builtin_problems(check_document(document).spec)]:
+        raise ManifestError(problems)
+    return document, [f"the model is {model}, as {reason}; {option('--model')} sets another"] if reason else []
+
+
+def _model_for(label: Parts) -> tuple[str, str]:
+    counts = [len(part.categories) for part in label.values() if part.categories]
+    if not counts and not any(part.kind for part in label.values()):
+        raise UsageError(f"the catalogue does not tell the kind of the label; name the model with {option('--model')}")
+    # Each site counts alone: 0 and 1 here with 1 and 2 there is a mismatch, not a measurement.
+    if 2 * len(counts) >= len(label) and max(counts) <= 2 <= len(united(label)):
+        return "logistic", "the label has two classes"
+    if any(map(has_words, label.values())):
+        return "softmax", "the label has more than two classes"
+    if len(counts) == len(label) and len(united(label)) == 1:
+        raise UsageError(f"the label has only one common value; name the model with {option('--model')}")
+    return "linear", NUMBERS.format(option("--positive"))
+
+
+def _ignore_partial(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
+    """Leave out the columns that only some sites offer, unless the job names them."""
+    columns, study = _columns(fit), study_parameters(fit.job.spec)
+    if columns and (unknown := sorted(listed_keys(fit.config, "ignore") - columns.keys())):
+        offered = shortened([*map(name_of, columns.values())], 20)
+        yield f"no site offers the column {unknown[0]!r} that is ignored; they offer {offered}"
+    named = study.selection().read | study.selection().grouping if study else listed_keys(fit.config, *OUTCOME)
+    sites = {site for parts in columns.values() for site in parts}
+    unnamed = (used_columns(fit.config, columns) - named) & columns.keys()
+    if partial := [name_of(columns[key]) for key in in_order(unnamed) if columns[key].keys() != sites]:
+        parameters = spec["data"].setdefault("parameters", {})
+        parameters["ignore"] = [*parameters.get("ignore", ()), *partial]
+        yield f"ignore lists the columns that only some sites offer: {shortened(partial, 20)}"
+
+
+def _check_event(fit: Fit) -> None:
+    """Refuse an outcome whose listed values show that the job would fail after its approval."""
+    study, model = study_parameters(fit.job.spec), fit.config.model.name
+    if study and study.selection().formula.outcome.kind != "Column":
+        return
+    keys = study.selection().formula.outcome.columns if study else listed_keys(fit.config, "label", "event")
+    parts = _columns(fit).get(min(keys, default=""), {})
+    if len(values := spellings(united(parts))) < 2:
+        return
+    found = f"the outcome {name_of(parts)} has the values {shortened([*values.values()], 8)}"
+    positive = study.positive if study else fit.config.data.parameters.get("positive")
+    if positive and not any(key_among(value_key(value), values) in values for value in positive):
+        raise DataError(f"{found}, but positive lists none of them; correct it")
+    if study:
+        model = "" if study.subset else study.model or ("logistic" if any(map(has_words, parts.values())) else "")
+    if not positive and len(values) > 2 and model_traits(model).is_binary:
+        raise DataError(f"{found}; list those that count as the event in positive")
+
+
+def _for_secure_sums(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
+    has_free_weights = all(UNEQUAL_WEIGHTS in offer.allow for offer in fit.offers.values())
+    if traits(fit.job.spec).trains and "weighting" not in spec["strategy"] and not has_free_weights:
+        spec["strategy"]["weighting"] = "Uniform"
+        yield "the weighting is Uniform, as the sites allow no unequal weights in a secure sum"
+    if not spec["privacy"].get("columns") and not spec["privacy"].get("differential"):
+        if not (declared := [*_declared(fit)]):
+            raise DataError(
+                "secure sums need a list of the inputs, but the catalogue has none; ask the sites to offer some"
+            )
+        spec["privacy"]["columns"] = declared
+        yield "privacy.columns lists the columns and values of the catalogue; add rare values that you know of"
+    given = spec["data"].get("parameters", {})
+    given |= {name: str(given[name]) for name in OUTCOME if name in given}
+    if model_traits(fit.config.model.name).outcome is Outcome.CLASSES and not given.keys() & {"positive", "classes"}:
+        if len(classes := united(_columns(fit).get(name_key(given.get("label", "")), {}))) < 2:
+            raise DataError("the catalogue lacks the classes of the label; list them in classes, or set positive")
+        given["classes"] = classes
+
+
+def _declared(fit: Fit) -> Iterator[Mapping[str, Any]]:
+    columns, study = _columns(fit), study_parameters(fit.job.spec)
+    used = used_columns(fit.config, columns) - listed_keys(fit.config, *OUTCOME)
+    selection = study.selection(used) if study else None
+    factors = stated_factors(fit.config, selection)
+    for key in in_order(selection.surveyed & columns.keys()) if selection else filter(used.__contains__, columns):
+        parts, name = columns[key], name_of(columns[key])
+        if any(part.kind in UNUSABLE for part in parts.values()):
+            continue
+        if key not in factors and not any(map(has_words, parts.values())):
+            yield {"name": name}
+        elif len(values := united(parts)) > (0 if study else 1):
+            yield {"name": name, "categories": values}
+        elif study or key in factors:
+            remedy = "ask the sites to list its categories in their offers, or set spec.privacy.columns"
+            raise DataError(f"secure sums need the values of column {name!r}, which the catalogue lacks; {remedy}")

@@ -1,0 +1,151 @@
+"""The hub as a child of `fedjob federation serve`, and the options that its folder remembers."""
+
+import os
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from filelock import FileLock, Timeout
+from pydantic import ValidationError
+
+from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, UsageError, file_errors
+from fedjob._federation.folder import FederationFolder, candidates, find_folder
+from fedjob._local.processes import Program, last_line
+from fedjob._observer import inform, warn
+from fedjob_protocol._durable import write_durably
+from fedjob_protocol.errors import backoff_seconds
+from fedjob_protocol.wire import Message
+
+LOCK_SECONDS: Final = 1.0
+STEADY_SECONDS: Final = 10.0
+"""A hub that has run for this long is started again without a pause."""
+
+
+class HubOptions(Message):
+    """Options of ``fedjob-aggregator hub``; ``None`` leaves one as it is."""
+
+    url: str | None = None
+    host: str | None = None
+    port: int | None = None
+    tls_cert: Path | None = None
+    tls_key: Path | None = None
+    behind_proxy: bool | None = None
+    plain: bool | None = None
+    insecure: bool | None = None
+
+    def flags(self) -> list[str]:
+        """Return them as on a command line."""
+        given = {f"--{name.replace('_', '-')}": value for name, value in self if value}
+        return [flag if value is True else f"{flag}={value}" for flag, value in given.items()]
+
+
+class HubProcess:
+    """Keeps a hub running until `close`, or until this process ends."""
+
+    def __init__(self, folder: FederationFolder, options: HubOptions) -> None:
+        self.folder, self.options = folder, options
+        self._program: Program | None = None
+        self._failures, self._started = 0, 0.0
+
+    def start(self) -> None:
+        """Wait until the hub listens; raise `FedjobError` with its last words."""
+        folder, self._started = self.folder, time.monotonic()
+        arguments = ["hub", f"--dir={folder.path}", f"--name={folder.name}", *self.options.flags()]
+        # Variables for a server or a pod would change the hub behind the remembered options.
+        foreign = {name for name in os.environ if name.startswith("FEDJOB_") and not name.startswith("FEDJOB_LOG_")}
+        environment = {name: value for name, value in os.environ.items() if name not in foreign}
+        with file_errors(folder.log_file):
+            self._program = Program("fedjob_aggregator", *arguments, environment=environment, log=folder.log_file)
+        try:
+            self._program.url()
+        except ProgramError:
+            kind = UsageError if self._program.process.returncode == EXIT_USAGE else ProgramError
+            self.close()
+            raise kind(
+                f"the hub did not start: {last_line(folder.log_file).removeprefix('fedjob-aggregator: ')}"
+            ) from None
+
+    def keep_running(self) -> None:
+        """Start the hub again if it has ended, with growing pauses while it keeps failing."""
+        age = time.monotonic() - self._started
+        if self._program is not None:
+            if (code := self._program.process.poll()) is None:
+                return
+            self.close()
+            self._failures = 0 if age > STEADY_SECONDS else self._failures + 1
+            warn(f"warning: the hub ended with exit code {code}, and is started again; see {self.folder.log_file}")
+        if age >= backoff_seconds(self._failures, 0.5, STEADY_SECONDS):
+            try:
+                self.start()
+                inform("the hub runs again")
+            except FedjobError as error:
+                self._failures += 1
+                warn(f"warning: {error.message}")
+
+    def close(self) -> None:
+        """End the hub."""
+        if program := self._program:
+            self._program = None
+            program.close()
+
+
+@contextmanager
+def served_hub(name: str, given: HubOptions, *, forgets: bool = False) -> Iterator[HubProcess]:
+    """Create or resume a federation's folder, and run its hub. Options are remembered once they have worked."""
+    folder = _chosen_folder(name, given.url)
+    before = HubOptions() if forgets and given.url else _remembered(folder)
+    if forgets or given.url not in (None, before.url):
+        before = HubOptions(url=before.url)
+    options = before.model_copy(update=given.model_dump(exclude_none=True))
+    if options.url is None:
+        example = f"fedjob federation serve {name} --url https://{name}.example.org"
+        raise UsageError(f"the first start of {name} needs the address at which its sites reach it, as in: {example}")
+    is_new = not folder.path.exists()
+    try:
+        with _locked(folder), closing(HubProcess(folder, options)) as hub:
+            hub.start()
+            with file_errors(folder.options_file):
+                write_durably(folder.options_file, [options.model_dump_json(by_alias=True, exclude_none=True).encode()])
+            yield hub
+    finally:
+        if is_new and not folder.is_served() and {path.name for path in folder.path.glob("[!.]*")} == {"serve"}:
+            shutil.rmtree(folder.path, ignore_errors=True)
+
+
+def _chosen_folder(name: str, url: str | None) -> FederationFolder:
+    """A federation above the current folder with another address is another federation."""
+    here = FederationFolder(candidates(name)[0])
+    with suppress(UsageError):
+        found = find_folder(name)
+        return found if url is None or url == _remembered(found).url else here
+    return here
+
+
+def _remembered(folder: FederationFolder) -> HubOptions:
+    file = folder.options_file
+    try:
+        with file_errors(file):
+            return HubOptions.model_validate_json(file.read_bytes()) if file.exists() else HubOptions()
+    except ValidationError:
+        remedy = "if a newer fedjob wrote it, upgrade; otherwise give all options again, with --forget-options"
+        raise UsageError(f"{file} cannot be read; {remedy}") from None
+
+
+@contextmanager
+def _locked(folder: FederationFolder) -> Iterator[None]:
+    lock = FileLock(folder.lock_file)
+    with file_errors(folder.path, exit_code=EXIT_USAGE):
+        folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        folder.queue.mkdir(parents=True, exist_ok=True)
+        try:
+            lock.acquire(timeout=LOCK_SECONDS)
+        except Timeout:
+            remedy = f"see it with: fedjob federation show {folder.name}"
+            raise UsageError(f"{folder.path} is served by another process already; {remedy}") from None
+    try:
+        yield
+    finally:
+        lock.release()

@@ -1,0 +1,74 @@
+"""Write the files with which sites join."""
+
+import tempfile
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+from pydantic import ValidationError
+
+from fedjob._errors import EXIT_USAGE, StorageError, UsageError, file_errors
+from fedjob._federation.folder import check_name
+from fedjob._federation.hub import Hub
+from fedjob._observer import option
+from fedjob_protocol._durable import write_durably
+from fedjob_protocol._federation.admin_api import SiteState
+from fedjob_protocol._federation.site_api import Invitation
+
+JOINED: Final = frozenset({SiteState.CONNECTED, SiteState.ABSENT})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InvitationFile:
+    """An invitation that is ready to be passed on."""
+
+    site: str
+    file: Path
+    expires_at: datetime
+    note: str | None
+    """Its effect on an earlier key or invitation."""
+
+
+def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[InvitationFile]:
+    """Invite some sites. All is checked first, since an invitation voids the one before it."""
+    for site in sites:
+        check_name(site, "site")
+        if sites.count(site) > 1:
+            raise UsageError(f"{site} is named twice; each site needs a name of its own")
+    view, files = hub.view(), {site: folder / f"{site}.invitation" for site in sites}
+    _check_folder(folder)
+    for file in files.values():
+        _check_replaceable(file, view.id)
+    hub.transport.add_members(sites)
+    known = {site.name: site for site in view.sites}
+    for site, file in files.items():
+        invitation, note = hub.invite(site), None
+        with file_errors(file):
+            write_durably(file, [invitation.model_dump_json(by_alias=True, indent=1).encode(), b"\n"])
+        if site in known and known[site].state in JOINED:
+            note = f"{site} has joined, and its old key works until it uses this invitation; "
+            note += "`remove` locks that key out at once, after which you invite the site again"
+        elif site in known and known[site].invited_until:
+            note = f"the earlier invitation of {site} does not work any more"
+        yield InvitationFile(site=site, file=file, expires_at=invitation.expires_at, note=note)
+
+
+def _check_folder(folder: Path) -> None:
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        tempfile.TemporaryFile(dir=folder).close()
+    except OSError as error:
+        message = f"cannot write to {folder}: {error.strerror}; choose another folder with {option('--out')}"
+        raise StorageError(message, exit_code=EXIT_USAGE) from error
+
+
+def _check_replaceable(file: Path, hub: str) -> None:
+    try:
+        is_ours = not file.exists() or Invitation.model_validate_json(file.read_bytes()).hub.id == hub
+    except (OSError, ValidationError):
+        is_ours = False
+    if not is_ours:
+        remedy = f"remove it, or choose another folder with {option('--out')}"
+        raise UsageError(f"{file} exists, and is no invitation to this federation; {remedy}")

@@ -1,0 +1,90 @@
+"""Foresee from a site's offer that its policy will refuse a job. The site itself decides. Pure."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from fedjob._federation.offered_values import has_words, spellings
+from fedjob_operator.api.resolve import is_secure, study_parameters, update_weighting
+from fedjob_operator.api.spec import FederatedJobSpec
+from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
+from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.parameters import COX, StudyParameters
+from fedjob_protocol.aggregator_api import Weighting
+from fedjob_protocol.algorithms._references import module_of
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.errors import shortened
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
+from fedjob_protocol.tables._keys import name_key
+from fedjob_protocol.tables.summary import NO, YES, Kind, Outcome
+
+CHANGING_ROSTER: Final = "ChangingRoster"
+UNEQUAL_WEIGHTS: Final = "UnequalWeights"
+_IN_POLICY: Final = "ask the site to add it to {} in its policy"
+
+
+def refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, sent: Sequence[str]) -> Iterator[str]:
+    """Yield why a site would refuse data, model or algorithm; ``sent`` are the classes that the job brings."""
+    if (data := offer.data.get(config.data.name)) is None:
+        found = f"the data {config.data.name!r} are not offered, only {shortened([*offer.data], 8) or 'nothing'}"
+        yield f"{found}; correct spec.data.name, or list the other sites in members"
+        return
+    if sent and not offer.accepts_code:
+        yield f"code is not accepted; ask the site for `code: Ask` in its policy, or to install and list {sent[0]}"
+    study, traits = study_parameters(spec), config.traits
+    has_model = traits.trains or traits.fits_regression or model_traits(config.model.name).outcome is not Outcome.NONE
+    model = (offer.trainers and _study_model(study, data)) if study else has_model and config.model.name
+    trainer = config.trainer or (f"builtin:{model}" if model else None)
+    for name, rule, allowed in (
+        (trainer, "trainers", offer.trainers),
+        (config.site_algorithm.name, "algorithms", offer.algorithms),
+    ):
+        if name and name not in (*allowed, *sent):
+            other = ", or send its module from the manifest's folder" * (module_of(name) not in (None, "builtin"))
+            yield f"{name} is not allowed, only {shortened(allowed, 8) or 'none'}; {_IN_POLICY.format(rule)}{other}"
+    if study and _needs_event_times(study) and "allowEventTimes" not in offer.consents:
+        remedy = "add strata(.site) to the formula, set timeGrid, or ask the site for statistics.allowEventTimes"
+        yield f"sums by exact event times are not allowed; {remedy}"
+    if data.requires_record_privacy and not differential(spec.privacy, PrivacyUnit.RECORD):
+        yield f"{config.data.name} demands differential privacy; add spec.privacy.differential with unit Record"
+
+
+def _needs_event_times(study: StudyParameters) -> bool:
+    formula = study.selection().formula
+    return bool(formula.time) and study.time_grid is None and not any(at.is_constant(SITE) for at in formula.strata)
+
+
+def _study_model(study: StudyParameters, data: OfferedDataSet) -> str | None:
+    """Return the model that a site takes a study for, if its offer shows that."""
+    formula = study.selection().formula
+    if formula.time or study.model or study.positive:
+        return COX if formula.time else study.model or "logistic"
+    parts = [part for part in data.columns or () if name_key(part.name) in formula.outcome.columns]
+    for part in parts if formula.outcome.kind == "Column" else ():
+        if has_words(part) or spellings(part.categories).keys() == {NO, YES}:
+            return "logistic"
+        if part.kind is Kind.NUMBER and data.rows and not part.categories:
+            return "linear"
+    return None
+
+
+def sum_refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, *, can_hide: bool) -> Iterator[str]:
+    """Yield why a site would refuse a job's sums; ``can_hide`` is false if the federation is too small for masks."""
+    if not is_secure(spec):
+        if offer.requires_secure_aggregation and can_hide:
+            yield "secure sums are demanded; add spec.privacy.secureAggregation, which needs three sites"
+        return
+    if update_weighting(spec) is not Weighting.UNIFORM and UNEQUAL_WEIGHTS not in offer.allow:
+        remedy = f"set spec.strategy.weighting to Uniform, or ask all sites to allow {UNEQUAL_WEIGHTS}"
+        yield f"weights by examples could reveal a site in a secure sum; {remedy}"
+    if config.model.exclude or config.traits.keeps_memory:
+        found = "spec.model.exclude" if config.model.exclude else spec.strategy.name
+        yield f"{found} keeps state at each site, which a federation's secure sums rule out; do without it"
+
+
+def roster_refusal(offer: SiteOffer, absent: Sequence[str]) -> str | None:
+    """Return why a site would refuse secure sums that lack some sites of its list of keys."""
+    if not absent or CHANGING_ROSTER in offer.allow:
+        return None
+    found = f"secure sums without {shortened(absent, 5)} are refused, as the difference of two jobs could show a site"
+    return f"{found}; ask all sites for `allow: [{CHANGING_ROSTER}]` below require.secureAggregation"

@@ -1,0 +1,35 @@
+"""Create a job on a cluster, after comparing it with the catalogue if it has a federation."""
+
+from dataclasses import replace
+
+from fedjob._cluster.client import Cluster
+from fedjob._cluster.submission import SubmitOptions, create_job
+from fedjob._errors import ClusterError
+from fedjob._federation.checks import check_offers
+from fedjob._federation.folder import candidates
+from fedjob._federation.hub import find_hub
+from fedjob._local.code import Code
+from fedjob._manifest.traits import probed
+from fedjob._observer import option, warn
+from fedjob_operator.api.resolve import federation_of
+from fedjob_operator.api.types import Document
+from fedjob_operator.api.v1alpha1 import FederatedJob
+
+
+def submit_job(cluster: Cluster, job: FederatedJob, code: Code, options: SubmitOptions) -> Document:
+    """Create a job with its code, and return it as the API server has stored it."""
+    if (name := federation_of(job.spec)) is None:
+        return create_job(cluster, job, code, options)
+    is_wanted = True if options.include else options.code
+    try:
+        offers = find_hub(name, cluster).offers()
+    except ClusterError as error:
+        if error.reason != "Forbidden":
+            is_here = any(path.is_dir() for path in candidates(name, code.folder))
+            remedy = f"For the federation on this machine, add {option('--federation')} {name}." if is_here else ""
+            raise ClusterError(error.message, reason=error.reason, remedy=remedy) from error
+        warn(f"warning: only hub and sites check this job, since the catalogue cannot be read: {error.message}")
+        is_sent = is_wanted is not False
+    else:
+        is_sent = check_offers(probed(job, code, code.folder)[0], offers, code, sends_code=is_wanted)
+    return create_job(cluster, job, replace(code, goes_to_sites=is_sent), options)
