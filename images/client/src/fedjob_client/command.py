@@ -11,6 +11,10 @@ from typing import Annotated, NoReturn
 from cyclopts import App, Parameter
 from cyclopts.types import Directory, ExistingFile
 
+from fedjob_client._agent import commands as agent_commands
+from fedjob_client._agent.approval import commands as approval_commands
+from fedjob_client._agent.offer import commands as offer_commands
+from fedjob_client._agent.options import named_path
 from fedjob_client.errors import (
     ClientError,
     DataError,
@@ -38,7 +42,6 @@ from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_protocol.config import NEW_LEDGER_VARIABLE, ClientConfig
 from fedjob_protocol.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol.http_server import open_ports
-from fedjob_protocol.object_urls import is_object_url, url_problem
 from fedjob_protocol.options import Port, between, program
 from fedjob_protocol.privacy.accountant import ORDERS
 from fedjob_protocol.privacy.settings import PrivacyUnit, differential
@@ -77,7 +80,7 @@ class SiteOptions:
     def read(self) -> Site:
         """Return the policy from its file and the other options."""
         site = NO_SITE if self.file is None else read_site(self.file)
-        named = {name: SiteData(path=path) for name, path in map(_named_path, self.data)}
+        named = {name: SiteData(path=path) for name, path in map(named_path, self.data)}
         for name in named.keys() & site.data.keys():
             _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
         site = site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
@@ -137,6 +140,11 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
     except SettingsError as error:
         _die(error, EXIT_USAGE)
     prepare_environment(os.environ)
+    if mandate := mandate_of(settings.site):
+        from filelock import FileLock  # noqa: PLC0415 - not needed in a pod
+
+        with FileLock(mandate.folder / "member.lock"):  # the member of a killed agent may not have ended yet
+            _run(settings)
     _run(settings)
 
 
@@ -242,18 +250,9 @@ def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None
         sys.exit(f"fedjob-client: {error}")
 
 
-def _named_path(text: str) -> tuple[str, str]:
-    """Parse a value of ``--data``."""
-    name, _, path = text.partition("=")
-    if not name or not path:
-        raise SettingsError(f"--data {text}: expected NAME=PATH")
-    if problem := url_problem(path):
-        raise SettingsError(f"--data {name}: {problem}")
-    if is_object_url(path):
-        return name, path
-    if not Path(path).exists():
-        raise SettingsError(f"--data {text}: there is no file or folder {path}")
-    return name, str(Path(path).absolute())
+agent_commands.add_commands(main)
+approval_commands.add_commands(main)
+offer_commands.add_commands(main)
 
 
 def _run(settings: Settings) -> NoReturn:

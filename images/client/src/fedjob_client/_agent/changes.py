@@ -42,7 +42,9 @@ def _check_unused(folder: AgentFolder) -> None:
     for file in sorted(folder.jobs.glob(f"*/{MANDATE_FILE}")):
         if (mandate := read_record(file, Mandate)) and mandate.rule is not None:
             found = f"job {file.parent.name[:8]} has not ended, and its secure sums need the current key"
-            raise SettingsError(f"{found}; wait for its end (`{folder.command('jobs')}`), or give up a paused one with --force")
+            raise SettingsError(
+                f"{found}; wait for its end (`{folder.command('jobs')}`), or give up a paused one with --force"
+            )
 
 
 async def leave_federation(folder: AgentFolder) -> None:

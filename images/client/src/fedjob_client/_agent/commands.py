@@ -1,0 +1,180 @@
+"""The commands of a site in a federation. Each imports what it needs, since every client starts with this module."""
+
+import asyncio
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Annotated, Final, Literal
+
+from cyclopts import App, Parameter
+
+from fedjob_client._agent.options import AgentOptions, DraftOptions, FolderOptions
+from fedjob_client._agent.service import EXIT_DISMISSED, systemd_unit
+from fedjob_client._agent.terminal import require_consent, say
+from fedjob_client.errors import ClientError, SettingsError
+from fedjob_protocol.process import log_to_stderr
+from fedjob_protocol.system import escape_unencodable_output
+from fedjob_protocol.wire import printable
+
+_TYPED: Final = Parameter(allow_config=False)
+"""A forgotten environment variable must not stand for consent."""
+
+
+def add_commands(app: App) -> None:
+    """Add the commands to the client's command line."""
+    for command in (join, keys, confirm, rotate, leave, service):
+        app.command(command, help_epilogue="")
+
+
+def join(
+    invitation: Path | None = None,
+    /,
+    *,
+    draft: DraftOptions = DraftOptions(),
+    yes: Annotated[bool, _TYPED] = False,
+    no_start: Annotated[bool, _TYPED] = False,
+    where: FolderOptions = FolderOptions(),
+    options: AgentOptions = AgentOptions(),
+) -> None:
+    """Join a federation and run the site's agent; if the site has joined, only start the agent.
+
+    It shows what the site would offer, and asks before anything leaves. HTTPS_PROXY and NO_PROXY apply. Exit code 4
+    means that the site has left or was removed, or that another agent has its key.
+
+    Args:
+        invitation: File from the coordinator. A new one for the same site replaces a lost or stolen key.
+        draft: The new policy.
+        yes: Give consent without being asked.
+        no_start: Join and exit, for example to run the agent as a service.
+        where: The site's folder.
+        options: The settings of the agent.
+    """
+    from filelock import Timeout
+
+    from fedjob_client._agent.joining import join_federation
+    from fedjob_client._agent.loop import run_agent
+
+    with _reporting(options.log_level):
+        folder = where.find()
+        has_joined, published = join_federation(folder, invitation, draft, options, has_consent=yes)
+        if no_start:
+            say(f"Start the agent with `{folder.command('join')}`, or see `{folder.command('service')}`.")
+            return
+        try:
+            with folder.lock("agent").acquire(timeout=0):
+                asyncio.run(run_agent(folder, published))
+        except Timeout:
+            if not has_joined:
+                raise SettingsError(f"an agent is already running for {folder.state_dir}; one is enough") from None
+            say("The agent that is already running goes on with the new key.")
+
+
+def keys(
+    *,
+    output: Annotated[Literal["text", "json"], Parameter(alias="-o"), _TYPED] = "text",
+    where: FolderOptions = FolderOptions(),
+) -> None:
+    """Show the sites of the federation, and the code by which they compare their keys.
+
+    Args:
+        output: Output format.
+        where: The site's folder.
+    """
+    from fedjob_client._agent.key_lists import newest_keys, show_keys
+
+    with _reporting():
+        _, report = newest_keys(folder := where.open())
+        if output == "json":
+            say(*report.model_dump_json(indent=2).splitlines())
+        else:
+            show_keys(folder, report)
+
+
+def confirm(
+    code: Annotated[list[str], _TYPED],
+    /,
+    *,
+    without_secure_aggregation: Annotated[bool, _TYPED] = False,
+    where: FolderOptions = FolderOptions(),
+) -> None:
+    """Trust the keys of the federation's sites, after each of them has told you the same code.
+
+    Args:
+        code: The code that the other sites have told you, with dashes or spaces.
+        without_secure_aggregation: With fewer than three sites: agree to jobs without secure sums.
+        where: The site's folder.
+    """
+    from fedjob_client._agent.key_lists import confirm_keys
+
+    with _reporting():
+        confirm_keys(where.open(), "".join(code).strip(), agrees_to_plain_sums=without_secure_aggregation)
+
+
+def rotate(*, force: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:
+    """Replace this site's key between jobs. For a lost or stolen key, join with a new invitation instead.
+
+    Args:
+        force: Replace it although a paused job or the policy needs it.
+        where: The site's folder.
+    """
+    from fedjob_client._agent.changes import rotate_key
+
+    with _reporting(), (folder := where.open()).locked("command"):
+        key = asyncio.run(rotate_key(folder, is_forced=force))
+        say(f"The new key is {key}.", "The old key has signed it, so sites that have confirmed that one accept it.")
+
+
+def leave(*, yes: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:
+    """Leave the federation, and stop the site's agent and its jobs.
+
+    Args:
+        yes: Do not ask at a terminal.
+        where: The site's folder.
+    """
+    from fedjob_client._agent.changes import leave_federation
+
+    with _reporting(), (folder := where.open()).locked("command"):
+        name = folder.hub.federation
+        question = f"Jobs that need this site will fail, and returning takes a new invitation. Leave {name}?"
+        require_consent(question, "--yes", is_given=yes or not os.isatty(0))
+        asyncio.run(leave_federation(folder))
+        say(f"{folder.site} has left the federation {name}. Audit log, ledgers and results stay in {folder.state_dir}.")
+
+
+def service(*, where: FolderOptions = FolderOptions()) -> None:
+    """Print a systemd unit that runs the site's agent."""
+    with _reporting():
+        folder = where.open()
+        unit = systemd_unit(
+            folder.state_dir,
+            federation=folder.hub.federation,
+            site=folder.site,
+            user=_owner(folder.enrolment_file),
+            python=sys.executable,
+            environment=os.environ,
+        )
+        say(*unit.splitlines())
+
+
+def _owner(file: Path) -> str:
+    """Under sudo, the current user would be root."""
+    try:
+        return file.owner()
+    except (KeyError, NotImplementedError):
+        return str(file.stat().st_uid)
+
+
+@contextmanager
+def _reporting(level: str = "INFO") -> Iterator[None]:
+    """End the program with one line for an expected error."""
+    from fedjob_client._agent.link import DismissedError
+
+    log_to_stderr(level)
+    escape_unencodable_output()
+    try:
+        yield
+    except (ClientError, OSError) as error:
+        sys.stderr.write(f"fedjob-client: {printable(str(error))}\n")
+        sys.exit(EXIT_DISMISSED if isinstance(error, DismissedError) else 1)
