@@ -473,11 +473,21 @@ spec:
                       description: 'Clients that register themselves, instead of replicas.
                         Immutable. Default: none.'
                       properties:
+                        federation:
+                          description: 'Name of a federation, whose sites approve
+                            the job and take part through its hub. The job can have
+                            no other external group. Default: none.'
+                          maxLength: 40
+                          minLength: 1
+                          pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                          type: string
                         members:
                           default: []
                           description: 'Names of the clients, each with a token of
                             its own. More can be added at the end, up to minClients.
-                            Default: none; all clients use one token.'
+                            Default: none; all clients use one token. With `federation`:
+                            some of its sites, which cannot be changed. Default: all
+                            that it has when the job is accepted.'
                           items:
                             maxLength: 40
                             minLength: 1
@@ -514,6 +524,21 @@ spec:
                             rule: self.name == oldSelf.name
                       type: object
                       x-kubernetes-validations:
+                      - fieldPath: .tokenSecretRef
+                        message: is not for a federation, whose sites need no tokens;
+                          remove it
+                        reason: FieldValueForbidden
+                        rule: '!has(self.federation) || !has(self.tokenSecretRef)'
+                      - fieldPath: .minClients
+                        message: is not for a federation; to go on without some sites,
+                          set spec.minClients and spec.roundPolicy.minReports
+                        reason: FieldValueForbidden
+                        rule: '!has(self.federation) || self.minClients == 1'
+                      - fieldPath: .members
+                        message: cannot be changed in a federation, whose sites approve
+                          the list; start a new job
+                        reason: FieldValueForbidden
+                        rule: '!has(self.federation) || self.members.size() == oldSelf.members.size()'
                       - fieldPath: .members
                         message: 'names can only be added at the end: the position
                           is the client''s index'
@@ -528,6 +553,11 @@ spec:
                         message: cannot be changed
                         reason: FieldValueForbidden
                         rule: has(self.tokenSecretRef) == has(oldSelf.tokenSecretRef)
+                      - fieldPath: .federation
+                        message: cannot be changed
+                        reason: FieldValueForbidden
+                        rule: has(self.federation) == has(oldSelf.federation) && (!has(self.federation)
+                          || self.federation == oldSelf.federation)
                     gpus:
                       default: 0
                       description: GPUs of each pod, as a limit of nvidia.com/gpu.
@@ -728,8 +758,9 @@ spec:
                   groups:
                     default: []
                     description: 'Groups whose pods get the code. Evaluator and servers
-                      follow the first group of the job; members never get code. Default:
-                      all groups that run a trainer or an algorithm of yours. Aggregators
+                      follow the first group of the job; members get code only in
+                      a federation, if their group is listed. Default: all groups
+                      of pods that run a trainer or an algorithm of yours. Aggregators
                       get it for a `module:Class`.'
                     items:
                       maxLength: 40
@@ -2144,6 +2175,11 @@ spec:
             - clientGroups
             type: object
             x-kubernetes-validations:
+            - fieldPath: .clientGroups
+              message: the group of a federation must be the only external one
+              reason: FieldValueInvalid
+              rule: '!self.clientGroups.exists(g, has(g.external) && has(g.external.federation))
+                || self.clientGroups.exists_one(g, has(g.external))'
             - fieldPath: .clientPods
               message: must be PerJob with secure sums
               reason: FieldValueInvalid
@@ -2159,9 +2195,9 @@ spec:
                 + 3'
               reason: FieldValueInvalid
               rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !has(self.strategy.parameters.byzantine)
-                || !(self.clientGroups.all(g, has(g.external) || has(g.replicas)))
-                || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
-                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
+                || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
+                && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
                 || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
                 g.external.members.size()].max() : (has(g.replicas) ? g.replicas :
                 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound)
@@ -2173,13 +2209,16 @@ spec:
               message: 'is too high: minReports must be at least 2 * byzantine + 3'
               reason: FieldValueInvalid
               rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !has(self.strategy.parameters.byzantine)
-                || !has(self.roundPolicy.minReports) || self.roundPolicy.minReports
-                >= 2 * self.strategy.parameters.byzantine + 3'
+                || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || !has(self.roundPolicy.minReports)
+                || self.roundPolicy.minReports >= 2 * self.strategy.parameters.byzantine
+                + 3'
             - fieldPath: .roundPolicy.clientsPerRound
               message: is more than the limit of Krum and MultiKrum (1000)
               reason: FieldValueInvalid
               rule: '!(self.strategy.name in [''Krum'', ''MultiKrum'']) || !(self.clientGroups.all(g,
-                has(g.external) || has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
+                has(g.external) ? (!has(g.external.federation) || g.external.members.size()
+                > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
                 && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
                 || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
                 g.external.members.size()].max() : (has(g.replicas) ? g.replicas :
@@ -2196,9 +2235,9 @@ spec:
             - fieldPath: .roundPolicy.clientsPerRound
               message: is more than the number of clients
               reason: FieldValueInvalid
-              rule: '!(self.clientGroups.all(g, has(g.external) || has(g.replicas)))
-                || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
-                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
+              rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
+                && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
                 || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
                 g.external.members.size()].max() : (has(g.replicas) ? g.replicas :
                 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound)
@@ -2211,9 +2250,9 @@ spec:
                 of clients
               reason: FieldValueInvalid
               rule: '!(type(self.roundPolicy.overSelect) == int || self.roundPolicy.overSelect.matches(''^([1-9][0-9]?|100)%$''))
-                || !(self.clientGroups.all(g, has(g.external) || has(g.replicas)))
-                || (has(self.roundPolicy.clientsPerRound) && !(type(self.roundPolicy.clientsPerRound)
-                == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
+                || !(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
+                && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
                 || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
                 g.external.members.size()].max() : (has(g.replicas) ? g.replicas :
                 0)).sum()].all(n, [has(self.roundPolicy.clientsPerRound) ? (type(self.roundPolicy.clientsPerRound)
@@ -2228,7 +2267,8 @@ spec:
               message: is more than clientsPerRound
               reason: FieldValueInvalid
               rule: '!has(self.roundPolicy.minReports) || !(self.clientGroups.all(g,
-                has(g.external) || has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
+                has(g.external) ? (!has(g.external.federation) || g.external.members.size()
+                > 0) : has(g.replicas))) || (has(self.roundPolicy.clientsPerRound)
                 && !(type(self.roundPolicy.clientsPerRound) == int || self.roundPolicy.clientsPerRound.matches(''^([1-9][0-9]?|100)%$'')))
                 || [self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
                 g.external.members.size()].max() : (has(g.replicas) ? g.replicas :
@@ -2241,24 +2281,25 @@ spec:
               message: is more than the number of clients
               reason: FieldValueInvalid
               rule: '!has(self.minClients) || !(self.clientGroups.all(g, has(g.external)
-                || has(g.replicas))) || self.minClients <= self.clientGroups.map(g,
-                has(g.external) ? [g.external.minClients, g.external.members.size()].max()
-                : (has(g.replicas) ? g.replicas : 0)).sum()'
+                ? (!has(g.external.federation) || g.external.members.size() > 0) :
+                has(g.replicas))) || self.minClients <= self.clientGroups.map(g, has(g.external)
+                ? [g.external.minClients, g.external.members.size()].max() : (has(g.replicas)
+                ? g.replicas : 0)).sum()'
             - fieldPath: .clientGroups
               message: 'have no clients: all groups have 0 replicas'
               reason: FieldValueInvalid
-              rule: '!(self.clientGroups.all(g, has(g.external) || has(g.replicas)))
-                || self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
-                g.external.members.size()].max() : (has(g.replicas) ? g.replicas :
-                0)).sum() > 0'
+              rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || self.clientGroups.map(g,
+                has(g.external) ? [g.external.minClients, g.external.members.size()].max()
+                : (has(g.replicas) ? g.replicas : 0)).sum() > 0'
             - fieldPath: .clientGroups
               message: have too many clients in total; the limit is 10000
               reason: FieldValueInvalid
-              rule: '!(self.clientGroups.all(g, has(g.external) || has(g.replicas)))
-                || self.clientGroups.map(g, has(g.external) ? [g.external.minClients,
-                g.external.members.size()].max() : has(g.maxReplicas) && (!has(g.replicas)
-                || g.maxReplicas > g.replicas) ? g.maxReplicas : has(g.replicas) ?
-                g.replicas : 0).sum() <= 10000'
+              rule: '!(self.clientGroups.all(g, has(g.external) ? (!has(g.external.federation)
+                || g.external.members.size() > 0) : has(g.replicas))) || self.clientGroups.map(g,
+                has(g.external) ? [g.external.minClients, g.external.members.size()].max()
+                : has(g.maxReplicas) && (!has(g.replicas) || g.maxReplicas > g.replicas)
+                ? g.maxReplicas : has(g.replicas) ? g.replicas : 0).sum() <= 10000'
             - fieldPath: .objective
               message: needs evaluation, but spec.evaluation.modes is empty
               reason: FieldValueInvalid
@@ -2854,6 +2895,106 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              federation:
+                description: 'With `external.federation`: the sites and their verdicts.'
+                properties:
+                  admittedAt:
+                    description: Time at which the hub admitted this analysis; unset
+                      while it does not.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  analysis:
+                    description: Digest of the analysis that the sites approve, written
+                      before it is announced.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  approvedRounds:
+                    description: Most rounds that the sites have approved. Up to this,
+                      `spec.rounds` needs no new approval.
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  code:
+                    description: Digest of the code in the analysis.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  continuedAt:
+                    description: End of the last such wait. Time limits count from
+                      here at the earliest.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  hasReport:
+                    description: 'Of a complete job: true once the hub has the report,
+                      false if it cannot be built.'
+                    type: boolean
+                  initFrom:
+                    description: Digest of the initial model in the analysis.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  isPublished:
+                    description: True once the hub knows the end of the job, and has
+                      the model of a complete one.
+                    type: boolean
+                  keys:
+                    description: Digest of the list of the sites' keys.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  message:
+                    description: 'Of a finished job: why the sites lack results.'
+                    maxLength: 1024
+                    type: string
+                  name:
+                    description: Name of the federation.
+                    maxLength: 40
+                    minLength: 1
+                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  sites:
+                    description: The sites in the order of their indices, fixed when
+                      the job is accepted.
+                    items:
+                      description: A site of the job's federation.
+                      properties:
+                        message:
+                          description: Its reason for a rejection or a refusal; only
+                            for the first 10.
+                          maxLength: 1024
+                          type: string
+                        name:
+                          description: Name of the site.
+                          maxLength: 40
+                          minLength: 1
+                          pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        verdict:
+                          description: NotJoined, Unanswered, AwaitingApproval, AwaitingKeys,
+                            Approved, Rejected (by a person), Refused (by its policy)
+                            or Removed.
+                          maxLength: 1024
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 1000
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  waitingSince:
+                    description: Set while a job that has started waits for sites.
+                      This uses no attempts, and extends activeDeadlineSeconds.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                required:
+                - name
+                - sites
+                type: object
               gpus:
                 description: Number of GPUs; unset if none are requested.
                 properties:
@@ -3080,6 +3221,7 @@ spec:
                 description: Summary of the conditions in one word.
                 enum:
                 - Pending
+                - AwaitingApproval
                 - Starting
                 - Running
                 - WaitingForClients
@@ -3475,8 +3617,8 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               suspendedSeconds:
-                description: Seconds that the job was suspended since its start, which
-                  extend activeDeadlineSeconds.
+                description: Seconds that the job was suspended or waited for a federation,
+                  which extend activeDeadlineSeconds.
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
@@ -3843,6 +3985,11 @@ spec:
                 set insecure: true'
               reason: FieldValueInvalid
               rule: self.url.startsWith('https://') || self.insecure
+            - fieldPath: .url
+              message: has a path; remove it, or set plain or behindProxy if a proxy
+                takes it off
+              reason: FieldValueInvalid
+              rule: self.url.matches('^https?://[^/]+/*$') || self.plain || self.behindProxy
             - fieldPath: .tlsSecretRef
               message: the hub serves no TLS with plain or an http:// url; give the
                 certificate to your Gateway

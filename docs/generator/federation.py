@@ -28,6 +28,11 @@ _RULES: Final = {
             field=".url",
         ),
         Validation(
+            rule="self.url.matches('^https?://[^/]+/*$') || self.plain || self.behindProxy",
+            message="has a path; remove it, or set plain or behindProxy if a proxy takes it off",
+            field=".url",
+        ),
+        Validation(
             rule="!has(self.tlsSecretRef) || (!self.plain && self.url.startsWith('https://'))",
             message="the hub serves no TLS with plain or an http:// url; give the certificate to your Gateway",
             field=".tlsSecretRef",

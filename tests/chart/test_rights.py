@@ -9,6 +9,7 @@ from tests.chart.helm import NAMESPACE, RELEASE, Helm, Rendered
 from tests.support.cluster.access import JSON, MERGE, Api, ApiError, path
 from tests.support.cluster.apiserver import ApiServer
 from tests.support.cluster.cluster import Cluster
+from tests.support.cluster.hubs import Heart
 from tests.support.cluster.jobs import a_job
 from tests.support.cluster.operators import Operators
 from tests.support.repository import ROOT
@@ -32,9 +33,13 @@ RARELY_USED = {
     ("delete", "deployments"),
     ("delete", "services"),
     ("list", "events"),
+    ("update", "networkpolicies"),
+    ("delete", "networkpolicies"),
+    ("get", "configmaps"),
 }
 """Needed only if an object already exists (covered by `tests/api`) or a pod does not start (covered by
-`tests/e2e/test_reasons.py`), or fails beside a sidecar (`tests/e2e/test_sidecars.py`)."""
+`tests/e2e/test_reasons.py`), or fails beside a sidecar (`tests/e2e/test_sidecars.py`), or for the code of a
+federation's job."""
 
 
 def rules(rendered: Rendered) -> set[tuple[str, str]]:
@@ -118,7 +123,7 @@ def test_can_i_matches_the_golden_file(cluster, namespace, file):
 
 
 def test_a_job_needs_exactly_the_granted_permissions(cluster, helm, tmp_path: Path):
-    """The operator under the chart's account, from its first start to the deletion of a finished job."""
+    """The operator under the chart's account, from its first start to the deletion of a finished job; and a hub."""
     granted = rules(helm.template("--no-hooks"))
     token = cluster.server.service_account_token(NAMESPACE, ACCOUNT)
     asked: set[tuple[str, str]] = set()
@@ -133,6 +138,11 @@ def test_a_job_needs_exactly_the_granted_permissions(cluster, helm, tmp_path: Pa
             operators.start("jobs", proxy=proxy, access=cluster.access.who(token), own_namespace=NAMESPACE)
             cluster.submit("jobs", a_job("small", ttlSecondsAfterFinished=5, serve={"replicas": 1}))
             wait_until(lambda: not cluster.api.list("federatedjobs", "jobs"), "the finished job is deleted")
+            (heart := Heart(cluster, "jobs")).create()
+            heart.until()
+            heart.change(service={"port": 443}, plain=True)
+            heart.until()
+            cluster.clear("jobs")
             refused = [call for call in proxy.calls if call.code == 403]
         finally:
             operators.close()
@@ -242,14 +252,15 @@ def test_an_operator_of_some_namespaces_is_refused_in_others(cluster):
         ("admin", ["get", "list", "watch", "create", "delete", "patch", "update"], []),
     ],
 )
-def test_the_built_in_roles_get_aggregated_permissions(cluster, helm, role, may, may_not):
+@pytest.mark.parametrize("resource", ["federatedjobs", "federations"])
+def test_the_built_in_roles_get_aggregated_permissions(helm, resource, role, may, may_not):
     """No controller aggregates roles here, so check the labels and the rules."""
     (ours,) = [
         found
         for found in helm.template().of("ClusterRole")
         if f"rbac.authorization.k8s.io/aggregate-to-{role}" in found["metadata"]["labels"]
     ]
-    allowed = {verb for rule in ours["rules"] if rule["resources"] == ["federatedjobs"] for verb in rule["verbs"]}
+    allowed = {verb for rule in ours["rules"] if rule["resources"] == [resource] for verb in rule["verbs"]}
     assert set(may) <= allowed
     assert not allowed & set(may_not)
-    assert [rule["verbs"] for rule in ours["rules"] if rule["resources"] == ["federatedjobs/status"]] == [["get"]]
+    assert [rule["verbs"] for rule in ours["rules"] if rule["resources"] == [f"{resource}/status"]] == [["get"]]

@@ -119,7 +119,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
 def diagnose(tool: Kubectl, operator_namespace: str) -> None:
     """Print diagnostics for a failed test."""
     looks = [
-        (tool, ("get", RESOURCE, "-o", "yaml")),
+        (tool, ("get", f"{RESOURCE},federations", "-o", "yaml")),
         (tool, ("get", "pods,pvc,services", "-o", "wide")),
         (tool, ("get", "events", "--sort-by=.lastTimestamp")),
         (tool, ("logs", "--prefix", "--tail=40", "--all-containers", "-l", "app.kubernetes.io/name=fedjob")),

@@ -10,7 +10,7 @@ from tests.support.cluster.apiserver import ApiServer
 from tests.support.cluster.cluster import Cluster
 
 api_server, shared_operator, namespace, home = api.api_server, api.shared_operator, api.namespace, api.home
-pytest_runtest_makereport = api.pytest_runtest_makereport
+call, pytest_runtest_makereport = api.call, api.pytest_runtest_makereport
 
 
 @pytest.fixture(scope="session")

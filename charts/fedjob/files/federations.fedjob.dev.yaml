@@ -159,6 +159,10 @@ spec:
               message: 'must begin with https://; for a trial without encryption, set insecure: true'
               reason: FieldValueInvalid
               fieldPath: .url
+            - rule: self.url.matches('^https?://[^/]+/*$') || self.plain || self.behindProxy
+              message: has a path; remove it, or set plain or behindProxy if a proxy takes it off
+              reason: FieldValueInvalid
+              fieldPath: .url
             - rule: '!has(self.tlsSecretRef) || (!self.plain && self.url.startsWith(''https://''))'
               message: the hub serves no TLS with plain or an http:// url; give the certificate to your Gateway
               reason: FieldValueForbidden

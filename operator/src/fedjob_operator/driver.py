@@ -4,6 +4,8 @@ kopf watches jobs and pods in its own thread and event loop: it cancels all task
 when one watch fails. Then it is restarted, while jobs are driven as before. Only low-level event handlers are used, so
 kopf writes nothing: no finalizers, annotations or Events.
 
+Federations and their pods have a second such thread, so that jobs run also where their CRD or rights are missing.
+
 Everything else runs in one event loop, except for the methods that may be called from another thread.
 """
 
@@ -18,15 +20,28 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coro
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 import aiohttp
 import kopf
 from typing_extensions import override
 
 from fedjob_operator.adapters import metrics
+from fedjob_operator.adapters._hub import HttpHub
+from fedjob_operator.adapters.kube._federations import HUB_PODS, Federations
 from fedjob_operator.adapters.kube.client import KubeClient, Login
-from fedjob_operator.adapters.kube.documents import JOBS, JobKey, job_of, meta, name_of, text, uid_of, version_of
+from fedjob_operator.adapters.kube.documents import (
+    FEDERATIONS,
+    JOBS,
+    JobKey,
+    Kind,
+    job_of,
+    meta,
+    name_of,
+    text,
+    uid_of,
+    version_of,
+)
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError, ApiUnavailableError
 from fedjob_operator.adapters.kube.hold_ups import HoldUps
 from fedjob_operator.adapters.kube.nesting import MAX_DEPTH, UPPER_LEVELS, cut
@@ -64,13 +79,19 @@ class Watches:
 
     log_in: LogIn
     """Logs in to the API server; awaited in the watches' own event loop, and again when credentials expire."""
-    supervisor: "Supervisor"
+    supervisor: "Supervisor | Federations"
     """Processes the events of jobs and pods."""
     namespaces: Collection[str] = ()
     """Namespaces to watch; empty is all."""
     monotonic: Callable[[], float] = time.monotonic
+    federations: Federations | None = None
+    """Processes the events of Federations and their pods. Their watches count for neither readiness nor health."""
+
+    _KIND: ClassVar[Kind] = JOBS
+    _PODS: ClassVar[str] = WATCHED
 
     def __post_init__(self) -> None:
+        self._second = _FederationWatches(self.log_in, self.federations, self.namespaces) if self.federations else None
         self._call = asyncio.get_running_loop().call_soon_threadsafe
         self._thread = threading.Thread(target=self._run, name="watches", daemon=True)
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -96,6 +117,8 @@ class Watches:
     def start(self) -> None:
         """Start the thread."""
         self._thread.start()
+        if self._second:
+            self._second.start()
 
     def stop(self) -> None:
         """Stop; block until the thread has ended, at most for `STOP_SECONDS`."""
@@ -104,7 +127,10 @@ class Watches:
         if loop is not None and stop is not None:
             with contextlib.suppress(RuntimeError):  # the loop has just ended by itself
                 loop.call_soon_threadsafe(stop.set)
-        self._thread.join(STOP_SECONDS)
+        deadline = time.monotonic() + STOP_SECONDS
+        if self._second:
+            self._second.stop()
+        self._thread.join(max(deadline - time.monotonic(), 0))
 
     def _run(self) -> None:
         while not self._is_stopped.is_set():
@@ -126,11 +152,13 @@ class Watches:
         if self._is_stopped.is_set():
             return
         await self._wait_until_served()
+        if self._is_stopped.is_set():
+            return
         ending = asyncio.Event()
         watching = self._loop.create_task(
             kopf.operator(
                 registry=self.registry(ending),
-                settings=settings_of(),
+                settings=settings_of(self._PODS),
                 standalone=True,
                 clusterwide=not self.namespaces,
                 namespaces=list(self.namespaces),
@@ -176,7 +204,7 @@ class Watches:
         async def end(**_: Any) -> None:
             ending.set()
 
-        @kopf.on.event(GROUP, VERSION, PLURAL, id="job", registry=registry)
+        @kopf.on.event(GROUP, VERSION, self._KIND.plural, id="job", registry=registry)
         async def on_job(event: kopf.RawEvent, **_: Any) -> None:
             self._call(self.supervisor.on_event, dict(event["object"]), event["type"] == "DELETED")
 
@@ -187,6 +215,31 @@ class Watches:
             self._call(self.supervisor.on_pod, dict(event["object"]), event["type"] == "DELETED")
 
         return registry
+
+
+class _FederationWatches(Watches):
+    """Watches Federations and the pods of hubs, once the cluster serves them to this operator."""
+
+    _KIND = FEDERATIONS
+    _PODS = HUB_PODS
+
+    @override
+    async def _wait_until_served(self) -> None:
+        client, failures = KubeClient(await self.log_in()), 0
+        try:
+            while self._stop and not self._is_stopped.is_set():
+                try:
+                    for namespace in self.namespaces or [None]:
+                        await client.list(FEDERATIONS, namespace, limit=1)
+                except ApiRefusedError as error:
+                    if (failures := failures + 1) == 1:
+                        log.warning("ignoring Federations until their CRD and the chart's roles are applied: %s", error)
+                    pause = backoff_seconds(failures, RESTART_SECONDS, WATCH_STEADY_SECONDS)
+                    await wait_while(lambda: not self._is_stopped.is_set(), self._stop, pause)
+                else:
+                    return
+        finally:
+            await client.close()
 
 
 def _run_apart(work: Callable[[], Coroutine[Any, Any, None]]) -> None:
@@ -206,7 +259,7 @@ async def cut_documents(request: aiohttp.ClientRequest, handler: aiohttp.ClientH
 
     A single deep document would end the watches of all jobs again and again; a few large jobs would fill the memory.
     """
-    is_of_jobs = request.url.path.endswith(f"/{PLURAL}")
+    is_of_jobs = request.url.path.endswith((f"/{PLURAL}", f"/{FEDERATIONS.plural}"))
     if is_of_jobs and "limit" in request.url.query:
         request.url = request.url.update_query(limit=JOBS_CHUNK)
     response = await handler(request)
@@ -236,11 +289,11 @@ class _CutContent:
         yield rest
 
 
-def settings_of() -> kopf.OperatorSettings:
-    """Return kopf's settings."""
+def settings_of(pods: str = WATCHED) -> kopf.OperatorSettings:
+    """Return kopf's settings, with a label selector for pods."""
     settings = kopf.OperatorSettings()
     settings.scanning.disabled = True  # no watch of CRDs and namespaces: fewer permissions; the CRD exists already
-    settings.watching.label_selectors["v1", "pods"] = WATCHED
+    settings.watching.label_selectors["v1", "pods"] = pods
     settings.watching.chunk_size = CHUNK
     settings.watching.server_timeout = 300
     settings.watching.client_timeout = 330
@@ -298,6 +351,8 @@ class Dependencies:
     """Held while the refusal of an invalid spec is written."""
     without_room: set[str] = field(default_factory=set)
     """Unique ids of the pods that wait for resources that others hold."""
+    hub: Callable[[KubePods], HttpHub] | None = None
+    """Returns a job's adapter for the hub of its federation."""
 
 
 class JobDriver:
@@ -319,10 +374,14 @@ class JobDriver:
             job_key=shared.job_key,
             want_model=shared.want_model,
         )
+        self._hub = shared.hub(self._pods) if shared.hub else None
+        self.is_deleted = False
+        """Set before the task is cancelled, if that is not for the loss of the Lease."""
         self.reconciler: Reconciler = Reconciler(
             store=self.store,
             pods=self._pods,
             programs=shared.programs(self._pods),
+            hub=self._hub,
             clock=clock,
             on_change=self._changed,
             on_pass=metrics.PASS_DURATIONS.observe,
@@ -344,9 +403,12 @@ class JobDriver:
         try:
             await self.cache.listed.wait()  # otherwise an existing pod would be created again, and refused
             await self.reconciler.run()
+            self.is_deleted = True
         finally:
             self.cache.close()
             await cancel_all({refresh, hold_ups})  # together: a starved operator has only `END_SECONDS` to stop
+            if self.is_deleted and self._hub and self.store.job:
+                await self._hub.forget(self.store.job)
 
     async def _keep_fresh(self) -> None:
         while True:
@@ -421,6 +483,8 @@ class Supervisor:
         if is_deleted or meta(document).get("deletionTimestamp"):
             # Nothing may be created while the job's dependents are being deleted.
             ended = self._jobs.pop(key.uid, None)
+            if ended is not None and ended.driver is not None:
+                ended.driver.is_deleted = True
             if ended is not None and ended.task is not None:
                 ended.task.cancel()
             return

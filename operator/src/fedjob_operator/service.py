@@ -10,8 +10,8 @@ import os
 import secrets
 import socket
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -22,6 +22,9 @@ from cyclopts import Parameter, Token
 from pydantic import ValidationError
 
 from fedjob_operator.adapters.http import HttpPrograms
+from fedjob_operator.adapters.kube._federations import Federations
+from fedjob_operator.adapters.kube._hub_keeper import HubKeeper
+from fedjob_operator.adapters.kube._hubs import Hubs
 from fedjob_operator.adapters.kube.client import KubeClient, Login, log_in
 from fedjob_operator.adapters.kube.documents import SECRETS, text
 from fedjob_operator.adapters.kube.errors import ApiError, ApiRefusedError
@@ -126,6 +129,9 @@ async def serve(settings: OperatorSettings) -> None:
     # Separate clients: whatever blocks the first one, the Lease is renewed.
     api, own_api, lease_api = (KubeClient(login, at_once=at_once) for at_once in (20, 2, 2))
     supervisor = Supervisor(drive=lambda job: JobDriver(job, shared))  # set before the watches start
+    federations = Federations(
+        keep=lambda each: HubKeeper(key=each, hubs=hubs, settings=settings.jobs, key_id=key_id(key), clock=utc_now)
+    )
     metrics = OperatorMetrics(
         pods=supervisor.pods,
         phases=supervisor.phases,
@@ -138,7 +144,7 @@ async def serve(settings: OperatorSettings) -> None:
         namespace=settings.namespace,
         name=settings.lease,
         identity=settings.identity,
-        on_change=partial(_lead, supervisor),
+        on_change=partial(_lead, supervisor, federations),
         clock=utc_now,
         monotonic=time.monotonic,
     )
@@ -146,7 +152,7 @@ async def serve(settings: OperatorSettings) -> None:
     async def same_login() -> Login:
         return login  # a new one would follow the current context to another cluster
 
-    watches = Watches(same_login, supervisor, namespaces=settings.namespaces)
+    watches = Watches(same_login, supervisor, namespaces=settings.namespaces, federations=federations)
     heart = Heart(unsettled=lease.unsettled_seconds, deaf=watches.failing_seconds, monotonic=time.monotonic)
 
     async with AsyncExitStack() as stack:
@@ -160,11 +166,15 @@ async def serve(settings: OperatorSettings) -> None:
         for client in (api, own_api, lease_api):
             stack.push_async_callback(client.close)
         key = await _fetch_key(own_api, settings)
+        session = await stack.enter_async_context(_pod_session(settings, login))
+        proxy = None if settings.reach == "direct" else login.server
+        hubs: Hubs = Hubs(api=api, session=session, key_of=partial(job_key, key), proxy=proxy)
         images = Images(client=settings.jobs.client.image, aggregator=settings.jobs.aggregator.image)
         shared: Dependencies = Dependencies(
             api=api,
             login=login,
-            programs=await stack.enter_async_context(_programs(settings, login)),
+            programs=partial(_programs, session, proxy),
+            hub=hubs.of_job,
             job_key=partial(job_key, key),
             platform=Platform(
                 jobs=settings.jobs, images=images, looks_after_finished=True, kept_pods=3, key_id=key_id(key)
@@ -177,7 +187,7 @@ async def serve(settings: OperatorSettings) -> None:
         watches.start()
         stack.push_async_callback(asyncio.to_thread, watches.stop)
         stack.push_async_callback(lease.release)
-        stack.push_async_callback(_lead, supervisor, False)
+        stack.push_async_callback(_lead, supervisor, federations, False)
         keeping = await stack.enter_async_context(background(lease.run(), "lease"))
         guarding = await stack.enter_async_context(background(_guard_key(own_api, settings, supervisor, key), "key"))
         stack.callback(log.info, "stopping")
@@ -194,9 +204,9 @@ def _readiness(watches: Watches, lease: LeaseKeeper) -> ProbeResult:
     return ProbeResult(ok=True, message="holding the Lease" if lease.is_held else "waiting for the Lease")
 
 
-async def _lead(supervisor: Supervisor, leads: bool) -> None:  # noqa: FBT001 - a callback
+async def _lead(supervisor: Supervisor, federations: Federations, leads: bool) -> None:  # noqa: FBT001 - a callback
     """Start or stop driving jobs; exit if that fails, since another operator is about to drive them."""
-    if left := await supervisor.lead(leads):
+    if left := await federations.lead(leads, END_SECONDS) or await supervisor.lead(leads):
         log.critical("exiting, tasks did not stop within %g s: %s", END_SECONDS, ", ".join(left[:10]))
         os._exit(os.EX_SOFTWARE)
 
@@ -223,17 +233,17 @@ async def _guard_key(api: KubeClient, settings: OperatorSettings, supervisor: Su
     log.error("the key in Secret %s has changed, restarting the operator", settings.key_secret)
 
 
-@asynccontextmanager
-async def _programs(settings: OperatorSettings, login: Login) -> AsyncIterator[Callable[[KubePods], Programs]]:
-    """Open the session for calls to pods; yield a factory of HTTP adapters."""
+def _pod_session(settings: OperatorSettings, login: Login) -> aiohttp.ClientSession:
+    """Open the session for calls to pods."""
     if settings.reach == "direct":
-        connector = aiohttp.TCPConnector(limit=CONNECTIONS, keepalive_timeout=60)
-        async with aiohttp.ClientSession(connector=connector) as session:
-            yield lambda pods: HttpPrograms(session, job_key=pods.job_key)
-    else:
-        async with login.open_session() as session:
-            via = partial(through_api_server, login.server)
-            yield lambda pods: HttpPrograms(session, job_key=pods.job_key, via=partial(via, pods.cache))
+        return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=CONNECTIONS, keepalive_timeout=60))
+    return login.open_session()
+
+
+def _programs(session: aiohttp.ClientSession, proxy: str | None, pods: KubePods) -> Programs:
+    """Return the HTTP adapter of a job; ``proxy`` is the API server, if pods are reached through it."""
+    via = partial(through_api_server, proxy, pods.cache) if proxy else None
+    return HttpPrograms(session, job_key=pods.job_key, via=via)
 
 
 class KeyUnusableError(FedJobError):

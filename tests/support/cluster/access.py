@@ -19,6 +19,7 @@ CALL_SECONDS = 30.0
 
 PREFIXES = {
     "federatedjobs": "/apis/fedjob.dev/v1alpha1",
+    "federations": "/apis/fedjob.dev/v1alpha1",
     "customresourcedefinitions": "/apis/apiextensions.k8s.io/v1",
     "networkpolicies": "/apis/networking.k8s.io/v1",
     "deployments": "/apis/apps/v1",

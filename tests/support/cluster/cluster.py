@@ -131,8 +131,9 @@ class Cluster:
         self.api.delete("federatedjobs", namespace, name, propagationPolicy="Background")
 
     def clear(self, namespace: str) -> None:
-        """Delete all jobs and pods of a namespace, without waiting for anything."""
+        """Delete all jobs, federations and pods of a namespace, without waiting for anything."""
         self.api.call("DELETE", path("federatedjobs", namespace))
+        self.api.request("DELETE", path("federations", namespace))  # its CRD may be missing
         self.api.call("DELETE", path("pods", namespace), gracePeriodSeconds="0")
 
     def clear_all(self) -> None:

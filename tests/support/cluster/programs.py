@@ -82,6 +82,7 @@ def environment(container: Document, secrets: dict[str, Document], sandbox: Sand
     home.mkdir(exist_ok=True)
     return values | {
         "FEDJOB_HOST": sandbox.address,
+        "FEDJOB_ADMIN_HOST": sandbox.address,
         "FEDJOB_TERMINATION_LOG": str(sandbox.termination_log),
         "FEDJOB_LIFELINE": "stdin",
         "HOME": str(home),

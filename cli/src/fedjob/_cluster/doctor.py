@@ -2,15 +2,19 @@
 
 import json
 from collections.abc import Callable
+from copy import deepcopy
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 
 from typing_extensions import override
 
 from fedjob._cluster.client import RESOURCE, Cluster
+from fedjob._cluster.federation import named_federations, parse_federation
 from fedjob._errors import FedjobError
-from fedjob_operator.adapters.kube.documents import DEPLOYMENTS, JOBS, LEASES, PODS
+from fedjob_operator.adapters.kube.documents import DEPLOYMENTS, FEDERATIONS, JOBS, LEASES, PODS
+from fedjob_operator.api._federation_resource import FEDERATION_RESOURCE
 from fedjob_operator.api.types import Document
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
 from fedjob_protocol.errors import shortened
@@ -77,7 +81,7 @@ class Finding:
 def check_cluster(cluster: Cluster) -> list[Finding]:
     """Return the result of each check."""
     version = Finding(check="cluster", found=f"Kubernetes {cluster.request('GET', '/version').get('gitVersion')}")
-    checks = (_resource, _operator, _images, _rights, _storage, _gpus, _versions)
+    checks = (_resource, _operator, _images, _rights, _storage, _gpus, _federations, _versions)
     return [version, *(_checked(check, cluster) for check in checks)]
 
 
@@ -201,6 +205,33 @@ def _gpus(cluster: Cluster) -> Finding:
     total = sum(int(node["status"].get("allocatable", {}).get(GPU, 0)) for node in nodes)
     found = f"{total} on {len(nodes)} nodes" if total else "none: jobs that request gpus wait"
     return Finding(check="GPUs", found=found)
+
+
+def _federations(cluster: Cluster) -> Finding:
+    """Check both CRDs, the hubs of the namespace, and that its unfinished jobs have their Federations."""
+    finding = partial(Finding, check="federations")
+    upgrade = "Upgrade the chart with its CRDs, or run: kubectl apply --server-side --force-conflicts -f crds/"
+    try:
+        found = {each.metadata.name: each for each in map(parse_federation, cluster.items(cluster.path(FEDERATIONS)))}
+    except FedjobError as error:
+        if error.reason != "NotInstalled":
+            raise
+        return finding(found=f"there is no {FEDERATION_RESOURCE}", remedy=upgrade)
+    job: Document = deepcopy(SMALL_JOB)
+    job["spec"]["clientGroups"] = [{"name": "sites", "external": {"federation": "doctor"}}]
+    if not named_federations(cluster.request("POST", cluster.path(JOBS), job, dryRun="All", fieldValidation="Ignore")):
+        return finding(found=f"the CRD {RESOURCE} drops external.federation", remedy=upgrade)
+    problems = [f"{name}: {each.problem}" for name, each in found.items() if each.problem]
+    problems += [
+        f"job {each['metadata']['name']} waits for Federation {name}, which does not exist"
+        for each in cluster.items(cluster.path(JOBS))
+        for name in named_federations(each)
+        if name not in found and not each.get("status", {}).get("completionTime")
+    ]
+    if problems:
+        remedy = "Apply each Federation in the namespace of its jobs. If no operator sees it, upgrade the chart."
+        return finding(found=shortened(problems, 3, "; "), remedy=remedy)
+    return finding(found=f"ready: {shortened([*found], 10)}" if found else "none in this namespace")
 
 
 def _versions(cluster: Cluster) -> Finding:

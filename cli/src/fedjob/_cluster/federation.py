@@ -14,7 +14,7 @@ from fedjob_operator.adapters.kube.documents import FEDERATIONS, PODS, SECRETS
 from fedjob_operator.api._federation_resource import READY, Federation, HubReason, HubStatus
 from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
 from fedjob_operator.api.problems import path_of
-from fedjob_operator.api.types import Document
+from fedjob_operator.api.types import Document, as_object, entries
 from fedjob_protocol._federation.routes import ADMIN_PORT
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
@@ -36,6 +36,12 @@ def parse_federation(document: Document) -> Federation:
         first = error.errors()[0]
         found = f"{path_of(first['loc'])}: {first['msg']}"
         raise ClusterError(f"this version cannot read the Federation: {found}") from error
+
+
+def named_federations(job: Document) -> list[str]:
+    """Return the federations in the document of a job."""
+    groups = entries(as_object(job.get("spec")).get("clientGroups"))
+    return [name for group in groups if (name := as_object(group.get("external")).get("federation"))]
 
 
 class ClusterHub:

@@ -8,9 +8,10 @@ from dataclasses import dataclass, replace
 from itertools import count
 from typing import Final
 
-from fedjob._cluster.client import Cluster
+from fedjob._cluster.client import WITHOUT_FEDERATIONS, Cluster
 from fedjob._cluster.code.config_map import FILES_ANNOTATION, WITHOUT_CODE, Archive, check_rights, read_archive, stored
 from fedjob._cluster.code.packing import archive_for, warn_unsent
+from fedjob._cluster.federation import ClusterHub, named_federations
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
 from fedjob._local.code import Code
@@ -19,7 +20,7 @@ from fedjob._manifest.traits import probed
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator.adapters.kube.documents import JOBS
 from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
-from fedjob_operator.api.resolve import has_formula
+from fedjob_operator.api.resolve import federation_of, has_formula
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_operator.api.types import Document, Phase, as_object, dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -73,13 +74,15 @@ def create_job(
     try:
         if archive:
             check_rights(cluster)
-        is_tried = bool(archive or options.replace or options.dry_run or job.spec.privacy)
+        is_tried = bool(archive or options.replace or options.dry_run or _needs_answer(document))
         exists = is_tried and _try_creation(cluster, document, options)
     except ClusterError as error:
         if not (code and archive and archive.fields.get("fallback") and error.message.endswith(WITHOUT_CODE)):
             raise
         warn_unsent(error)
         return create_job(cluster, job, options=replace(options, code=False))
+    if federation := federation_of(job.spec):
+        _check_federation(cluster, federation)
     if options.dry_run:
         return document
     with stored(cluster, archive, document) if archive else nullcontext():
@@ -161,7 +164,7 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
         answer = cluster.create(JOBS, document, dry_run=True)
     except ClusterError as error:
         if error.reason == "AlreadyExists" and options.replace:  # the name is checked last
-            if "privacy" in document["spec"]:  # its check needs an answer
+            if _needs_answer(document):
                 unnamed = {**document["metadata"], "name": "", "generateName": f"{document['metadata']['name'][:30]}-"}
                 _try_creation(cluster, {**document, "metadata": unnamed}, replace(options, replace=False))
             return True
@@ -173,13 +176,35 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
             message = "this cluster's fedjob cannot run your own algorithm; upgrade the chart with its CRD"
         elif 'unknown field "spec.privacy' in error.message:
             message = WITHOUT_PRIVACY
+        elif re.search(r'unknown field "\S*external\.federation', error.message):
+            message = WITHOUT_FEDERATIONS
         else:
             raise
         raise ClusterError(message, reason=error.reason) from error
     # A webhook may remove the field, and a proxy the demand for strict validation.
     if as_object(answer.get("spec")).get("privacy") != document["spec"].get("privacy"):
         raise ClusterError(WITHOUT_PRIVACY)
+    if named_federations(answer) != named_federations(document):
+        raise ClusterError(WITHOUT_FEDERATIONS)
     return False
+
+
+def _needs_answer(document: Document) -> bool:
+    """Return whether a job has fields without which it would still run, but as another job."""
+    return "privacy" in document["spec"] or bool(named_federations(document))
+
+
+def _check_federation(cluster: Cluster, name: str) -> None:
+    """Refuse a job whose Federation does not exist. Users may have the right to create jobs, but not to read it."""
+    try:
+        problem = ClusterHub(cluster, name).load().problem
+    except ClusterError as error:
+        if error.reason in ("NotFound", "NotInstalled"):
+            raise
+        warn(f"warning: Federation {name} is not checked: {error}")
+        return
+    if problem:
+        warn(f"warning: the job will wait for the hub of Federation {name}: {problem}")
 
 
 def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:

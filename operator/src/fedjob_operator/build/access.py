@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fedjob_operator.api.resolve import has_tls, is_secure
+from fedjob_operator.api.resolve import federation_of, has_tls, is_secure
 from fedjob_operator.api.settings import NetworkSettings
 from fedjob_operator.api.status import Origin
 from fedjob_operator.api.types import Document
@@ -145,8 +145,10 @@ def network_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
 
 
 def registration_policy(job: FederatedJob) -> Document:
-    """Return the policy that lets clients outside the cluster reach the aggregator, which checks their tokens."""
-    return ingress_policy(job, "pods-registration", pod_selector(job.metadata.uid, PodRole.AGGREGATOR), [http_rule()])
+    """Return the policy that lets members, or only their hub, reach the aggregator, which checks their tokens."""
+    federation = federation_of(job.spec)
+    rule = http_rule({"podSelector": {"matchLabels": hub_labels(federation)}}) if federation else http_rule()
+    return ingress_policy(job, "pods-registration", pod_selector(job.metadata.uid, PodRole.AGGREGATOR), [rule])
 
 
 def origin_policy(job: FederatedJob, origin: Origin) -> Document:

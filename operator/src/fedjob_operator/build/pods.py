@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from signal import SIGTERM
 from typing import Any, Final
 
-from fedjob_operator.api.resolve import has_tls
+from fedjob_operator.api.resolve import federation_of, has_tls
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
@@ -270,7 +270,7 @@ def _aggregator(job: FederatedJob, index: int, settings: JobSettings) -> Documen
     if all(group.external for group in job.spec.client_groups):  # a member gets the initial model here
         volumes += _initial_model_volumes(job, container)
     volumes += code_volumes(aggregator_code(job), container)
-    volumes += _registration_tokens(job, container) if external else []
+    volumes += _registration_tokens(job, container) if external and not federation_of(job.spec) else []
     spec = pod_spec(container, volumes, settings)
     if has_standbys:  # on different nodes, if there are enough
         term = {

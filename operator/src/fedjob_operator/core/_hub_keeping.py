@@ -68,8 +68,6 @@ def next_step(federation: Federation, seen: HubObservation, now: datetime) -> Hu
     """Return the next change. All pods of a hub have one name, so the next begins only when the last is gone."""
     if seen.view and not _has_members(federation, seen.view):
         return HubStep.SET_MEMBERS  # first: no mistake elsewhere in the spec may delay a removal
-    if seen.refusal:
-        return None  # a pod that works stays until its successor would be accepted
     if seen.pod is None:
         return HubStep.CREATE_POD
     has_ended = seen.pod.phase is PodPhase.EXITED and now - seen.pod.since >= REPLACE_AFTER

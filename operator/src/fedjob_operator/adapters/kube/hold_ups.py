@@ -128,15 +128,17 @@ class HoldUps:
         held.sort(key=lambda pod: (self._looks[pod.uid], pod.role, pod.index))
         for pod in held[:PODS_PER_LOOK]:
             self._looks[pod.uid] += 1
-            self.cache.explain(pod.uid, await self._explain(pod))
+            self.cache.explain(pod.uid, await explain(self.api, self.cache.key.namespace, pod))
 
-    async def _explain(self, pod: HeldUp) -> Cause | None:
-        for name in pod.claims:
-            claim = await self.api.get(CLAIMS, self.cache.key.namespace, name)
-            if claim is not None and as_object(claim.get("status")).get("phase") == "Pending":
-                return unprovisioned(claim, await self._warnings(uid_of(claim)))
-        return None if pod.claims else waiting_from_events(await self._warnings(pod.uid))
 
-    async def _warnings(self, uid: str) -> list[Document]:
-        fields = f"involvedObject.uid={uid},type=Warning"
-        return await self.api.list(EVENTS, self.cache.key.namespace, fields=fields, limit=EVENTS_PER_POD)
+async def explain(api: KubeClient, namespace: str, pod: HeldUp) -> Cause | None:
+    """Return why a pod does not start, by the warnings about it or its claims."""
+
+    async def warnings(uid: str) -> list[Document]:
+        return await api.list(EVENTS, namespace, fields=f"involvedObject.uid={uid},type=Warning", limit=EVENTS_PER_POD)
+
+    for name in pod.claims:
+        claim = await api.get(CLAIMS, namespace, name)
+        if claim is not None and as_object(claim.get("status")).get("phase") == "Pending":
+            return unprovisioned(claim, await warnings(uid_of(claim)))
+    return None if pod.claims else waiting_from_events(await warnings(pod.uid))

@@ -22,6 +22,7 @@ from fedjob_operator.build.names import (
 )
 from fedjob_operator.core.gpus import gpus_of, names_gpu
 from fedjob_operator.core.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView
+from fedjob_protocol._federation.routes import ADMIN_PORT
 from fedjob_protocol.credentials import REQUIRE_TLS_OPTION
 from fedjob_protocol.process import EXIT_USAGE
 from fedjob_protocol.reasons import Reason
@@ -132,10 +133,19 @@ def _last_terminated(container: Document) -> Document:
 def view(document: Document) -> PodView | None:
     """Return the view of a pod; ``None`` if no job controls it, whatever its labels say."""
     role, index, ordinal = _slot(document)
-    uid = uid_of(document)
-    if role is None or index is None or ordinal is None or not uid or job_of(document) is None:
+    if role is None or index is None or ordinal is None or not uid_of(document) or job_of(document) is None:
         return None
-    pod = _Pod(document, role)
+    return _view(document, role, index, ordinal)
+
+
+def hub_view(document: Document) -> PodView:
+    """Return the view of a hub's pod, which runs like an aggregator's. Its URL is that of the coordinator's port."""
+    found = _view(document, PodRole.AGGREGATOR, 0, 0)
+    return replace(found, url=found.url and f"https://{PodRole.AGGREGATOR}-0@{_host(document)}:{ADMIN_PORT}")
+
+
+def _view(document: Document, role: PodRole, index: int, ordinal: int) -> PodView:
+    pod, uid = _Pod(document, role), uid_of(document)
     phase, end = _phase(pod)
     # A pod holds its GPUs from scheduling to its end, also while it is being deleted.
     holds_gpus = bool(pod.spec.get("nodeName")) and not pod.is_over
@@ -162,8 +172,15 @@ def view(document: Document) -> PodView | None:
 def held_up(document: Document) -> HeldUp | None:
     """Return a pod that waits for volumes, if its status does not say why."""
     role, index, _ = _slot(document)
-    if role is None or index is None:
-        return None
+    return None if role is None or index is None else _held_up(document, role, index)
+
+
+def hub_held_up(document: Document) -> HeldUp | None:
+    """Return the same for a hub's pod."""
+    return _held_up(document, PodRole.AGGREGATOR, 0)
+
+
+def _held_up(document: Document, role: PodRole, index: int) -> HeldUp | None:
     pod = _Pod(document, role)
     volumes = entries(pod.spec.get("volumes"))
     names = (text(as_object(volume.get("persistentVolumeClaim")).get("claimName")) for volume in volumes)
@@ -244,14 +261,19 @@ def _since(pod: _Pod, phase: PodPhase) -> datetime:
             return time((pod.terminated or pod.last_terminated).get("finishedAt")) or created
 
 
-def _url(document: Document, role: PodRole, index: int) -> str | None:
-    """Return the URL of a pod; with TLS it has the name that callers verify."""
+def _host(document: Document) -> str | None:
     try:
         address = ipaddress.ip_address(text(as_object(document.get("status")).get("podIP")))
     except ValueError:
         return None
+    return f"[{address}]" if address.version == 6 else str(address)
+
+
+def _url(document: Document, role: PodRole, index: int) -> str | None:
+    """Return the URL of a pod; with TLS it has the name that callers verify."""
+    if (host := _host(document)) is None:
+        return None
     port = AGGREGATOR_PORT if role is PodRole.AGGREGATOR else CLIENT_PORT
-    host = f"[{address}]" if address.version == 6 else str(address)
     return f"https://{role}-{index}@{host}:{port}" if label(document, TLS_LABEL) == "true" else f"http://{host}:{port}"
 
 

@@ -29,6 +29,7 @@ from fedjob_operator.adapters.kube.kueue import shape_problem
 from fedjob_operator.adapters.kube.pod_cache import PodCache
 from fedjob_operator.adapters.kube.pod_view import pod_uid
 from fedjob_operator.adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
+from fedjob_operator.api.resolve import federation_of
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.status import FederatedJobStatus, KeptVolume, Serving
 from fedjob_operator.api.types import Document, as_object, entries
@@ -211,7 +212,7 @@ class KubePods:
         is_aggregator = action.role is PodRole.AGGREGATOR
         if is_aggregator:
             documents.append((SECRETS, token_secret(job, self.job_key, READER_SECRET)))
-            if has_external(job):
+            if has_external(job) and not federation_of(job.spec):
                 documents.append((SECRETS, token_secret(job, self.job_key, REGISTRATION_SECRET)))
         has_rounds = self._keeps_volumes or _has_rounds(job.status)
         claim = aggregator_claim(job, action.index, has_rounds=has_rounds) if is_aggregator else None

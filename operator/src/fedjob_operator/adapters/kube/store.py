@@ -151,13 +151,7 @@ class KubeJobStore:
 
 def parse(document: Document) -> FederatedJob:
     """Parse a resource, or raise `UnreadableJobError`."""
-    spec = json.dumps(document.get("spec"), separators=(",", ":")).encode()
-    if len(spec) > MAX_SPEC_BYTES:
-        raise UnreadableJobError(
-            f"spec: {len(spec)} bytes of JSON, more than {MAX_SPEC_BYTES}; keep large data in a ConfigMap or an image"
-        )
-    if is_nested(spec, MAX_SPEC_DEPTH):
-        raise UnreadableJobError(f"spec: nested more than {MAX_SPEC_DEPTH} levels deep; check the templates")
+    _check_size(document)
     try:
         return FederatedJob.from_document(document)
     except ValidationError as error:
@@ -165,6 +159,16 @@ def parse(document: Document) -> FederatedJob:
         more = f" (and {len(problems) - MAX_PROBLEMS} more)" if len(problems) > MAX_PROBLEMS else ""
         message = "; ".join(problems[:MAX_PROBLEMS]) or "it is not a FederatedJob"
         raise UnreadableJobError(message[: MAX_MESSAGE - len(more)] + more) from error
+
+
+def _check_size(document: Document) -> None:
+    spec = json.dumps(document.get("spec"), separators=(",", ":")).encode()
+    if len(spec) > MAX_SPEC_BYTES:
+        raise UnreadableJobError(
+            f"spec: {len(spec)} bytes of JSON, more than {MAX_SPEC_BYTES}; keep large data in a ConfigMap or an image"
+        )
+    if is_nested(spec, MAX_SPEC_DEPTH):
+        raise UnreadableJobError(f"spec: nested more than {MAX_SPEC_DEPTH} levels deep; check the templates")
 
 
 def refused_status(document: Document, problem: str, now: datetime) -> Document | None:

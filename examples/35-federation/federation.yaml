@@ -1,0 +1,8 @@
+# One address for all jobs of a namespace, published by gateway.yaml. See docs/federation-cluster.md.
+apiVersion: fedjob.dev/v1alpha1
+kind: Federation
+metadata: {name: heart}
+spec:
+  url: https://heart.example.org
+  members: [north, south, east, west]
+  plain: true                    # the Gateway ends the sites' TLS
