@@ -4,8 +4,12 @@ import json
 
 import pytest
 
+from fedjob._cluster.client import Cluster
+from fedjob._federation.hub import find_hub
 from tests.support.cluster.hubs import EXAMPLE, Heart, a_federation, example, hub_template
 from tests.support.kubectl import condition
+from tests.support.own_code import a_project
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -113,3 +117,15 @@ def test_a_job_waits_for_a_federation_of_its_own_namespace_and_leaves_it_when_de
     assert cluster.pods(home, "risk") == []
     cluster.delete(home, "risk")
     heart.until(holds=lambda status: not status["jobs"])
+
+
+def test_submitted_code_reaches_the_hub(cluster, home, heart, call, folder, tmp_path):
+    heart.create()
+    heart.until()
+    sites = {"name": "sites", "trainer": "walk.client:Walk", "external": {"federation": "heart"}}
+    done = call("submit", a_project(folder, clientGroups=[sites]), "--code")
+    assert done.returncode == 0, done.stderr
+    with cluster.proxy() as proxy:
+        hub = find_hub("heart", Cluster(kubeconfig=str(cluster.access.at(proxy.url).kubeconfig(tmp_path / "k", home))))
+        (file,) = wait_until(lambda: [file for job in hub.view().jobs for file in job.files], "the code")
+    assert (file.name, file.digest) == ("code.tar.gz", cluster.job(home, "walk")["spec"]["code"]["digest"])

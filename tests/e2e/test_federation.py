@@ -101,7 +101,7 @@ def test_a_site_runs_as_a_deployment_with_a_gpu_and_the_hub_with_a_certificate(
     on_node_port(kubectl, address, members=["north"], tlsSecretRef={"name": "public"})
     missing = until(kubectl, lambda status: status["reason"] == "VolumeMountFailed", "the cause")
     assert 'secret "public" not found' in condition(missing, "Ready")["message"]
-    certificate = make_certificate(tmp_path, host=address)
+    certificate = make_certificate(tmp_path, host=address).with_suffix(".crt")
     kubectl("create", "secret", "tls", "public", "--cert", certificate, "--key", certificate.with_suffix(".key"))
     plugin.start()
     plugin.set(1)
