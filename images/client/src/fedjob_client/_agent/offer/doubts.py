@@ -77,6 +77,9 @@ class Doubts:
         elif column.gap_codes:
             remedy = self._own([*offer.missing, "CODE"], "offer", name, "missingValues")
             yield f"{name!r} seems to have a code for a gap; if so: {remedy}"
+        if offer.unit and column.unit and name_key(offer.unit) != name_key(column.unit):
+            found = f"{name!r} is offered in {offer.unit}, but the file says {column.unit}"
+            yield f"{found}; to convert it: {self._own('NUMBER', 'offer', name, 'factor')}"
         if column.rarely_used:
             values = shortened([*map(repr, column.rarely_used)], 5)
             yield f"the categories of {name!r} name {values}, which fewer than {min_cell(self.policy)} rows have"
@@ -85,7 +88,7 @@ class Doubts:
         if column.kind is None:
             return ""
         if column.kind in UNUSABLE:
-            key = "categorical" if offer.kind == Kind.CATEGORY else "numeric"
+            key = "categorical" if offer.kind == "Category" else "numeric"
             listed = (self.policy.data[self.name].model_extra or {}).get(key, ())
             return f"; if that is a mistake: {self._own([*listed, name], key)}"
         kept = offer.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"kind", "categories"})

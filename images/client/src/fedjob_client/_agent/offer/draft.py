@@ -112,9 +112,7 @@ def with_data(
     whole = {each.path[1] for each in changes if is_offer(each.path) or (len(each.path), each.path[0]) == (2, "data")}
     document = changed(document, [*_named_columns(document, data.keys() - whole)])
     policy = _site_of(document, file)
-    for name in {each.path[1] for each in changes if each.path[0] == "data" and each.path[2:]} & policy.data.keys():
-        if not (policy.data[name].path or policy.data[name].name):  # a misspelt name would lose its rules
-            raise SettingsError(f"--set names the data set {name!r}, which has no file; use the name from --data")
+    check_data_names(policy, _parsed(text), changes)
     profiles = read_profiles(policy, policy.data)
     for name in data.keys() & policy.data.keys():
         if declared_format(policy, name) == TABLE and not (policy.strict and policy.statistics):
@@ -144,6 +142,13 @@ def checked(text: str, file: Path, federation: str) -> Site:
         raise SettingsError(f"require.secureAggregation names {rule.federation}; write {federation}")
     stated_offer(policy, {})
     return policy
+
+
+def check_data_names(policy: Site, before: Document | None, changes: Iterable[Change]) -> None:
+    """Raise `SettingsError` if a setting has created a data set without a file, as a misspelt name does."""
+    for name in {each.path[1] for each in changes if each.path[0] == "data" and each.path[2:]} & policy.data.keys():
+        if not (policy.data[name].path or policy.data[name].name or name in ((before or {}).get("data") or ())):
+            raise SettingsError(f"a setting names the data set {name!r}, which has no file; correct the name")
 
 
 def absolute(change: Change) -> Change:
@@ -197,9 +202,9 @@ def _drafted(name: str, entry: Document, profile: FileProfile, *, is_whole: bool
     if not profile.columns:
         return entry
     given = {name_key(at): (at, rule) for at, rule in (by_name(entry["offer"]) if "offer" in entry else {}).items()}
-    if lacking := sorted(given.keys() - profile.columns.keys()):
-        raise DataError(f"{entry['path']}: has no column {lacking[0]!r} for {key}.offer; correct the name")
     offer, ignored = {}, {*map(name_key, entry.get("ignore", ()))}
+    if lacking := sorted({*given, *ignored} - profile.columns.keys()):
+        raise DataError(f"{entry['path']}: has no column {lacking[0]!r} to offer or ignore; correct the name")
     for at, column in profile.columns.items():
         is_usable = column.kind in (Kind.NUMBER, Kind.CATEGORY) and at not in ignored
         if at in given or (is_usable and not (is_whole and given)):

@@ -11,13 +11,14 @@ from pathlib import Path
 from fedjob_client._agent.folder import AgentFolder
 from fedjob_client._agent.offer.changes import Change, changed, read_change, read_removal
 from fedjob_client._agent.offer.doubts import Doubts, in_policy_terms
-from fedjob_client._agent.offer.draft import Draft, absolute, checked, with_data
+from fedjob_client._agent.offer.draft import Draft, absolute, check_data_names, checked, with_data
 from fedjob_client._agent.offer.profiles import FileProfile, read_profiles
 from fedjob_client._agent.offer.yaml_text import comments, is_offer, rewritten
 from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.site import Site
-from fedjob_client.site._columns import column_terms, offered_columns
+from fedjob_client.site._column_offer import ColumnOffer
+from fedjob_client.site._columns import offered_columns
 from fedjob_client.site.policy_file import _read_document
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol.wire import printable
@@ -50,12 +51,14 @@ class PolicyEditor:
             text = rewritten(self._text, changed(document, stale))
             policy = checked(text, self._file, self._federation)
         _check_stays_listed(policy, changes)
+        check_data_names(policy, self._document, changes)
         names = [name for name in policy.data if any(_affects(change, name) for change in changes)]
         profiles = read_profiles(policy, names)
         for name in names:
             _check_fit(policy, name, profiles.get(name))
         doubts = (Doubts(policy, name, lambda words: self._folder.command(f"set {words}")) for name in names)
         lines = [printable(f"{each.name}: {line}") for each in doubts for line in each.of(profiles.get(each.name))]
+        lines += _kept_units(policy, changes)
         return [*self.store(text, [*(f"--unset {key}" for key in unset), *settings]), *lines]
 
     def store(self, text: str, settings: Sequence[str]) -> list[str]:
@@ -105,20 +108,36 @@ def _check_stays_listed(policy: Site, changes: Iterable[Change]) -> None:
 
 def _check_fit(policy: Site, name: str, profile: FileProfile | None) -> None:
     """Refuse a policy with which every job on a data set would fail, as after a misspelt name."""
-    if profile and profile.problem:
+    if profile is None:
+        return
+    if profile.problem:
         raise DataError(f"nothing was changed: {in_policy_terms(profile.problem, name)}")
-    if profile and (lacking := sorted(column_terms(policy, name).keys() - profile.columns.keys())):
+    named = [*offered_columns(policy.data[name]), *(policy.data[name].model_extra or {}).get("ignore", ())]
+    if lacking := sorted({*map(name_key, named)} - profile.columns.keys()):
         remedy = "correct the name, or in the same command set its `from` or --unset it"
-        raise DataError(f"nothing was changed: the file of {name} has no column {lacking[0]!r} to offer; {remedy}")
+        raise DataError(f"nothing was changed: the file of {name} has no column {lacking[0]!r}; {remedy}")
+
+
+def _columns_with(
+    policy: Site, changes: Iterable[Change], *parts: str
+) -> Iterator[tuple[tuple[str, ...], ColumnOffer]]:
+    """Yield the key and the new offer of each column of which one of these parts has changed."""
+    for path in (change.path for change in changes):
+        if is_offer(path[:3]) and len(path) == 5 and path[4] in parts and path[1] in policy.data:
+            offer = offered_columns(policy.data[path[1]])
+            yield from (((*path[:3], at), offer[at]) for at in offer if name_key(at) == name_key(path[3]))
 
 
 def _replaced_categories(policy: Site, changes: Iterable[Change]) -> Iterator[Change]:
     """Remove the categories that have become gaps, which a job would otherwise take for classes."""
-    for change in changes:
-        if not is_offer(change.path[:3]) or change.path[4:] != ("missingValues",) or change.path[1] not in policy.data:
-            continue
-        for name, column in offered_columns(policy.data[change.path[1]]).items():
-            if name_key(name) == name_key(change.path[3]) and column.rule().keys() <= {"from", "missing"}:
-                kept = [at for at in column.categories or () if value_key(at) not in map(value_key, column.missing)]
-                if len(kept) < len(column.categories or ()):
-                    yield Change((*change.path[:4], "categories"), kept or None)
+    for path, column in dict(_columns_with(policy, changes, "missingValues", "missing")).items():
+        kept = [at for at in column.categories or () if value_key(at) not in map(value_key, column.missing)]
+        if len(kept) < len(column.categories or ()) and column.rule().keys() <= {"from", "missing"}:
+            yield Change((*path, "categories"), kept or None)
+
+
+def _kept_units(policy: Site, changes: Sequence[Change]) -> Iterator[str]:
+    stated = dict(_columns_with(policy, changes, "unit"))
+    for path, column in dict(_columns_with(policy, changes, "factor", "shift")).items():
+        if column.unit and path not in stated:
+            yield f"{Change((*path, 'unit'), None).key} is still {column.unit}; set it if the result has another unit"

@@ -72,7 +72,8 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     numeric = frozenset(key for key, each in terms.items() if each.kind is Kind.NUMBER)
     grid = recoded(raw, settings, Wanted(ignored=ignored, numeric=numeric), [])
     keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
-    grid = with_terms(grid, {at: terms[key] for at, key in enumerate(keys) if key in terms and terms[key].kind})
+    identifiers = {key for key, each in terms.items() if each.kind is Kind.IDENTIFIER}
+    grid = with_terms(grid, {place: terms[key] for place, key in enumerate(keys) if key in identifiers})
     cells, counts = Columns(grid, settings, notes), Counter(keys)
     columns = {
         key: _column(grid, cells, place, terms.get(key), query.min_cell, is_released=key in released)

@@ -57,7 +57,7 @@ def rewritten(text: str, document: Document) -> str:
     """Return a text with this content. It keeps the comments, unless aliases or the like need a new layout."""
     newline, text = "\r\n" if "\r\n" in text else "\n", text.replace("\r\n", "\n").removesuffix("\n") + "\n"
     with suppress(ValueError):
-        if _is_block(root := yaml.compose(text, _Loader)):
+        if (root := yaml.compose(text, _Loader)) and _is_block(root):
             for start, end, new in reversed([*_edits(text, root, _parsed(text), document, ())]):
                 text = text[:start] + new + text[end:]
         if _is_same(_parsed(text), document):
@@ -72,7 +72,7 @@ def _is_same(first: Any, second: Any) -> bool:
     return repr(first) == repr(second)
 
 
-def _is_block(node: yaml.Node | None) -> bool:
+def _is_block(node: yaml.Node) -> bool:
     return isinstance(node, yaml.CollectionNode) and not node.flow_style and bool(node.value)
 
 

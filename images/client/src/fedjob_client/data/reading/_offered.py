@@ -21,7 +21,7 @@ def with_terms(grid: Grid, terms: Mapping[int, ColumnTerms]) -> Grid:
     """Return the grid with the policy's units and identifiers."""
     for place, stated in terms.items():
         facts = grid.facts_of(place)
-        if facts.former_name or (stated.unit and stated.unit not in facts.title):  # a title may repeat the file's name
+        if facts.former_name or (stated.unit and not facts.title):  # a title may repeat the file's name
             grid = grid.changed(place, title=stated.unit or "")
         if stated.kind is Kind.IDENTIFIER:
             grid = grid.changed(place, kind=stated.kind)

@@ -40,7 +40,10 @@ class WholeFile:
     def check_names(self, terms: StrictTerms) -> None:
         """Raise `RefusedError` if the policy names a column that the file lacks, and so may have under a new name."""
         rule, lacking = "ignore", terms.withheld - {*self.keys, *self.keys_in_file}
-        if terms.offered:  # a withheld column then stays hidden under any name
+        if terms.offered:
+            if lacking:  # it may be a misspelling of an offered name, or a name that jobs must not learn
+                found = f"the site's ignore names a column that the file of {terms.data} lacks"
+                raise RefusedError(f"strict: {found}; correct or remove it in the site's policy")
             rule, lacking = "offer", frozenset(terms.offered) - {*self.keys}
         if lacking:
             found = f"the site's {rule} names {shortened(sorted(lacking), 3)}, which the file of {terms.data} lacks"
