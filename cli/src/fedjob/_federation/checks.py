@@ -84,6 +84,10 @@ class Fit:
         for site, offer in self.offers.items():
             yield from ((site, text) for text in refusals(spec, self.config, offer, sent))
             yield from ((site, text) for text in sum_refusals(spec, self.config, offer, can_hide=can_hide))
+        rules = {site: sorted({*at.allow}) for site, at in self.offers.items() if at.requires_secure_aggregation}
+        if is_secure(spec) and len({*map(tuple, rules.values())}) > 1:
+            problem = "require.secureAggregation has `allow: [{}]`; ask the sites to agree on one list"
+            yield from ((site, problem.format(", ".join(allowed))) for site, allowed in rules.items())
 
     def _roster_refusals(self) -> Findings:
         offers = self.offers if is_secure(self.job.spec) else {}

@@ -26,7 +26,7 @@ def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Find
     for site in offers:
         own = {key: parts[site].name for key, parts in columns.items() if site in parts}
         for key in sorted((used | stated) - own.keys()) if own else ():
-            near = near_names(key, own.keys() - used) or [at for at in own if at.startswith(key) and at not in used]
+            near = near_names(key, own) or [at for at in own if at.startswith(key)]
             hint = f"did you mean {own[near[0]]!r}?" if near else f"it has {shortened([*own.values()], 12)}"
             yield site, f"{config.data.name} has no column {key!r}; {hint}"
     yield from other_units(config, columns)

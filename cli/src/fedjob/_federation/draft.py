@@ -8,7 +8,7 @@ from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import Fit, Offers
 from fedjob._federation.offered_values import Parts, has_words, name_of, spellings, stated_factors, united
 from fedjob._federation.overview import MAX_NAMED
-from fedjob._federation.policy_checks import UNEQUAL_WEIGHTS
+from fedjob._federation.policy_checks import UNEQUAL_WEIGHTS, allows
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.tables import (
     NUMBERS,
@@ -169,7 +169,7 @@ def _check_event(fit: Fit) -> None:
 
 
 def _for_secure_sums(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
-    has_free_weights = all(UNEQUAL_WEIGHTS in offer.allow for offer in fit.offers.values())
+    has_free_weights = all(allows(offer, UNEQUAL_WEIGHTS) for offer in fit.offers.values()) and not fit.awaited
     if traits(fit.job.spec).trains and "weighting" not in spec["strategy"] and not has_free_weights:
         spec["strategy"]["weighting"] = "Uniform"
         yield "the weighting is Uniform, as the sites allow no unequal weights in a secure sum"

@@ -27,7 +27,9 @@ LAUNCH_SECONDS: Final = 3.0
 """Time for a `serve` that was started together with this command to take its folder."""
 START_SECONDS: Final = 60.0
 """Time for the hub of a running `serve` to answer."""
-POLL_SECONDS: Final = 0.05
+OFFER_SECONDS: Final = 10.0
+"""Time for a site that has just joined to send its offer."""
+POLL_SECONDS: Final = 0.1
 _Answer = TypeVar("_Answer", bound=BaseModel)
 
 
@@ -91,8 +93,13 @@ class Hub:
 
     def offers(self) -> dict[str, SiteOffer | None]:
         """Return the sites that a job has by default, each with its offer once it has joined."""
-        sites, catalogue = self.view().sites, self.catalogue()
-        return {site.name: catalogue.sites.get(site.name) for site in sites if site.state is not SiteState.LEFT}
+        deadline = time.monotonic() + OFFER_SECONDS
+        while True:
+            connected = {site.name for site in self.view().sites if site.state is SiteState.CONNECTED}
+            offers = self.catalogue().sites
+            if all(offers[site] for site in connected & offers.keys()) or time.monotonic() > deadline:
+                return offers
+            time.sleep(POLL_SECONDS)
 
     def invite(self, site: str) -> Invitation:
         """List a site and return its invitation, which replaces an unused one."""

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from fedjob._federation.offered_values import has_words, spellings
-from fedjob_operator.api.resolve import is_secure, study_parameters, update_weighting
+from fedjob_operator.api.resolve import is_secure, min_reports, num_clients, study_parameters, update_weighting
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
 from fedjob_protocol._formula.tree import SITE
@@ -68,15 +68,22 @@ def _study_model(study: StudyParameters, data: OfferedDataSet) -> str | None:
     return None
 
 
+def allows(offer: SiteOffer, allowance: str) -> bool:
+    """Return whether a site accepts a leak of secure sums. One that does not demand them accepts all."""
+    return allowance in offer.allow or not offer.requires_secure_aggregation
+
+
 def sum_refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, *, can_hide: bool) -> Iterator[str]:
     """Yield why a site would refuse a job's sums; ``can_hide`` is false if the federation is too small for masks."""
     if not is_secure(spec):
         if offer.requires_secure_aggregation and can_hide:
             yield "secure sums are demanded; add spec.privacy.secureAggregation, which needs three sites"
         return
-    if update_weighting(spec) is not Weighting.UNIFORM and UNEQUAL_WEIGHTS not in offer.allow:
+    if update_weighting(spec) is not Weighting.UNIFORM and not allows(offer, UNEQUAL_WEIGHTS):
         remedy = f"set spec.strategy.weighting to Uniform, or ask all sites to allow {UNEQUAL_WEIGHTS}"
         yield f"weights by examples could reveal a site in a secure sum; {remedy}"
+    if min_reports(spec) < num_clients(spec) and not allows(offer, CHANGING_ROSTER):
+        yield f"secure sums need all sites in each round; correct spec.roundPolicy, or ask for {CHANGING_ROSTER}"
     if config.model.exclude or config.traits.keeps_memory:
         found = "spec.model.exclude" if config.model.exclude else spec.strategy.name
         yield f"{found} keeps state at each site, which a federation's secure sums rule out; do without it"
@@ -84,7 +91,7 @@ def sum_refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer,
 
 def roster_refusal(offer: SiteOffer, absent: Sequence[str]) -> str | None:
     """Return why a site would refuse secure sums that lack some sites of its list of keys."""
-    if not absent or CHANGING_ROSTER in offer.allow:
+    if not absent or allows(offer, CHANGING_ROSTER):
         return None
     found = f"secure sums without {shortened(absent, 5)} are refused, as the difference of two jobs could show a site"
     return f"{found}; ask all sites for `allow: [{CHANGING_ROSTER}]` below require.secureAggregation"

@@ -106,3 +106,24 @@ def test_the_known_modules_are_those_of_the_image(image):
         absent = lacking([module], has_torch=image == "client-torch")
         known |= set() if (lacking_in_aggregator([module]) if image == "aggregator" else absent) else names
     assert known == pinned & installed
+
+
+PRIVATE = {
+    "north.invitation": "",
+    "renamed.json": '{"hub": {}, "site": "north", "secret": "", "expiresAt": ""}',
+    "federations/heart/hub.json": "",
+    "elsewhere/heart/serve/lock": "",
+    "elsewhere/heart/access.json": "",
+    "state/party.key": "",
+    "state/site.yaml": "",
+    "state/_federation/jobs/a/own.py": "",
+}
+
+
+def test_invitations_hubs_and_state_folders_are_not_sent_even_by_name(tmp_path):
+    (tmp_path / "link.yaml").symlink_to("state/site.yaml")
+    files = PRIVATE | {"main.py": f"FILES = {[*PRIVATE, 'link.yaml']}", "own/federations/code.py": ""}
+    assert select(tmp_path, files, include=["*"]).files.keys() == {"main.py", "own/federations/code.py"}
+    for name in (*PRIVATE, "link.yaml"):
+        with pytest.raises(UsageError, match="is private to a hub or a site"):
+            select(tmp_path, {}, include=[name])

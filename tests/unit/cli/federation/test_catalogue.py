@@ -1,0 +1,204 @@
+"""Drafting and checking a job from the offers of its sites."""
+
+from pathlib import Path
+
+import pytest
+
+import fedjob
+from fedjob._cluster.code import packing
+from fedjob._cluster.code.images import Image
+from fedjob._federation.checks import Fit, check_offers
+from fedjob._federation.draft import draft_for
+from fedjob._local.code import Code
+from fedjob._manifest.reading import check_document
+from fedjob._manifest.tables import Request
+from fedjob_protocol._federation.analysis import Analysis
+from fedjob_protocol._federation.catalogue import SiteOffer
+from fedjob_protocol._federation.units import unit_conflicts, unit_key
+
+COLUMNS = {
+    "age": {},
+    "weight": {"unit": "kg"},
+    "sex": {"kind": "Category", "categories": ["female", "male"]},
+    "stage": {"categories": ["1", "2", "3"]},
+    "ill": {"categories": ["no", "yes"]},
+}
+FORMULA = "ill ~ age + weight + sex"
+
+
+def offer(columns=None, name="patients", *, records=False, **terms):
+    given = (COLUMNS | (columns or {})).items()
+    listed = [{"name": key, "kind": "Number", **own} for key, own in given if own is not None]
+    usual = {
+        "trainers": [f"builtin:{model}" for model in ("logistic", "linear", "cox", "softmax")],
+        "algorithms": ["FedAvg", "Newton", "Study"],
+        "requires_secure_aggregation": True,
+    }
+    data = {"format": "table", "rows": 200, "columns": listed, "requires_record_privacy": records}
+    return SiteOffer(data={name: data}, **usual | terms)
+
+
+def words(*values):
+    return {"kind": "Category", "categories": values}
+
+
+OFFERS = dict.fromkeys(("north", "south", "east"), offer())
+
+
+def drafted(offers=OFFERS, formula=None, *, data=None, secure=None, model=None, study=None, **parameters):
+    study = {"formula": formula, **(study or {})} if formula else {}
+    request = Request(tables=(), parameters=parameters, folder=Path(), model=model, study=study)
+    return draft_for("heart", offers, request, data=data, secure=secure)
+
+
+def a_job(*overrides):
+    return check_document(drafted(formula=FORMULA).document, overrides)
+
+
+def test_a_formula_declares_its_columns_and_levels_only_where_it_needs_them():
+    offers = OFFERS | {"east": offer({"stage": {"categories": ["2", "10"]}}), "west": None}
+    found = drafted(offers, "ill ~ sex + factor(stage)", study={"subset": "age > 18"})
+    assert found.document["spec"]["clientGroups"] == [{"name": "sites", "external": {"federation": "heart"}}]
+    assert found.document["spec"]["privacy"]["columns"] == [
+        {"name": "ill"},
+        {"name": "sex", "categories": ["female", "male"]},
+        {"name": "stage", "categories": ["1", "2", "3", "10"]},
+    ]
+    assert found.notes[-1].startswith("yet to join: west")
+
+
+@pytest.mark.parametrize(
+    ("label", "model", "strategy", "classes"),
+    [
+        ("ill", "logistic", {"name": "Newton"}, ["no", "yes"]),
+        ("age", "linear", {"name": "Newton"}, None),
+        ("stage", "linear", {"name": "Newton"}, None),
+        ("ward", "softmax", {"name": "FedAvg", "weighting": "Uniform"}, ["a", "b", "c"]),
+    ],
+)
+def test_the_label_decides_model_classes_and_weighting(label, model, strategy, classes):
+    spec = drafted(dict.fromkeys(OFFERS, offer({"ward": words("c", "a", "b")})), label=label).document["spec"]
+    assert (spec["model"]["name"], spec["strategy"]) == (model, strategy)
+    assert spec["data"]["parameters"].get("classes") == classes
+    assert {column["name"] for column in spec["privacy"]["columns"]} == {*COLUMNS, "ward"} - {label}
+
+
+@pytest.mark.parametrize("outcome", [{"label": "ill"}, {"formula": "ill ~ ."}])
+def test_a_column_of_only_some_sites_is_left_out_with_a_note(outcome):
+    found = drafted(OFFERS | {"east": offer({"stage": None})}, **outcome)
+    assert found.document["spec"]["data"]["parameters"]["ignore"] == ["stage"]
+    assert "stage" not in str(found.document["spec"]["privacy"])
+    assert "only some sites offer: stage" in str(found.notes)
+
+
+def test_two_sites_do_without_secure_sums():
+    found = drafted({"north": offer(), "south": offer()}, FORMULA)
+    assert "privacy" not in found.document["spec"]
+    assert "cannot hide fewer than three" in found.notes[0]
+
+
+def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
+    offers = OFFERS | {"west": offer(name="images")}
+    found = drafted(offers, FORMULA, data="patients")
+    assert found.document["spec"]["clientGroups"][0]["external"]["members"] == [*OFFERS]
+    assert "secure sums without west are refused" in found.warnings[0]
+    job = check_document(found.document)
+    with pytest.raises(fedjob.ManifestError, match="ChangingRoster"):
+        Fit(job, offers).check()
+    assert Fit(job, offers | dict.fromkeys(OFFERS, offer(allow=["ChangingRoster"]))).check() == []
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"formula": "ill ~ wieght"}, "north, south, east: patients has no column 'wieght'; did you mean 'weight'"),
+        ({"label": "il"}, "did you mean 'ill'"),
+        ({"label": "ill", "data": "patient"}, "offer patients, but not 'patient'"),
+        ({"label": "ill", "secure": False}, "secure sums are demanded"),
+        ({"label": "ill", "recode": {"age": {}}}, "is not for a federation"),
+        ({"label": "ill", "model": "logistc"}, "logistic"),
+        ({"label": "sex", "positive": ["woman"]}, "female, male, but positive lists none"),
+        ({"label": "stage", "model": "logistic"}, "list those that count as the event"),
+        ({"formula": "Surv(age, ill) ~ sex"}, "exact event times are not allowed"),
+        ({"formula": "ill ~ factor(age)"}, "need the values of column 'age'"),
+        ({"formula": "ill ~ age +"}, "formula"),
+        ({"label": "ill", "offers": {"north": None}}, "wait for north to join"),
+    ],
+)
+def test_a_draft_that_could_not_run_is_refused(given, message):
+    with pytest.raises(fedjob.FedjobError, match=message):
+        drafted(**given)
+
+
+@pytest.mark.parametrize(
+    ("south", "message"),
+    [
+        (offer(name="cases"), "the data 'patients' are not offered, only cases"),
+        (
+            offer({"weight": None, "weight_in_kilos": {}}),
+            "patients has no column 'weight'; did you mean 'weight_in_kilos'",
+        ),
+        (offer({"weight": {"unit": "lb"}}), "column 'weight' has the unit 'lb', but 'kg' at north, east"),
+        (offer({"sex": {"categories": ["1", "2"]}}), "column 'sex' has the kind Number, but Category at north, east"),
+        (offer({"sex": words("m", "w")}), "column 'sex' has m, w, but female, male at north, east"),
+        (offer({"sex": words("Female", "Male", "x")}), "column 'sex' has 'x', which privacy.columns lacks"),
+        (offer({"sex": words("femal", "male")}), "column 'sex' has 'femal', which privacy.columns lacks; is 'female'"),
+        (offer(trainers=["builtin:cox"]), "builtin:logistic is not allowed, only builtin:cox"),
+        (offer(algorithms=["Newton"]), "Study is not allowed, only Newton"),
+        (offer(records=True), "patients demands differential privacy"),
+    ],
+)
+def test_a_check_names_the_site(south, message):
+    with pytest.raises(fedjob.ManifestError) as caught:
+        Fit(a_job(), OFFERS | {"south": south}).check()
+    (problem,) = caught.value.problems
+    assert problem.message.startswith(f"south: {message}")
+
+
+def test_harmless_differences_pass_and_an_unstated_unit_is_a_warning():
+    south = offer({"sex": words("MALE"), "age": {"categories": ["0"]}, "stage": words("i"), "weight": {}}, trainers=[])
+    (warning,) = Fit(a_job(), OFFERS | {"south": south}).check()
+    assert warning.startswith("south: column 'weight' states no unit")
+
+
+def test_an_unknown_member_is_named():
+    with pytest.raises(fedjob.ManifestError, match="heart has no site nort, only north"):
+        Fit(a_job("spec.clientGroups[0].external.members=[nort, south, east]"), OFFERS)
+
+
+def test_latecomers_cannot_outvote_the_unit_that_a_job_began_with():
+    analysis = Analysis.model_construct(config=Fit(a_job(), OFFERS).config, sites=(*OFFERS, "west"))
+    offers = dict.fromkeys(OFFERS, offer({"weight": {"unit": "lb"}})) | {"north": offer()}
+    assert unit_conflicts(analysis, offers).keys() == {"north"}
+    assert unit_conflicts(analysis, offers, settled=["north"]).keys() == {"south", "east"}
+
+
+def test_units_differ_by_more_than_their_spelling():
+    assert [*map(unit_key, ["\N{MICRO SIGN}mol / L", "mm Hg", "Years"])] == [
+        *map(unit_key, ["umol/l", "mmhg", "years"])
+    ]
+    assert len({*map(unit_key, ["g/l", "G/l", "mU", "MU"])}) == 4
+
+
+@pytest.fixture
+def own(tmp_path):
+    (tmp_path / "own.py").write_text("class Own: ...")
+    return check_document(drafted(label="ill", model="softmax").document, ["spec.clientGroups[0].trainer=own:Own"])
+
+
+def test_code_is_sent_unless_all_sites_have_the_class(own, tmp_path):
+    having, asking, code = offer(trainers=["own:Own"]), offer(accepts_code=True), Code(tmp_path)
+    assert not check_offers(own, dict.fromkeys(OFFERS, having), code)
+    assert check_offers(own, dict.fromkeys(OFFERS, asking), code)
+    with pytest.raises(fedjob.ManifestError, match=": east: code is not accepted"):
+        check_offers(own, dict.fromkeys(OFFERS, asking) | {"east": offer()}, code)
+
+
+@pytest.mark.parametrize(("goes_to_sites", "groups"), [(True, ["sites"]), (False, [])])
+def test_code_for_an_evaluator_names_the_sites_only_if_they_need_it(own, tmp_path, monkeypatch, goes_to_sites, groups):
+    monkeypatch.setattr(packing, "default_image", lambda *_, **__: Image.STOCK)
+    job = check_document(
+        own.model_dump(mode="json", by_alias=True, exclude_unset=True), ["spec.evaluation.modes=[Evaluator]"]
+    )
+    archive = packing.archive_for(None, job, Code(tmp_path, goes_to_sites=goes_to_sites), is_wanted=False, include=())
+    assert (archive.files, archive.fields["groups"]) == (["own.py"], groups)

@@ -1,0 +1,85 @@
+"""The coordinator's commands, as far as they need no hub."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from fedjob import UsageError
+from fedjob.__main__ import cli
+from fedjob._cli import federation
+from fedjob._federation.folder import PARENT_VARIABLE, find_folder
+from fedjob._federation.hub import Hub
+from fedjob._federation.overview import changes
+from fedjob_protocol._federation.admin_api import FederationView
+from tests.support.runs import write_manifest
+from tests.unit.cli.federation.test_catalogue import FORMULA, drafted
+
+KEY, DIGEST = f"ed25519:{'1' * 64}", f"sha256:{'1' * 64}"
+VIEW = {"name": "heart", "id": KEY, "url": "https://localhost", "version": "1"}
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv(PARENT_VARIABLE, raising=False)
+
+
+def test_the_nearest_folder_is_found_unless_a_variable_names_another(tmp_path, monkeypatch):
+    for parent in ("federations", "project/federations", "other"):
+        (tmp_path / parent / "heart").mkdir(parents=True)
+    assert find_folder("heart").path == tmp_path / "federations/heart"
+    assert find_folder("heart", tmp_path / "project/jobs").path == tmp_path / "project/federations/heart"
+    with pytest.raises(UsageError, match=r"no federation hart .* \(there is heart\)"):
+        find_folder("hart")
+    monkeypatch.setenv(PARENT_VARIABLE, "other")
+    assert find_folder("heart").path == tmp_path / "other/heart"
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("run FILE --listen 127.0.0.1:0", "remove --listen"),
+        ("server FILE --port 0", "start `fedjob federation serve heart`"),
+        ("submit FILE --federation lung", "is for the federation heart, not lung"),
+        ("federation show ../heart", "cannot be the name of a federation"),
+        ("init new.yaml --data patients --label ill", "need --federation"),
+    ],
+)
+def test_a_wrong_command_is_refused_and_leaves_nothing(tmp_path, monkeypatch, command, message):
+    monkeypatch.setattr("fedjob_protocol.forkserver.ForkServer.prepare", lambda _: None)
+    monkeypatch.setattr("fedjob._cli.run.interrupt_on_signals", lambda: None)
+    file = write_manifest(tmp_path, drafted(formula=FORMULA).document)
+    done = CliRunner().invoke(cli, command.replace("FILE", file.name))
+    assert (done.exit_code, [*tmp_path.iterdir()]) == (2, [file])
+    assert message in done.output
+
+
+def test_texts_of_sites_stay_text(monkeypatch):
+    text = "[red]a[/b]\x1b[2J\x9b\nnext:"
+    site = {"name": "north", "state": "Connected", "version": text, "verdict": "Rejected", "message": text}
+    job = {"tag": "1", "uid": "a", "name": "a", "announcedAt": "2020-01-01T00:00:00Z", "state": "Active"}
+    view = VIEW | {"sites": [site], "jobs": [job | {"analysis": DIGEST, "keys": DIGEST, "sites": [site]}]}
+    offer = {
+        "trainers": [text],
+        "data": {"patients": {"columns": [{"name": text, "unit": text, "categories": [text]}]}},
+    }
+
+    class Answers:
+        def request(self, _method, path, _body):
+            return json.dumps({"federation": "heart", "sites": {"north": offer}} if "catalogue" in path else view)
+
+    monkeypatch.setattr(federation, "running_hub", lambda name, _: Hub(name, Answers()))
+    output = CliRunner().invoke(cli, "federation show heart", color=True).output
+    assert output.count("[red]a[/b] [2J  next:") == 6
+    assert output.replace("\n", "").isprintable()
+
+
+def test_joins_and_departures_get_a_line_each():
+    def view(**states):
+        sites = [{"name": name, "state": at, "key": None if at == "Invited" else KEY} for name, at in states.items()]
+        return FederationView(**VIEW, sites=sites)
+
+    before = view(a="Invited", b="Connected", c="Connected", d="Connected", e="Connected")
+    now = view(a="Connected", b="Absent", c="Left", d="Connected")
+    assert [*changes(before, now)] == ["a has joined", "b is not connected", "c has left", "e is removed"]
