@@ -10,7 +10,8 @@ from fedjob_aggregator.http.access import RIGHTS, may
 from fedjob_aggregator.members.groups import Group, open_group
 from fedjob_aggregator.members.registry import REGISTERED_FILE
 from fedjob_protocol.aggregator_api import KnownMember
-from fedjob_protocol.registration import ExternalGroup
+from fedjob_protocol.credentials import site_token
+from fedjob_protocol.registration import ExternalGroup, ExternalGroups, RegisterRequest
 from tests.unit.aggregator.harness import SECRETS, running
 from tests.unit.aggregator.test_registration_http import as_client, poll, register, token_of
 
@@ -99,3 +100,34 @@ async def test_a_member_that_was_stored_without_its_token_shows_it_again(tmp_pat
     async with serving(tmp_path, named(tmp_path)) as api:
         assert await status_of(api) == 200
         assert [member.client for member in api.service.registrations.members()] == [1]
+
+
+def federated(members=("hill", "bay"), **others):
+    return Group(external=ExternalGroup(group="sites", first=0, count=2, members=members, has_hub=True), **others)
+
+
+@pytest.mark.parametrize("members", [("hill", "bay"), ()])
+async def test_a_federation_has_no_other_tokens_than_those_of_its_hub(tmp_path, members):
+    async with serving(tmp_path, federated(members, token="shared", tokens=named(tmp_path).tokens)) as api:
+        for token in ("", "shared", "key-of-bay", site_token("other", "bay"), site_token(SECRETS["key"], "cape")):
+            assert await join(api, token) == 401
+
+
+async def test_the_sites_of_a_hub_share_a_host_and_stay_until_the_key_changes(tmp_path):
+    settings = {**SECRETS, "groups": (federated(),), "max_clients_per_host": 1}
+    async with running(tmp_path / "first", **settings) as api:
+        assert await join(api, site_token(SECRETS["key"], "bay")) == 201
+        registrations = api.service.registrations
+        shown = site_token(SECRETS["key"], "hill")
+        assert registrations.accept(RegisterRequest(boot_id="boot-0"), peer="127.0.0.1", shown=shown).index == 0
+    async with running(tmp_path / "first", **settings) as api:
+        assert await status_of(api) == 200
+    async with running(tmp_path / "standby", **settings) as api:
+        await api.service.registrations.adopt(registrations.known())
+        api.service.registrations.allow(ExternalGroups(groups=(federated().external,)))
+        assert await status_of(api) == 200
+    async with running(tmp_path / "first", **settings | {"key": "new"}) as api:
+        assert await status_of(api) == 401
+        assert await join(api, site_token(SECRETS["key"], "bay")) == 401
+        assert await join(api, site_token("new", "bay")) == 201
+        assert api.service.registrations.admitted_index("boot-1") == 1

@@ -1,10 +1,11 @@
 """Groups of members, and the tokens that admit to them."""
 
 import hmac
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from fedjob_protocol.credentials import site_token
 from fedjob_protocol.registration import (
     ExternalGroup,
 )
@@ -22,17 +23,24 @@ class Group:
     """Required to register; ``None``: nothing is."""
     tokens: Path | None = None
     """Folder with the token of each member, in a file of its name."""
+    key: str | None = field(default=None, repr=False)
+    """The aggregators' key, from which the tokens of a federation's sites follow."""
+
+    @property
+    def has_names(self) -> bool:
+        """True if each member needs a token of its own."""
+        return bool(self.external.members) or self.external.has_hub
 
     def accepts(self, shown: str | None) -> bool:
         """Return whether a client with this token may register."""
-        if self.external.members:
+        if self.has_names:
             return self.member(shown) is not None
         return self.token is None or same_secret(self.token, shown)
 
     def member(self, shown: str | None) -> int | None:
         """Return the index of the member with this token."""
         for position, name in enumerate(self.external.members):
-            if shown and self.tokens and same_secret(_read_token(self.tokens / name), shown):
+            if shown and same_secret(self.current_token(name) or "", shown):
                 return self.external.first + position
         return None
 
@@ -43,8 +51,10 @@ class Group:
 
     def current_token(self, name: str | None) -> str | None:
         """Return the token that a client needs now: ``None`` if it needs none, an empty one if none admits it."""
-        if not self.external.members:
+        if not self.has_names:
             return self.token
+        if self.external.has_hub:
+            return site_token(self.key, name) if self.key and name else ""
         return _read_token(self.tokens / name) if self.tokens and name else ""
 
 

@@ -112,7 +112,7 @@ class Registrations:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.relay = Relay()
-        self._groups = self._first_groups = groups
+        self._groups = self._first_groups = tuple(replace(group, key=key) for group in groups)
         self._max_clients, self._max_per_host = max_clients, max_per_host
         self._key = key
         self._file = folder / REGISTERED_FILE
