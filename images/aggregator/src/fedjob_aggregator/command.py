@@ -12,11 +12,14 @@ from typing import NoReturn
 from pydantic import ValidationError
 from starlette.types import ASGIApp
 
+from fedjob_aggregator._hub.settings import HubSettings
 from fedjob_aggregator.app import Settings, create_app, create_service
 from fedjob_aggregator.http.server import AggregatorProtocol, Encrypted
 from fedjob_aggregator.members.groups import Group, open_group
 from fedjob_aggregator.metrics import MetricsRecorder
+from fedjob_protocol.config import TERMINATION_LOG_VARIABLE
 from fedjob_protocol.credentials import AGGREGATOR_KEY_VARIABLE, TOKEN_VARIABLE
+from fedjob_protocol.errors import FedJobError, Refusal
 from fedjob_protocol.http_application import describe
 from fedjob_protocol.http_server import HttpServer, open_ports, server_config
 from fedjob_protocol.options import program
@@ -43,10 +46,12 @@ from fedjob_protocol.registration import (
     registration_variable,
 )
 from fedjob_protocol.stored import FolderError
+from fedjob_protocol.system import allow_open_files
 
 PROGRAM = "fedjob-aggregator"
 EPILOGUE = f"""{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key for all others.
 Without them, requests need no credential."""
+HUB_EPILOGUE = f"{TOKEN_VARIABLE} is the credential of the coordinator. Without it, the hub writes one to its folder."
 
 main = program(PROGRAM, epilogue=EPILOGUE)
 
@@ -67,6 +72,36 @@ def run(*, options: Settings = Settings()) -> None:
     metrics = MetricsRecorder()
     listening = open_ports(PROGRAM, settings, metrics.registry, _open_to_all(settings))
     serve(settings, listening, metrics, tls)
+
+
+@main.command(help_epilogue=HUB_EPILOGUE)
+def hub(*, options: HubSettings) -> None:
+    """Serve a federation: know its sites, admit its jobs, and forward the requests of their members.
+
+    Once it serves, it prints one line of JSON with the address for the coordinator. SIGTERM stops it cleanly.
+    """
+    from fedjob_aggregator._hub.server import HubServer  # noqa: PLC0415 - aiohttp takes a while to import
+
+    log_to_stderr(options.log_level)
+    allow_open_files()
+    try:
+        with stop_on_signals(lambda: exit_now(0)):  # it may wait for the folder's lock
+            server = HubServer(options, os.environ, lambda url: announce(PROGRAM, url, secrets.token_hex(8)))
+    except FolderError as error:
+        _give_up(error.reason, str(error), EXIT_FATAL)
+    except (OSError, Refusal) as error:
+        _give_up(Reason.VOLUME_UNAVAILABLE, f"cannot use the folder {options.folder}: {error}", EXIT_FATAL)
+    except FedJobError as error:
+        _give_up(Reason.INVALID_SPEC, str(error), EXIT_USAGE)
+    server.http.run([server.admin_socket])
+    exit_now(0)
+
+
+def _give_up(reason: Reason, problem: str, code: int) -> NoReturn:
+    if os.environ.get(TERMINATION_LOG_VARIABLE):
+        leave_termination(os.environ, reason, problem)
+    sys.stderr.write(f"{PROGRAM}: {problem}\n")
+    exit_now(code)
 
 
 def _pod_tls(settings: Settings) -> tuple[str | None, ssl.SSLContext | None]:
@@ -95,7 +130,7 @@ def _open_to_all(settings: Settings) -> str | None:
     """Describe the access that needs no credential, and how to prevent it; ``None`` if there is none."""
     if settings.token is None:
         return f"anyone may use it without {TOKEN_VARIABLE}"
-    if any(group.token is None and not group.external.members for group in settings.groups):
+    if any(group.token is None and not group.has_names for group in settings.groups):
         return f"anyone may register without {REGISTRATION_TOKEN_VARIABLE}"
     return None
 
