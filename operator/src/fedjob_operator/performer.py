@@ -151,7 +151,9 @@ def _pause_after(action: Action, answer: Answer) -> float:
             return URGENT_SECONDS if action.is_urgent else ASK_SECONDS
         case actions.Announce() if isinstance(answer, JobView) and answer.tag == action.seen:
             return URGENT_SECONDS  # a hub that is stopping does not wait
-        case actions.CreatePod() | actions.DeletePod() | actions.DeleteJob() | actions.Appoint() | actions.ShareCode():
+        case actions.CreatePod() | actions.DeletePod() | actions.DeleteJob() | actions.Appoint():
+            return SEEN_SECONDS
+        case actions.ShareCode() | actions.ShareReport():
             return SEEN_SECONDS
         case _:
             return 0.0

@@ -101,6 +101,7 @@ class Driver:
             clock=lambda: world.simulation.now,
             on_change=lambda *_: None,
             platform=platform,
+            hub=world.new_hub(),
         )
         self.wake = self._reconciler.wake
         self._task = asyncio.create_task(self._run())

@@ -118,7 +118,8 @@ class Invariants:
         if after.phase is not before.phase:
             known = after.phase in TRANSITIONS[before.phase]
             require(known, f"the phase went from {before.phase} to {after.phase}")
-        require(before.phase not in TERMINAL or after == before, "a finished job was changed")
+        published = before.model_copy(update={"federation": after.federation})
+        require(before.phase not in TERMINAL or after == published, "a finished job was changed")
         if after.current_round is not None:
             self._intended(before.current_round, after.current_round, after)
 

@@ -21,7 +21,7 @@ from fedjob_operator.core.decide import decide
 from fedjob_operator.core.inventory import leading_index
 from fedjob_operator.core.leadership import replica_name
 from fedjob_operator.core.observed import PodRole
-from fedjob_operator.ports import Programs
+from fedjob_operator.ports import Hub, Programs
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.privacy.secure_api import SumName
 from fedjob_protocol.reasons import Reason
@@ -211,6 +211,10 @@ class World:
         return max((volume.records() for volume in (leader, *self.volumes)), key=len)
 
     # Operators
+
+    def new_hub(self) -> Hub | None:
+        """Return an operator's way to the hub, if there is one."""
+        return None
 
     def _start_operator(self) -> None:
         self.drivers.append(Driver(self, self.setting.platform))

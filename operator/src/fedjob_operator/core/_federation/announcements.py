@@ -1,6 +1,6 @@
 """Tell the hub the state of a job, and give it the results at the end.
 
-The report comes first, since a site that sees a complete job with its model takes the files for all there are.
+The report comes first, so that the sites get it together with the model.
 """
 
 from dataclasses import replace
@@ -17,6 +17,7 @@ from fedjob_operator.core.inventory import newest_aggregator
 from fedjob_operator.core.observed import MAX_MESSAGE, PodPhase, PodView, after
 from fedjob_protocol._federation.admin_api import JobView
 from fedjob_protocol._federation.jobs import JobFile, JobState
+from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.reasons import Reason
 
 REPORT_TIME: Final = timedelta(seconds=60)
@@ -45,8 +46,10 @@ def _announce(context: Context, state: JobState, message: str = "") -> Announce:
     assert seen.analysis is not None
     url = pod.url if pod else None
     action = Announce(term=context.status.term, analysis=seen.analysis, state=state, message=message, aggregator=url)
-    view = _answer(context, action)
-    return replace(action, seen=view.tag) if view and action.key not in seen.failures else action
+    view, failure = _answer(context, action), seen.failures.get(action.key)
+    # A quick answer shows that the hub is back. But only a call that waits learns whether it can fetch the model.
+    may_wait = failure is None or (state is JobState.COMPLETE and failure.code == ErrorCode.UNAVAILABLE)
+    return replace(action, seen=view.tag) if view and may_wait else action
 
 
 def _answer(context: Context, action: Announce) -> JobView | None:
@@ -74,7 +77,9 @@ def is_publishing(context: Context) -> bool:
 def hub_needs_aggregator(context: Context) -> bool:
     """Return whether a finished job has results for a hub that can take them now."""
     has_results = is_publishing(context) and context.status.holds(ConditionType.COMPLETE)
-    return has_results and _obstacle(context) is None
+    failure = context.seen.failures.get(Announce.KEY)
+    is_fetching = context.platform.looks_after_finished and failure and failure.code == ErrorCode.UNAVAILABLE
+    return has_results and (bool(is_fetching) or _obstacle(context) is None)
 
 
 def publish(context: Context, step: Step) -> Step:
@@ -113,13 +118,17 @@ def _publication(context: Context, known: JobFederation) -> tuple[dict[str, obje
         return ({"is_published": True, "message": None}, ()) if _answer(context, action) else ({}, (action,))
     why = f": {report.problem}" if report and report.problem else ""
     no_report = f"the sites get the model without a report{why}"[:MAX_MESSAGE]
+    if report and known.has_report is not (not why):
+        return {"has_report": not why, "message": no_report if why else None}, ()
+    sharing = [ShareReport(aggregator=pod)] if (pod := _aggregator(context)) else []
     if known.has_report is None:
-        if report:
-            return {"has_report": not why, "message": no_report if why else None}, ()
         is_recent = context.now < after(status.completion_time or context.now, REPORT_TIME)
-        action, pod = _announce(context, JobState.ACTIVE if is_recent else JobState.PAUSED), _aggregator(context)
-        return {}, (action, ShareReport(aggregator=pod)) if pod and _answer(context, action) else (action,)
+        action = _announce(context, JobState.ACTIVE if is_recent else JobState.PAUSED)
+        return {}, (action, *sharing) if _answer(context, action) else (action,)
     action = _announce(context, JobState.COMPLETE)
-    if (view := _answer(context, action)) and _has(view, JobFile.MODEL, model.digest):
+    view = _answer(context, action)
+    if view and known.has_report and not {file.name for file in view.files} >= {JobFile.REPORT, JobFile.REPORT_JSON}:
+        return {}, (action, *sharing)  # the hub drops it when the lease ends
+    if view and _has(view, JobFile.MODEL, model.digest):
         return {"is_published": True, "message": None if known.has_report else no_report}, ()
     return {}, (action,)
