@@ -20,6 +20,7 @@ from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, stop_aft
 from fedjob_client.data.parameters import first_error
 from fedjob_client.program._answers import undelivered
 from fedjob_client.program.service import Service
+from fedjob_client.site._locks import first_value
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.tasks.machine import pause_seconds
 from fedjob_client.tasks.transfer import TransferError
@@ -255,15 +256,10 @@ def kept_secret(folder: Path) -> str:
     """Return the secret by which the server recognises this client after a restart; create it at the first start."""
     file = folder / IDENTITY_FILE
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        with os.fdopen(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as opened:
-            opened.write(secrets.token_hex(16))
-    except FileExistsError:
-        pass
+        kept = first_value(file, secrets.token_hex(16).encode())
     except OSError as error:
         _log.warning("%s cannot be written (%s): after a restart, the server sees a new client", file, error.strerror)
         return secrets.token_hex(16)
-    kept = file.read_bytes()
     if re.fullmatch(rb"[0-9a-f]{32}", kept):
         return kept.decode()
     file.unlink()  # not written completely, as after a power cut
