@@ -34,6 +34,9 @@ PRELOADED = (
     "pandas",  # pyarrow imports it if it is installed
     "pyarrow.pandas_compat",
     "fedjob._cli.server",
+    "fedjob._cli.serve",
+    "fedjob._cli.federation",
+    "fedjob._cli.handover",
     "fedjob_client.tables.trainer",
     "fedjob_operator.service",
     "uvicorn.loops.auto",
