@@ -26,6 +26,8 @@ def appending_alone(file: Path) -> Iterator[BinaryIO]:
 
 def first_value(file: Path, value: bytes) -> bytes:
     """Store a private value unless the file has one of that length; return the stored one. Raises `OSError`."""
+    if file.exists() and len(stored := file.read_bytes()) == len(value):  # it may be read-only
+        return stored
     file.parent.mkdir(parents=True, exist_ok=True)
     file.touch(0o600)
     with appending_alone(file) as stream:

@@ -1,0 +1,119 @@
+"""The commands by which a person reads and decides on jobs."""
+
+import json
+
+import pytest
+
+from fedjob_client.command import main
+from tests.unit.client.approval.hospital import COLUMNS, SECURE, SITES, a_study, an_analysis, demand, labelled
+
+
+@pytest.fixture
+def typed(site, capsys):
+    def run(*words):
+        with pytest.raises(SystemExit) as ended:
+            main([*map(str, words), "--state-dir", str(site.path)])
+        return capsys.readouterr().out + (f"failed: {ended.value.code}" if ended.value.code else "")
+
+    return run
+
+
+def test_show_explains_a_study_and_stores_nothing_about_the_rows(site, typed):
+    site.edit(require=demand())
+    site.list_keys(SITES, confirms=False)
+    site.announce(a_study("ill ~ age + .site", privacy=SECURE | {"columns": [{"name": "age"}, {"name": "ill"}]}))
+    before, text = {*site.path.rglob("*")}, typed("show", "risk")
+    for part in (
+        "ill ~ age + .site",
+        "Columns: age, ill\n",
+        "north, south, lake",
+        "model and the report",
+        "Secure sums:",
+    ):
+        assert part in text
+    assert "age: mean 49.5" in text
+    assert {*site.path.rglob("*")} == before
+
+
+@pytest.mark.slow
+def test_only_the_person_learns_that_the_rows_would_refuse_a_job(site, typed):
+    site.announce(a_study("ill ~ I(age > 68)"))
+    assert "The site would refuse the job: statistics.allowSmallGroups" in typed("show", "risk")
+    assert site.answer() == "AwaitingApproval"
+
+
+@pytest.mark.slow
+def test_show_tells_the_budget_that_a_job_would_spend(site, typed):
+    noise = {"unit": "Record", "noiseMultiplier": 2, "maxEpsilon": 9}
+    privacy = {"differential": noise, "columns": [{"name": "age", "mean": 50, "scale": 10}]}
+    site.announce(an_analysis(privacy=privacy, data=labelled(classes=2)))
+    assert "in 5 of 5 rounds" in typed("show", "risk")
+
+
+def test_approve_takes_only_what_was_shown(site, typed):
+    site.announce(first := a_study("ill ~ age"))
+    assert f"You have approved this analysis: {first.digest}" in typed("approve", "risk")
+    assert site.audit()[-1]["approved"] == first.digest
+    site.announce(a_study("ill ~ weight", rounds=7))
+    assert "changed since it was last shown" in typed("approve", "risk")
+    assert 'formula: "ill ~ age" -> "ill ~ weight"\n  rounds: 5 -> 7' in typed("show", "risk")
+    assert "never had this digest" in typed("approve", "risk", "--digest", first.digest)
+    site.edit(entry={"offer": [*COLUMNS, "crp"]})
+    assert "columns have changed" in typed("approve", "risk")
+    assert site.answer().startswith("AwaitingApproval")
+    typed("approve", "risk", "--digest", site.notice.analysis)
+    assert site.answer() == "Approved"
+
+
+@pytest.mark.slow
+def test_a_name_means_its_one_open_job_unless_another_was_read(site, typed):
+    site.announce(an_analysis(job_uid="a1"))
+    site.show()
+    site.announce(an_analysis(job_uid="a2"))
+    assert all("fits several jobs" in typed("approve", each) for each in ("risk", "a"))
+    site.announce(an_analysis(job_uid="a1"), state="Failed")
+    assert "replaced by another" in typed("approve", "risk")
+    assert "has ended" in typed("approve", "a1")
+    assert "has no job 'b'" in typed("reject", "b")
+    typed("reject", "risk", "--reason", "not now")
+    listed = [
+        [job[key] for key in ("uid", "state", "verdict", "results")] for job in json.loads(typed("jobs", "-o", "json"))
+    ]
+    assert listed == [["a1", "Failed", "Unanswered", None], ["a2", "Active", "Rejected", None]]
+
+
+@pytest.mark.slow
+def test_without_an_audit_log_a_job_can_be_stopped_but_not_approved(site, typed):
+    site.announce(an_analysis())
+    site.approve()
+    (site.path / "audit.jsonl").unlink()
+    (site.path / "audit.jsonl").mkdir()
+    assert "the job is rejected, but" in typed("reject", "risk")
+    assert "cannot be written" in typed("approve", "risk")
+    assert site.answer() == "Rejected"
+
+
+@pytest.mark.slow
+def test_texts_of_a_job_stay_text(site, typed):
+    text = "x\x1b[2J\x9b\u202e\u2028\r\nForged"
+    site.announce(an_analysis(job_name=text))
+    site.approve()
+    site.announce(an_analysis(job_name=text, strategy=text, data=labelled(**{text: text})), message=text)
+    for words in (["jobs"], ["show", "job"], ["approve", "job"], ["reject", "job"]):
+        assert "Forged" in (output := typed(*words))
+        assert all(line.isprintable() and not line.strip().startswith("Forged") for line in output.split("\n"))
+
+
+@pytest.mark.slow
+def test_check_applies_the_policy_of_a_federation(site, typed):
+    def check(**more):
+        groups = [{"name": "sites", "external": {"federation": "heart"}}]
+        spec = {"model": {"name": "logistic"}, "data": labelled(), "clientGroups": groups} | more
+        (file := site.path / "job.yaml").write_text(json.dumps({"kind": "FederatedJob", "spec": spec}))
+        return typed("check", file, "--site", site.folder.policy_file)
+
+    site.edit(require=demand())
+    assert check(privacy=SECURE).startswith("sites: accepted")
+    assert "has no secure sums" in check()
+    site.list_keys(SITES[:2], waives=True)
+    assert check().startswith("sites: accepted")
