@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from fedjob._cli.output import answer, say
+from fedjob._cli.signals import interrupt_on_signals
 from fedjob._cluster.client import Cluster
 from fedjob._federation.hub import running_hub
 from fedjob._federation.invitations import JOINED, write_invitations
@@ -81,7 +82,6 @@ def _cell(value: object) -> str:
 def show_page(name: str, cluster: Cluster | None, *, has_browser: bool) -> None:
     """Serve the coordinator's page until interrupted."""
     from fedjob._cli.page import open_browser  # noqa: PLC0415 - slow, and the other commands do not need these
-    from fedjob._cli.signals import interrupt_on_signals  # noqa: PLC0415
     from fedjob._page.federation import FederationPage  # noqa: PLC0415
 
     hub = running_hub(name, cluster)

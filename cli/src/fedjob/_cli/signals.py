@@ -6,7 +6,6 @@ import signal
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
-from fedjob._engine.loop import loop_factory
 from fedjob_protocol.system import IS_UNIX, STOP_SIGNALS
 
 Result = TypeVar("Result")
@@ -18,6 +17,7 @@ def interruptible(work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
     Raises:
         KeyboardInterrupt: If it was cancelled.
     """
+    from fedjob._engine.loop import loop_factory  # noqa: PLC0415 - slow, and most callers of this module have no loop
 
     async def main() -> Result:
         for number in {*STOP_SIGNALS} - {signal.SIGINT}:

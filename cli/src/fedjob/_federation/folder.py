@@ -8,7 +8,6 @@ from filelock import FileLock, Timeout
 from pydantic import TypeAdapter, ValidationError
 
 from fedjob._errors import FedjobError, UsageError, file_errors
-from fedjob._local.folder import LOOK_SECONDS
 from fedjob._observer import option
 from fedjob_protocol._federation.admin_api import ACCESS_FILE, HubAccess
 from fedjob_protocol._federation.names import Label
@@ -18,6 +17,7 @@ PARENT: Final = "federations"
 PARENT_VARIABLE: Final = "FEDJOB_FEDERATIONS"
 NO_HUB: Final = "HubUnavailable"
 """Reason of an error that passes once the hub runs."""
+LOOK_SECONDS: Final = 0.1
 _LABEL: Final = TypeAdapter[str](Label)
 
 

@@ -23,7 +23,7 @@ from fedjob_protocol.errors import shortened
 from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
 
 ANSWER_SECONDS: Final = 30.0
-LAUNCH_SECONDS: Final = 3.0
+LAUNCH_SECONDS: Final = 4.0
 """Time for a `serve` that was started together with this command to take its folder."""
 START_SECONDS: Final = 60.0
 """Time for the hub of a running `serve` to answer."""

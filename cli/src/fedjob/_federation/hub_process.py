@@ -1,15 +1,16 @@
 """The hub as a child of `fedjob federation serve`, and the options that its folder remembers."""
 
 import os
+import re
 import shutil
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final, TypeAlias
 
 from filelock import FileLock, Timeout
-from pydantic import ValidationError
+from pydantic import AfterValidator, ValidationError
 
 from fedjob._errors import EXIT_USAGE, FedjobError, ProgramError, UsageError, file_errors
 from fedjob._federation.folder import FederationFolder, candidates, find_folder
@@ -22,6 +23,9 @@ from fedjob_protocol.wire import Message
 LOCK_SECONDS: Final = 1.0
 STEADY_SECONDS: Final = 10.0
 """A hub that has run for this long is started again without a pause."""
+_File: TypeAlias = Annotated[Path, AfterValidator(Path.absolute)]
+"""Links stay, since a renewal points them to a new certificate."""
+_WARNING: Final = re.compile(rb"^\S+ \S+ (?:WARNING|ERROR) fedjob\S*: (.*)", re.MULTILINE)
 
 
 class HubOptions(Message):
@@ -30,8 +34,8 @@ class HubOptions(Message):
     url: str | None = None
     host: str | None = None
     port: int | None = None
-    tls_cert: Path | None = None
-    tls_key: Path | None = None
+    tls_cert: _File | None = None
+    tls_key: _File | None = None
     behind_proxy: bool | None = None
     plain: bool | None = None
     insecure: bool | None = None
@@ -49,13 +53,14 @@ class HubProcess:
         self.folder, self.options = folder, options
         self._program: Program | None = None
         self._failures, self._started = 0, 0.0
+        self._log_read = folder.log_file.stat().st_size if folder.log_file.exists() else 0
 
     def start(self) -> None:
         """Wait until the hub listens; raise `FedjobError` with its last words."""
         folder, self._started = self.folder, time.monotonic()
         arguments = ["hub", f"--dir={folder.path}", f"--name={folder.name}", *self.options.flags()]
         # Variables for a server or a pod would change the hub behind the remembered options.
-        foreign = {name for name in os.environ if name.startswith("FEDJOB_") and not name.startswith("FEDJOB_LOG_")}
+        foreign = {name for name in os.environ if name.startswith("FEDJOB_") and name != "FEDJOB_LOG_LEVEL"}
         environment = {name: value for name, value in os.environ.items() if name not in foreign}
         with file_errors(folder.log_file):
             self._program = Program("fedjob_aggregator", *arguments, environment=environment, log=folder.log_file)
@@ -69,7 +74,12 @@ class HubProcess:
             ) from None
 
     def keep_running(self) -> None:
-        """Start the hub again if it has ended, with growing pauses while it keeps failing."""
+        """Pass on the hub's warnings. Start it again if it has ended, with growing pauses while it keeps failing."""
+        with suppress(OSError), self.folder.log_file.open("rb") as log:
+            log.seek(min(self._log_read, log.seek(0, os.SEEK_END)))
+            for line in _WARNING.findall(log.read()):
+                warn(f"warning: {line.decode(errors='replace')}")
+            self._log_read = log.tell()
         age = time.monotonic() - self._started
         if self._program is not None:
             if (code := self._program.process.poll()) is None:
@@ -104,15 +114,16 @@ def served_hub(name: str, given: HubOptions, *, forgets: bool = False) -> Iterat
         example = f"fedjob federation serve {name} --url https://{name}.example.org"
         raise UsageError(f"the first start of {name} needs the address at which its sites reach it, as in: {example}")
     is_new = not folder.path.exists()
-    try:
-        with _locked(folder), closing(HubProcess(folder, options)) as hub:
+    with _locked(folder), closing(HubProcess(folder, options)) as hub:
+        try:
             hub.start()
-            with file_errors(folder.options_file):
-                write_durably(folder.options_file, [options.model_dump_json(by_alias=True, exclude_none=True).encode()])
-            yield hub
-    finally:
-        if is_new and not folder.is_served() and {path.name for path in folder.path.glob("[!.]*")} == {"serve"}:
-            shutil.rmtree(folder.path, ignore_errors=True)
+        except FedjobError:
+            if is_new:  # no site knows its keys
+                shutil.rmtree(folder.path, ignore_errors=True)
+            raise
+        with file_errors(folder.options_file):
+            write_durably(folder.options_file, [options.model_dump_json(by_alias=True, exclude_none=True).encode()])
+        yield hub
 
 
 def _chosen_folder(name: str, url: str | None) -> FederationFolder:

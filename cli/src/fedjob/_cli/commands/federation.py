@@ -1,5 +1,6 @@
 """Commands of a federation's coordinator."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -7,6 +8,7 @@ import click
 
 from fedjob._cli.commands.options import FOLDER, ON_CLUSTER, PORT, PathType
 from fedjob._cli.commands.root import cli
+from fedjob._cli.output import say
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
@@ -39,9 +41,16 @@ def serve_command(name: str, forgets: bool, opens_page: bool, **options: Any) ->
     Creates or resumes the folder federations/NAME, which remembers the options until the URL changes. The variable
     FEDJOB_FEDERATIONS names another parent folder.
     """
-    from fedjob._cli.serve import serve
+    from fedjob._cli.signals import interrupt_on_signals
+    from fedjob._federation.hub_process import HubOptions, served_hub
 
-    serve(name, options, forgets=forgets, opens_page=opens_page)
+    interrupt_on_signals()
+    given = HubOptions(**options)
+    with suppress(KeyboardInterrupt), served_hub(name, given, forgets=forgets) as process:
+        from fedjob._cli.serve import serve  # only now, since the next command of a script waits for the hub
+
+        serve(process, given, opens_page=opens_page)
+    say(f"the hub has stopped; resume it with: fedjob federation serve {name}")
 
 
 @federation_group.command("invite")
