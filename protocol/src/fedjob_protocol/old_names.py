@@ -15,6 +15,7 @@ MOVED: Final = {
         "._cli.commands.options ._cli.commands.managing ._cli.commands.preparing ._cli.commands.results "
         "._cli.commands.root ._cli.commands.running ._engine.security"
     ),
+    "fedjob._results.privacy": "fedjob_operator._report.privacy",  # in pickles of fedjob.Privacy
     "fedjob.child": "._local.processes ._local.http ._cli.terminal ._cli.lab ._observer",
     "fedjob.cluster": "._cli.cluster ._cluster.submission",
     "fedjob.describe": "._results.description ._cli.describe",
