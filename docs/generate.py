@@ -21,7 +21,7 @@ from generator.crd import CRD_NAME, custom_resource_definition
 from generator.federation import federation, federation_definition
 from generator.machines import state_machine
 from generator.metrics import metrics
-from generator.openapi import aggregator_api, client_api
+from generator.openapi import aggregator_api, client_api, hub_api
 from generator.python_api import python_api
 from generator.reliability import reliability
 from generator.resource import federated_job
@@ -43,6 +43,7 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "docs/reference/aggregator.openapi.json": aggregator_api,
         "docs/reference/algorithms.md": algorithms,
         "docs/reference/client.openapi.json": client_api,
+        "docs/reference/hub.openapi.json": hub_api,
         "docs/reference/cli.md": command_line,
         "docs/reference/combinations.md": combinations,
         "docs/reference/errors.md": errors,

@@ -1,16 +1,25 @@
-"""The OpenAPI documents of both programs, as the programs themselves serve them at ``/openapi.json``."""
+"""The OpenAPI documents of the programs. Aggregator and client also serve theirs at ``/openapi.json``."""
 
 import json
 import tempfile
+from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from fedjob_aggregator._hub.admin_routes import federation_routes, job_routes
+from fedjob_aggregator._hub.admin_service import AdminService
+from fedjob_aggregator._hub.folder import HubFolder
+from fedjob_aggregator._hub.server import TITLE
+from fedjob_aggregator._hub.site_routes import agent_routes, login_routes
+from fedjob_aggregator._hub.site_service import SiteService
+from fedjob_aggregator._hub.state import HubState, Timing
 from fedjob_aggregator.app import Settings as AggregatorSettings
 from fedjob_aggregator.app import create_app as create_aggregator
 from fedjob_aggregator.app import create_service
 from fedjob_client.app import create_app as create_client
 from fedjob_client.settings import Settings as ClientSettings
+from fedjob_protocol.http_application import Application
 
 
 def aggregator_api() -> str:
@@ -28,6 +37,15 @@ def aggregator_api() -> str:
 def client_api() -> str:
     """Return the client's document."""
     return _document(create_client(ClientSettings(), None).openapi)
+
+
+def hub_api() -> str:
+    """Return the document of a hub's two ports. The routes that it forwards are the aggregator's."""
+    with tempfile.TemporaryDirectory() as path, closing(HubFolder(Path(path))) as folder:
+        state = HubState(folder, "documentation", "http://localhost", has_authority=False, timing=Timing())
+    sites, admin = SiteService(state), AdminService(state, None)
+    routers = [login_routes(sites), agent_routes(sites), federation_routes(admin), job_routes(admin)]
+    return _document(Application(TITLE, routers, lambda *_: None, is_documented=False).openapi)
 
 
 def _document(document: dict[str, Any]) -> str:
