@@ -46,7 +46,13 @@ def members(*names: str) -> dict[str, Any]:
     return {"name": "a", "external": {"minClients": 3, "members": [*names]}}
 
 
+def sites(*names: str, federation: str = "heart") -> dict[str, Any]:
+    """Build the groups of a job in a federation."""
+    return {"clientGroups": [{"name": "a", "external": {"federation": federation, "members": [*names]}}]}
+
+
 ALLOWED = (
+    Change(before=sites(), after={"rounds": 9}),
     Change(after={"suspend": True}),
     Change(after={"rounds": 9}),
     Change(after={"rounds": 1}),
@@ -74,6 +80,17 @@ ALLOWED = (
 
 OWN_STRATEGY = {"name": "Own", "parameters": {"mu": 0.5, "deep": {"er": [1, 2]}}}
 REFUSED = (
+    Change(
+        before=sites(),
+        after=sites("north"),
+        refused="spec.clientGroups[0].external.members: cannot be changed in a federation, whose sites approve the "
+        "list; start a new job",
+    ),
+    Change(
+        before=sites(),
+        after=sites(federation="lung"),
+        refused='spec.clientGroups[0].external.federation: cannot be changed ("heart" before, "lung" now)',
+    ),
     Change(
         before={"strategy": OWN_STRATEGY},
         after={"strategy": {**OWN_STRATEGY, "parameters": {"mu": 0.5, "deep": {"er": [1, 3]}}}},

@@ -10,16 +10,13 @@ import os
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
-from types import SimpleNamespace
 from typing import Any
-from unittest.mock import patch
 from urllib.parse import parse_qs, urlsplit
 
 from starlette.datastructures import Headers
 
 from fedjob_client.program._approved_tasks import task_problems
 from fedjob_client.site._mandate import Mandate
-from fedjob_operator._report import sharing
 from fedjob_operator.adapters._hub import HttpHub
 from fedjob_operator.api.resolve import layout, sites_of
 from fedjob_operator.api.status import FederatedJobStatus
@@ -202,11 +199,7 @@ class FederationWorld(WholeWorld):
         self._triggers.append((condition, effect, seconds))
 
     def run(self) -> Outcome:
-        async def at_once(function: Any, *arguments: Any) -> Any:
-            return function(*arguments)
-
-        with patch.object(sharing, "asyncio", SimpleNamespace(to_thread=at_once)):
-            outcome = super().run()
+        outcome = super().run()
         require(not self._triggers, f"a planned event has not happened: {outcome.status.message}")
         return outcome
 

@@ -148,6 +148,8 @@ def owned_task(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], 
 
 
 async def _to_thread(function: Callable[..., Any], *arguments: Any) -> Any:
+    if not isinstance(running.get(), WholeClient):
+        return function(*arguments)
     return await asyncio.wrap_future(running.get().new_thread().submit(partial(function, *arguments)))
 
 

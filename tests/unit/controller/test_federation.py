@@ -7,6 +7,7 @@ from functools import cache, partial
 import pytest
 
 from fedjob_operator.adapters import _hub
+from fedjob_operator.api.resolve import is_secure
 from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.core.context import LOCAL
 from fedjob_protocol._federation.jobs import JobFile, JobState, Verdict
@@ -36,14 +37,16 @@ def world_of(job=PLAIN, seed=0, faults=no_faults, clients=3):
 
 
 @cache
-def with_pods(rounds=2):
-    return undisturbed(setting("pods", counted(3).rounds(rounds)))
+def with_pods(rounds, has_masks):
+    return undisturbed(setting("pods", counted(3).rounds(rounds).having(privacy=MASKS if has_masks else None)))
 
 
 def completed(world, rounds=2):
     """Run a job, which has to give the models and metrics of pods, and publish them."""
     outcome = world.run()
-    check_outcome(world.setting, outcome, with_pods(rounds), title=str(outcome.faults))
+    check_outcome(
+        world.setting, outcome, with_pods(rounds, is_secure(world.setting.job.spec)), title=str(outcome.faults)
+    )
     assert (outcome.status.federation.is_published, outcome.status.federation.message) == (True, None)
     assert world.hub.files.keys() >= RESULTS
     assert sha256(world.hub.files[JobFile.MODEL]) == outcome.status.model.digest
@@ -241,13 +244,14 @@ def test_every_task_fits_the_analysis_with_a_schedule_fedprox_partitions_and_pod
 
 
 @pytest.mark.slow
-def test_the_initial_model_is_sent_with_its_approved_digest(tmp_path):
+def test_the_initial_model_is_part_of_the_analysis(tmp_path):
     completed(first := world_of())
     (file := tmp_path / "start.safetensors").write_bytes(first.hub.files[JobFile.MODEL])
     world = world_of(PLAIN.having(model={"name": "mlp", "initFrom": {"file": str(file)}}))
     world.init_digest = sha256(file.read_bytes())
     assert is_complete(world.run().status)
-    assert world.tasks[0].origin.digest == world.hub.told.analysis.init_from == world.init_digest
+    assert world.tasks[0].origin is not None
+    assert world.hub.told.analysis.init_from == world.init_digest
     assert len(world.hub.digests) == 1
 
 

@@ -707,9 +707,7 @@ def _initial_work(context: Context, current: CurrentRound, pod: PodView) -> dict
     spec, origin = context.spec, model_origin(context, current.attempt)
     if pod.relay is not None and spec.model.init_from is not None:  # it only reaches its aggregator
         origin = ModelOrigin(
-            model_url=(context.leader.url or "") + model_path(INITIAL),
-            max_model_bytes=spec.model.max_bytes,
-            digest=context.status.federation.init_from if context.status.federation else None,
+            model_url=(context.leader.url or "") + model_path(INITIAL), max_model_bytes=spec.model.max_bytes
         )
     return {"origin": origin, "seed": init_seed(seed=spec.seed), "preparation": pooled(context)[1]}
 
