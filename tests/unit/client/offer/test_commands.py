@@ -111,6 +111,7 @@ def test_a_further_data_set_needs_consent(site, monkeypatch):
         ("a:\n- 1\n- 2\n# y\nc: 2\n", "a=[3]", "a: [3]\n# y\nc: 2\n"),
         ("statistics: # x\n", "statistics.minCell=9", "statistics: {minCell: 9} # x\n"),
         ("a: &x {b: 1}\nc: *x\n", "a.b=2", "a: {b: 2}\nc: {b: 1}\n"),
+        ("a: 1 # x\rb: 2\r", "b=null", "a: 1 # x\n"),
         ('{"a": 1}', "b=2", "a: 1\nb: 2\n"),
     ],
 )

@@ -50,12 +50,12 @@ def comments(text: str) -> list[str]:
     gaps = (
         text[first.end_mark.index : second.start_mark.index] for first, second in pairwise(yaml.scan(text, _Loader))
     )
-    return [comment.strip() for gap in gaps for comment in re.findall("#.*", gap)]
+    return [comment.strip() for gap in gaps for comment in re.findall("#[^\r\n]*", gap)]
 
 
 def rewritten(text: str, document: Document) -> str:
     """Return a text with this content. It keeps the comments, unless aliases or the like need a new layout."""
-    newline, text = "\r\n" if "\r\n" in text else "\n", text.replace("\r\n", "\n").removesuffix("\n") + "\n"
+    newline, text = "\r\n" if "\r\n" in text else "\n", re.sub("\r\n?", "\n", text).removesuffix("\n") + "\n"
     with suppress(ValueError):
         if (root := yaml.compose(text, _Loader)) and _is_block(root):
             for start, end, new in reversed([*_edits(text, root, _parsed(text), document, ())]):
