@@ -16,6 +16,7 @@ from bench.aggregator.replication import failover, replication
 from bench.aggregator.uploads import memory, upload_rate
 from bench.harness.machine import Others, describe, require_linux, wait_until_idle
 from bench.harness.report import Section, write_json
+from bench.hub.federation import federation
 from bench.interfaces.views import views
 from bench.rounds.members import idle_members, member_rounds
 from bench.rounds.overhead import large_rounds, trivial_rounds
@@ -31,6 +32,7 @@ MEASUREMENTS: Final[dict[str, Callable[..., Section]]] = {
     "regression": regression,
     "members": member_rounds,
     "idle-members": idle_members,
+    "federation": federation,
     "views": views,
 }
 

@@ -1,6 +1,7 @@
 """Starts and stops the child processes of a benchmark."""
 
 import os
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
@@ -55,6 +56,13 @@ def server(arguments: list[str], log: Path, *, environment: Mapping[str, str] | 
         yield Child(process=process, url=announcement.url, boot_id=announcement.boot_id)
     finally:
         _end(process)
+
+
+def free_port() -> int:
+    """Return a port of loopback that is not in use."""
+    with socket.create_server(("127.0.0.1", 0)) as found:
+        port: int = found.getsockname()[1]
+        return port
 
 
 def run_python(arguments: list[str], *, timeout: float) -> str:

@@ -2,7 +2,6 @@
 
 import asyncio
 import shutil
-import socket
 import subprocess
 import sys
 import time
@@ -14,7 +13,7 @@ from typing import Final
 import aiohttp
 import psutil
 
-from bench.harness.children import server
+from bench.harness.children import free_port, server
 from bench.harness.report import Check, Row, Section
 from bench.rounds.overhead import REPEATS, ROUNDS, WARM_UP, fedjob_run, in_milliseconds, trivial_manifest
 from fedjob_protocol.registration import POLL_SECONDS, Poll, RegisterRequest
@@ -36,7 +35,7 @@ def member_rounds(folder: Path, *, quick: bool) -> Section:
         ours.append(local.gaps[WARM_UP:])
         manifest = trivial_manifest(CLIENTS, evaluate=False)
         manifest["spec"]["clientGroups"] = [{"name": "clients", "external": {"minClients": CLIENTS}}]
-        address = f"127.0.0.1:{_free_port()}"
+        address = f"127.0.0.1:{free_port()}"
         with _started(folder, address):
             run = fedjob_run(folder / f"members-{repeat}", manifest, "--listen", address)
         members.append(run.gaps[WARM_UP:])
@@ -108,9 +107,3 @@ def _started(folder: Path, address: str) -> Iterator[None]:
         for process in started:
             process.kill()
             process.wait()
-
-
-def _free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as found:
-        port: int = found.getsockname()[1]
-        return port

@@ -1,0 +1,66 @@
+"""A loopback relay with a rate and a delay: ``python -m bench.hub.link PORT BITS_PER_SECOND ROUND_TRIP_SECONDS``.
+
+All connections share the rate. It models neither losses nor TCP's slow start.
+"""
+
+import socket
+import sys
+import threading
+import time
+from contextlib import suppress
+from queue import SimpleQueue
+from typing import Final
+
+from fedjob_protocol.process import announce, base_url
+
+BLOCK_BYTES: Final = 256 << 10
+QUEUE_SECONDS: Final = 0.01
+
+
+class Direction:
+    """One direction of the link."""
+
+    def __init__(self, bits_per_second: float, delay_seconds: float) -> None:
+        self._rate, self._delay = bits_per_second / 8, delay_seconds
+        self._free_at, self._lock = 0.0, threading.Lock()
+
+    def carry(self, source: socket.socket, target: socket.socket) -> None:
+        """Pass on the bytes of one connection, until it ends."""
+        blocks: SimpleQueue[tuple[float, bytes] | None] = SimpleQueue()
+        threading.Thread(target=_deliver, args=(blocks, target), daemon=True).start()
+        with suppress(OSError):
+            while block := source.recv(BLOCK_BYTES):
+                with self._lock:
+                    sent_at = self._free_at = max(self._free_at, time.monotonic()) + len(block) / self._rate
+                blocks.put((sent_at + self._delay, block))
+                _sleep_until(sent_at - QUEUE_SECONDS)
+        blocks.put(None)
+
+
+def _deliver(blocks: SimpleQueue[tuple[float, bytes] | None], target: socket.socket) -> None:
+    with suppress(OSError):
+        target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for due_at, block in iter(blocks.get, None):
+            _sleep_until(due_at)
+            target.sendall(block)
+        target.shutdown(socket.SHUT_WR)
+
+
+def _sleep_until(moment: float) -> None:
+    if (seconds := moment - time.monotonic()) > 0:
+        time.sleep(seconds)
+
+
+def _relay(port: int, bits_per_second: float, round_trip_seconds: float) -> None:
+    up, down = (Direction(bits_per_second, round_trip_seconds / 2) for _ in range(2))
+    listening = socket.create_server(("127.0.0.1", 0))
+    announce("link", base_url(listening, has_tls=True), "link")
+    while True:
+        near, far = listening.accept()[0], socket.create_connection(("127.0.0.1", port))
+        threading.Thread(target=up.carry, args=(near, far), daemon=True).start()
+        threading.Thread(target=down.carry, args=(far, near), daemon=True).start()
+
+
+if __name__ == "__main__":
+    threading.Thread(target=_relay, args=(int(sys.argv[1]), *map(float, sys.argv[2:])), daemon=True).start()
+    sys.stdin.read()  # ends with the benchmark
