@@ -69,7 +69,9 @@ async def running():
             await forwarder.close()
 
 
-async def test_only_the_registration_gets_the_token_and_no_request_keeps_the_pass():
+@pytest.mark.parametrize("held", [0, 1], ids=["streamed", "whole"])
+async def test_only_the_registration_gets_the_token_and_no_request_keeps_the_pass(held, monkeypatch):
+    monkeypatch.setattr("fedjob_aggregator.http._passing.MAX_HELD", held)
     async with running() as hub:
         for method, path, body in (("POST", "/clients", b"{}"), ("PUT", "/v1/rounds/1/masked/0", b"12345" * 190_000)):
             status, _ = await hub.ask(
@@ -120,7 +122,7 @@ async def test_a_site_that_is_removed_during_a_poll_does_not_get_its_answer():
     assert (status, "a task" in text) == (403, False)
 
 
-@pytest.mark.parametrize(("sent", "announced"), [(2, 2), (900_000, 900_000), (600_000, 900_000)])
+@pytest.mark.parametrize(("sent", "announced"), [(2, 2), (100_000, 100_000), (10**6, 10**6), (600_000, 10**6)])
 async def test_the_aggregator_sees_the_end_of_a_member_s_connection(sent, announced):
     async with running() as hub:
         (await hub.held(bytes(sent), Content_Length=str(announced))).cancel()

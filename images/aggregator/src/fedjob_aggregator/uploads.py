@@ -91,7 +91,7 @@ class UploadHeaders(BaseModel):
     """`xxh3-128:` and 32 hexadecimal digits."""
     examples: str = ""
     """Number of training examples."""
-    training: Json[TrainingReport] = TrainingReport()
+    training: Json[TrainingReport] = Field(default_factory=TrainingReport)
     """Details of the training for the round log: a `TrainingReport` as JSON."""
     length: _Digits | None = Field(default=None, alias="content-length")
     transfer_encoding: str | None = Field(default=None, alias="transfer-encoding")

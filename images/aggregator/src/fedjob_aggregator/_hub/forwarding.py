@@ -4,7 +4,7 @@ import asyncio
 import logging
 import re
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -15,7 +15,7 @@ import aiohttp
 from starlette.requests import Request
 from starlette.types import Message, Receive, Scope, Send
 
-from fedjob_aggregator.http._passing import SILENCE_SECONDS, forwarding_session, pass_on
+from fedjob_aggregator.http._passing import SILENCE_SECONDS, Upstreams
 from fedjob_aggregator.http.proxy import Forwarded
 from fedjob_protocol import routes
 from fedjob_protocol._federation.routes import MEMBERS_ROOT, SITE_HEADER
@@ -72,13 +72,13 @@ class Forwarder:
 
     def __init__(self, admit: Callable[[str, str], Passage]) -> None:
         self._admit = admit
-        self._session: aiohttp.ClientSession | None = None
+        self._upstreams: Upstreams | None = None
         self._open: Counter[str] = Counter()
 
     async def close(self) -> None:
         """Close the connections to aggregators."""
-        if self._session is not None:
-            await self._session.close()
+        if self._upstreams is not None:
+            await self._upstreams.close()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Forward a request, or refuse it."""
@@ -114,13 +114,10 @@ class Forwarder:
         headers = {name: value for name, value in request.headers.items() if _REQUEST_HEADERS.fullmatch(name)}
         if target == routes.REGISTER_PATH:
             headers[routes.TOKEN_HEADER.lower()] = passage.token
-        session = self._session = self._session or forwarding_session()
-        forwarded = partial(Forwarded, request.method, passage.url.rstrip("/") + target, headers)
-
-        async def exchange(body: bytes | AsyncIterator[bytes]) -> None:
-            await forwarded(body, authority=passage.authority, name="the job's aggregator").exchange(session, send)
-
-        await pass_on(request, exchange)
+        self._upstreams = self._upstreams or Upstreams()
+        url, name = passage.url.rstrip("/") + target, "the job's aggregator"
+        forwarded = partial(Forwarded, request.method, url, headers, authority=passage.authority, name=name)
+        await self._upstreams.pass_on(request, forwarded, send)
 
 
 class _Answer:
@@ -131,8 +128,10 @@ class _Answer:
         self._send, self._check = send, check
 
     async def __call__(self, message: Message) -> None:
-        self._check()
-        if message["type"] == "http.response.start":
+        is_start = message["type"] == "http.response.start"
+        if is_start or message["body"]:
+            self._check()
+        if is_start:
             if HTTPStatus.MULTIPLE_CHOICES <= message["status"] < HTTPStatus.BAD_REQUEST:
                 raise Refusal(ErrorCode.UNAVAILABLE, "the address of the job's aggregator answers with a redirect")
             message["headers"] = [header for header in message["headers"] if _ANSWER_HEADERS.fullmatch(header[0])]

@@ -3,12 +3,11 @@
 from collections.abc import Callable
 from functools import partial
 
-import aiohttp
 from starlette.datastructures import Headers
 from starlette.requests import Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fedjob_aggregator.http._passing import forwarding_session, pass_on
+from fedjob_aggregator.http._passing import Upstreams
 from fedjob_aggregator.http.proxy import Forwarded, kept_headers
 from fedjob_protocol.credentials import PEER, credential, holder_of, member_boot_id
 from fedjob_protocol.errors import ErrorCode, Refusal
@@ -33,7 +32,7 @@ class Forwarding:
         self._key = key
         self._leader_url = leader_url
         self._authority = authority
-        self._session: aiohttp.ClientSession | None = None
+        self._upstreams: Upstreams | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve a request, or forward it to the leader."""
@@ -66,10 +65,10 @@ class Forwarding:
         """Send a request to the leader, and its answer to the member."""
         if url is None:
             raise Refusal(ErrorCode.UNAVAILABLE, "the job has no leader now; try again")
-        session = self._session = self._session or forwarding_session()
+        self._upstreams = self._upstreams or Upstreams()
         headers = [(name.decode(), value.decode("latin-1")) for name, value in kept_headers(request.headers.raw)]
         if self._key is not None and request.client is not None:
             headers.append((PEER_HEADER, credential(self._key, PEER + request.client.host)))
         target = f"{url}{request.url.path}?{request.url.query}"
         forwarded = partial(Forwarded, request.method, target, headers, authority=self._authority, name="the leader")
-        await pass_on(request, lambda body: forwarded(body).exchange(session, send))
+        await self._upstreams.pass_on(request, forwarded, send)

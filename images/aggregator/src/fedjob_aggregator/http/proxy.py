@@ -3,7 +3,7 @@
 import logging
 from collections.abc import AsyncIterator, Iterable, Iterator
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import aiohttp
 from aiohttp.typedefs import LooseHeaders
@@ -22,6 +22,8 @@ _DROPPED: Final = frozenset({b"connection", b"expect", b"host", b"keep-alive", b
 _VERBATIM: Final[Any] = {"allow_redirects": False, "auto_decompress": False, "skip_auto_headers": ["Content-Type"]}
 """Options with which aiohttp changes neither request nor response."""
 
+Body: TypeAlias = bytes | AsyncIterator[bytes | memoryview]
+
 _log = logging.getLogger(__name__)
 
 
@@ -36,7 +38,7 @@ class Forwarded(Response):
         method: str,
         url: str,
         headers: LooseHeaders,
-        body: bytes | AsyncIterator[bytes] = b"",
+        body: Body = b"",
         *,
         authority: str | None = None,
         name: str | None = None,

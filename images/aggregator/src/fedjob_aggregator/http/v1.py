@@ -133,7 +133,7 @@ def parse_headers(headers: Headers) -> UploadHeaders:
     if len(headers.get(routes.TRAINING_HEADER, "")) > routes.MAX_REPORT_BYTES:
         raise Refusal(ErrorCode.BAD_REQUEST, f"{routes.TRAINING_HEADER} has more than {routes.MAX_REPORT_BYTES} bytes")
     try:
-        return UploadHeaders.model_validate(dict(headers))
+        return UploadHeaders.model_validate(dict(reversed(headers.items())))  # of a repeated one, the first
     except ValidationError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
 

@@ -92,6 +92,7 @@ class UpdatePayload(Payload):
 
     @override
     async def write(self, writer: AbstractStreamWriter) -> None:
+        writer.send_headers()  # or aiohttp copies the first block, to send it with them
         for block in self._value:
             await writer.write(block)
         end = asyncio.get_running_loop().time() + ANSWER_SECONDS
