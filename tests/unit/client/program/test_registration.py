@@ -6,11 +6,15 @@ import stat
 from types import SimpleNamespace
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 from pydantic import ValidationError
+from starlette.responses import Response
 
 from fedjob_client.program.registration import IDENTITY_FILE, Membership, call, kept_secret
 from fedjob_client.settings import Settings, state_folder
-from fedjob_client.tasks.transfer import TransferError
+from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
+from fedjob_protocol.concurrency import background
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import ErrorCode
 from fedjob_protocol.registration import (
@@ -133,6 +137,33 @@ async def test_a_client_that_its_server_forgot_asks_for_its_index_again(outside)
         assert [await asked.get() for _ in range(2)] == [None, 1]
     member.cancel()
     await asyncio.gather(member, return_exceptions=True)
+
+
+async def test_at_a_hub_a_member_shows_its_pass_and_repeats_what_is_lost(outside, monkeypatch):
+    monkeypatch.setenv("FEDJOB_SITE_PASS", "the-pass")
+    seen, delivered, sizes = [], asyncio.Event(), []
+
+    async def hub(request):
+        kind = request.path.removeprefix("/jobs/one/")
+        seen.append((kind, request.headers.get("Fedjob-Site")))
+        if seen.count(seen[-1]) == 1:
+            return web.Response(status=502)
+        sizes.append(transfer.piece_bytes)
+        if kind == "clients":
+            return web.json_response({"registered": 1, "client": 0, "piece_bytes": 100_000})
+        if kind == "v1/answers/1":
+            delivered.set()
+        is_first = kind == "v1/clients" and seen.count(seen[-1]) == 2
+        requests = [{"id": "1", "method": "GET", "path": "/v1/info"}] if is_first else []
+        return web.json_response({"client": 0, "round": None, "connected": 1, "requests": requests})
+
+    async with RawTestServer(hub) as server, open_session(None) as session:
+        transfer = Transfer(session, job_uid="none", roots=[str(server.make_url("/jobs/one"))])
+        service = SimpleNamespace(transfer=transfer, settings=outside, boot_id="b", describer=lambda _: lambda _: None)
+        async with background(Membership(service, Response("{}")).run(), "member"), asyncio.timeout(60):
+            await delivered.wait()
+    assert {shown for _, shown in seen} == {"the-pass"}
+    assert sizes[:3] == [None, 100_000, None], "the poll was answered by an older server, which takes no pieces"
 
 
 def test_a_request_is_small():
