@@ -111,6 +111,7 @@ async def test_an_archive_that_is_replaced_after_the_approval_does_not_run(site,
         ({}, {"data": {"name": "others"}}, "data: "),
     ],
 )
+@pytest.mark.slow
 def test_unfit_code_is_refused_before_anybody_is_asked(site, bringing, files, changes, problem):
     assert (answer := site.announce(**bringing(files, **changes))).startswith("Refused")
     assert problem in answer

@@ -18,6 +18,7 @@ def typed(site, capsys):
     return run
 
 
+@pytest.mark.slow
 def test_show_explains_a_study_and_stores_nothing_about_the_rows(site, typed):
     site.edit(require=demand())
     site.list_keys(SITES, confirms=False)
@@ -50,6 +51,7 @@ def test_show_tells_the_budget_that_a_job_would_spend(site, typed):
     assert "in 5 of 5 rounds" in typed("show", "risk")
 
 
+@pytest.mark.slow
 def test_approve_takes_only_what_was_shown(site, typed):
     site.announce(first := a_study("ill ~ age"))
     assert f"You have approved this analysis: {first.digest}" in typed("approve", "risk")

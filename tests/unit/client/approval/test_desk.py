@@ -37,6 +37,7 @@ def test_an_approval_is_for_one_job_and_outlasts_new_keys(site):
 
 
 @pytest.mark.parametrize("has_started", [False, True])
+@pytest.mark.slow
 def test_a_change_of_any_field_ends_the_approval(site, has_started):
     site.announce(an_analysis())
     site.approve()
