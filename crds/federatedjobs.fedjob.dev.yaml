@@ -2472,7 +2472,8 @@ spec:
                     description: 'Of a complete job: true once the hub has the report, false if it cannot be built.'
                     type: boolean
                   isPublished:
-                    description: True once the hub knows the end of the job, and has the model of a complete one.
+                    description: True once the hub knows the end of the job, and has the model of a complete one; false if
+                      it never will.
                     type: boolean
                   message:
                     description: 'Of a finished job: why the sites lack results.'

@@ -2938,7 +2938,7 @@ spec:
                     type: string
                   isPublished:
                     description: True once the hub knows the end of the job, and has
-                      the model of a complete one.
+                      the model of a complete one; false if it never will.
                     type: boolean
                   keys:
                     description: Digest of the list of the sites' keys.

@@ -134,7 +134,8 @@ def _awaited(context: Context, known: JobFederation, view: JobView | None) -> st
     failure = context.seen.failures.get(ShareCode.KEY)
     if failure and not any(file.name == JobFile.CODE and file.digest == known.code for file in view.files):
         return f"the code cannot be sent to the hub: {failure.message}"
-    approved, needed = sum(site.verdict is Verdict.APPROVED for site in view.sites), min_sites(context.spec)
+    approved = sum(site.verdict in (Verdict.APPROVED, Verdict.AWAITING_KEYS) for site in view.sites)
+    needed = min_sites(context.spec)
     counted = f"{approved} of {len(view.sites)} sites have approved" + f", {needed} needed" * (needed < len(view.sites))
     return f"{counted}; {lacks(view.sites) or 'earlier jobs come first'}"
 
