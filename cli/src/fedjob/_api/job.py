@@ -19,7 +19,7 @@ from fedjob._cluster.submission import SubmitOptions
 from fedjob._engine.execution import start_job
 from fedjob._engine.hosting import hosting_here
 from fedjob._errors import FedjobError, UsageError, file_errors
-from fedjob._federation.checks import check_offers
+from fedjob._federation.checks import Fit, check_offers
 from fedjob._federation.folder import NO_HUB
 from fedjob._federation.hub import find_hub
 from fedjob._federation.submission import submit_job
@@ -285,7 +285,12 @@ class Job:
         job, problems = probed(self._job, self._code, self.folder)
         with self._code.import_path() as path:
             problems += validated(job, self.folder, path)
-        problems += self._against_catalogue(job, where)
+        try:
+            job = self._with_sites(job, where)
+        except FedjobError as error:
+            if error.reason != NO_HUB:
+                raise
+            problems.append(Problem("spec.clientGroups", f"the catalogue was not checked: {error.message}"))
         if job.spec.strategy.traits and not self.spec.strategy.traits:
             inform(f"note: for kubectl apply, write below spec.strategy: `{traits_line(job.spec.strategy.traits)}`")
         if found := self.budget():
@@ -294,17 +299,13 @@ class Job:
             warn(f"warning: {line}")
         return problems
 
-    def _against_catalogue(self, job: FederatedJob, where: ClusterArguments) -> list[Problem]:
+    def _with_sites(self, job: FederatedJob, where: ClusterArguments) -> FederatedJob:
+        """Compare a federation's job with the catalogue, and return it with its sites."""
         if (name := federation_of(job.spec)) is None:
-            return []
-        try:
-            offers = find_hub(name, cluster_of(where) if where else None, self.folder).offers()
-        except FedjobError as error:
-            if error.reason != NO_HUB:
-                raise
-            return [Problem("spec.clientGroups", f"the catalogue was not checked: {error.message}")]
+            return job
+        offers = find_hub(name, cluster_of(where) if where else None, self.folder).offers()
         check_offers(job, offers, self._code)
-        return []
+        return Fit(job, offers).job
 
     def budget(self) -> Forecast | None:
         """Return the epsilon of all rounds, and the noise that `maxEpsilon` needs; `None` without a budget."""

@@ -23,6 +23,7 @@ from fedjob._cluster.submission import resume_job
 from fedjob._engine.execution import Plan, start_job
 from fedjob._engine.runner import Runner
 from fedjob._errors import FedjobError, JobFailedError, UsageError
+from fedjob._federation.runs import delete_run, withdraw
 from fedjob._flower.stages import stage_of
 from fedjob._local.code import Code
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
@@ -249,8 +250,10 @@ class Run:
             self._runner.stop()
             self._runner.join()
             self._runner = None
-        elif self._source.is_running():
-            self._source.stop()
+        else:
+            withdraw(self._source)
+            if self._source.is_running():
+                self._source.stop()
 
     def resume(self, *overrides: str, wait: bool | None = None, **options: Unpack[RunArguments]) -> Self:
         """Continue a stopped job. On this machine, that executes the run's trainer.
@@ -284,7 +287,7 @@ class Run:
         """Delete a stopped local run with its models, or a job on a cluster; return the volumes that are kept."""
         if isinstance(self._source, ClusterJob):
             return self._source.delete()
-        self._source.delete()
+        delete_run(self._source)
         return []
 
     @override

@@ -12,6 +12,7 @@ from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import UsageError
+from fedjob._federation.runs import withdraw
 from fedjob._local.folder import RunFolder, all_runs
 from fedjob._page.serve import PageServer
 from fedjob._results.source import Source
@@ -19,7 +20,8 @@ from fedjob._results.source import Source
 
 def stop_run(folder: RunFolder) -> None:
     """Stop a run on this machine."""
-    folder.stop()
+    if not withdraw(folder) or folder.is_running():
+        folder.stop()
     say(f"stopped; continue with: {folder.continuation()}")
     answer(folder.load())
 

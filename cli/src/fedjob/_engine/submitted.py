@@ -54,7 +54,7 @@ def hand_over(job: FederatedJob, plan: Plan, continuation: Callable[[Path], str]
     if not (federation := plan.link.folder).is_served():
         raise UsageError(f"the hub of {federation.name} runs without `fedjob federation serve`; use `fedjob run`")
     run = create_run(job, plan)
-    file = federation.queue / f"{run.load().metadata.uid}.json"
+    file = federation.ticket_file(run.load().metadata.uid)
     Ticket(folder=run.path.resolve(), continuation=continuation(run.path)).save(file)
     deadline = time.monotonic() + START_SECONDS
     while not run.page_file.exists() and (ticket := _read(file)):

@@ -22,12 +22,14 @@ from fedjob._observer import option
 from fedjob_operator.api.resolve import is_secure, study_parameters, traits
 from fedjob_operator.api.rules import builtin_problems
 from fedjob_protocol._federation.units import OUTCOME, Columns, listed_keys, offered_columns, used_columns
+from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._models import model_traits
+from fedjob_protocol._study.outcome import outcome_of
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.settings import MIN_PARTIES
-from fedjob_protocol.tables._keys import key_among, name_key, value_key
+from fedjob_protocol.tables._keys import key_among, name_key, near_names, value_key
 from fedjob_protocol.tables.columns import in_order
-from fedjob_protocol.tables.summary import TABLE, UNUSABLE, Outcome
+from fedjob_protocol.tables.summary import NO, TABLE, UNUSABLE, YES, Outcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +59,12 @@ def draft_for(name: str, offers: Offers, request: Request, *, data: str | None, 
     notes += [*choices, *_ignore_partial(document["spec"], Fit(check_document(document), offers))]
     fit = Fit(check_document(document), offers)
     fit.check_columns()
-    _check_event(fit)
+    _check_label(fit)
+    notes += _outcome_notes(fit)
     if is_secure(fit.job.spec):
         notes += _for_secure_sums(document["spec"], fit)
     warnings = Fit(check_document(document), offers).check(is_draft=True)
-    return FederationDraft(document, (*notes, *fit.notes()), tuple(warnings))
+    return FederationDraft(document, (*notes, *fit.notes()), (*warnings, *_idle_ignores(fit)))
 
 
 def _check_options(request: Request) -> None:
@@ -137,9 +140,6 @@ def _model_for(label: Parts) -> tuple[str, str]:
 def _ignore_partial(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
     """Leave out the columns that only some sites offer, unless the job names them."""
     columns, study = _columns(fit), study_parameters(fit.job.spec)
-    if columns and (unknown := sorted(listed_keys(fit.config, "ignore") - columns.keys())):
-        offered = shortened([*map(name_of, columns.values())], 20)
-        yield f"no site offers the column {unknown[0]!r} that is ignored; they offer {offered}"
     named = study.selection().read | study.selection().grouping if study else listed_keys(fit.config, *OUTCOME)
     sites = {site for parts in columns.values() for site in parts}
     unnamed = (used_columns(fit.config, columns) - named) & columns.keys()
@@ -149,26 +149,65 @@ def _ignore_partial(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
         yield f"ignore lists the columns that only some sites offer: {shortened(partial, 20)}"
 
 
-def _check_event(fit: Fit) -> None:
-    """Refuse an outcome whose listed values show that the job would fail after its approval."""
-    study, model = study_parameters(fit.job.spec), fit.config.model.name
-    if study and study.selection().formula.outcome.kind != "Column":
-        return
-    keys = study.selection().formula.outcome.columns if study else listed_keys(fit.config, "label", "event")
-    parts = _columns(fit).get(min(keys, default=""), {})
+def _check_label(fit: Fit) -> None:
+    """Refuse a label whose listed values show that the job would fail after its approval."""
+    parts = _columns(fit).get(min(listed_keys(fit.config, "label", "event"), default=""), {})
     if len(values := spellings(united(parts))) < 2:
         return
-    found = f"the outcome {name_of(parts)} has the values {shortened([*values.values()], 8)}"
-    positive = study.positive if study else fit.config.data.parameters.get("positive")
-    if positive and not any(key_among(value_key(value), values) in values for value in positive):
-        raise DataError(f"{found}, but positive lists none of them; correct it")
-    if study:
-        model = "" if study.subset else study.model or ("logistic" if any(map(has_words, parts.values())) else "")
-    if not positive and len(values) > 2 and model_traits(model).is_binary:
+    found, given = f"{name_of(parts)} has the values {shortened([*values.values()], 8)}", fit.config.data.parameters
+    is_unclear = (
+        {*values} != {NO, YES}
+        if "event" in given
+        else len(values) > 2 and model_traits(fit.config.model.name).is_binary
+    )
+    if positive := given.get("positive"):
+        if not any(key_among(value_key(value), values) in values for value in positive):
+            raise DataError(f"{found}, but positive lists none of them; correct it")
+    elif is_unclear:
         raise DataError(f"{found}; list those that count as the event in positive")
 
 
+def _outcome_notes(fit: Fit) -> Iterator[str]:
+    """Choose a formula's model and event as its census will, if the catalogue has the values of the outcome."""
+    study = study_parameters(fit.job.spec)
+    if study is None or (node := study.selection().formula.outcome).kind != "Column":
+        return
+    key, selection = name_key(node.name), study.selection()
+    parts = _columns(fit).get(key, {})
+    values, is_listed = spellings(united(parts)), all(part.categories for part in parts.values())
+    if (
+        len(values) < 2
+        or not is_listed
+        or (study.subset and len(values) > 2)
+        or "reference" in fit.config.data.parameters
+    ):
+        return
+    has_levels = (
+        any(map(has_words, parts.values()))
+        or key in listed_keys(fit.config, "categorical")
+        or key not in selection.plain
+    )
+    try:
+        outcome = outcome_of(
+            selection, (*values,) if has_levels else None, values if {*values} <= {*"012"} else ["other"]
+        )
+    except FormulaError as error:
+        raise DataError(str(error)) from None
+    if events := shortened([values[level] for level in outcome.events], 8):
+        found = f"the model is {outcome.model}, and the event is {node.text} = {events}"
+        yield f"{found}; {option('--positive')} sets another"
+
+
+def _idle_ignores(fit: Fit) -> Iterator[str]:
+    columns = _columns(fit)
+    for key in sorted(listed_keys(fit.config, "ignore") - columns.keys()) if columns else ():
+        hints = (f"; did you mean {name_of(columns[near])!r}?" for near in near_names(key, columns))
+        yield f"ignore lists {key!r}, which no site offers{next(hints, '')}"
+
+
 def _for_secure_sums(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
+    if spec["clientGroups"][0]["external"].get("members"):
+        yield "secure sums hide a site only among these members; the same study with one more would show its sums"
     has_free_weights = all(allows(offer, UNEQUAL_WEIGHTS) for offer in fit.offers.values()) and not fit.awaited
     if traits(fit.job.spec).trains and "weighting" not in spec["strategy"] and not has_free_weights:
         spec["strategy"]["weighting"] = "Uniform"

@@ -40,6 +40,10 @@ class FederationFolder:
         self.log_file = path / "serve" / "hub.log"
         self.queue = path / "serve" / "submitted"
 
+    def ticket_file(self, uid: str) -> Path:
+        """Return the file by which `serve` knows a submitted job."""
+        return self.queue / f"{uid}.json"
+
     def is_served(self) -> bool:
         """Return whether `fedjob federation serve` runs."""
         if not self.lock_file.exists():  # taking the lock would create it

@@ -16,7 +16,7 @@ from fedjob._federation.folder import NO_HUB, FederationFolder, check_name, find
 from fedjob._local.http import error_detail
 from fedjob._observer import observer
 from fedjob_protocol._federation import routes
-from fedjob_protocol._federation.admin_api import FederationView, SiteState
+from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue, SiteOffer
 from fedjob_protocol._federation.site_api import Invitation
 from fedjob_protocol.errors import shortened
@@ -95,9 +95,9 @@ class Hub:
         """Return the sites that a job has by default, each with its offer once it has joined."""
         deadline = time.monotonic() + OFFER_SECONDS
         while True:
-            connected = {site.name for site in self.view().sites if site.state is SiteState.CONNECTED}
+            joined = {site.name for site in self.view().sites if site.key}
             offers = self.catalogue().sites
-            if all(offers[site] for site in connected & offers.keys()) or time.monotonic() > deadline:
+            if all(offers[site] for site in joined & offers.keys()) or time.monotonic() > deadline:
                 return offers
             time.sleep(POLL_SECONDS)
 

@@ -42,16 +42,20 @@ def refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, sen
         if name and name not in (*allowed, *sent):
             other = ", or send its module from the manifest's folder" * (module_of(name) not in (None, "builtin"))
             yield f"{name} is not allowed, only {shortened(allowed, 8) or 'none'}; {_IN_POLICY.format(rule)}{other}"
-    if study and _needs_event_times(study) and "allowEventTimes" not in offer.consents:
-        remedy = "add strata(.site) to the formula, set timeGrid, or ask the site for statistics.allowEventTimes"
-        yield f"sums by exact event times are not allowed; {remedy}"
+    yield from _lacking_consents(study, offer, is_masked=is_secure(spec)) if study else ()
     if data.requires_record_privacy and not differential(spec.privacy, PrivacyUnit.RECORD):
         yield f"{config.data.name} demands differential privacy; add spec.privacy.differential with unit Record"
 
 
-def _needs_event_times(study: StudyParameters) -> bool:
+def _lacking_consents(study: StudyParameters, offer: SiteOffer, *, is_masked: bool) -> Iterator[str]:
     formula = study.selection().formula
-    return bool(formula.time) and study.time_grid is None and not any(at.is_constant(SITE) for at in formula.strata)
+    is_exact = formula.time and study.time_grid is None and not any(at.is_constant(SITE) for at in formula.strata)
+    if is_exact and "allowEventTimes" not in offer.consents:
+        remedy = "add strata(.site) to the formula, set timeGrid, or ask the site for statistics.allowEventTimes"
+        yield f"sums by exact event times are not allowed; {remedy}"
+    is_by_site = any(len(term) > 1 and at.is_constant(SITE) for term in formula.terms for at in term)
+    if is_by_site and is_masked and "allowSiteEstimates" not in offer.consents:
+        yield "an interaction with .site is not allowed; remove it, or ask the site for statistics.allowSiteEstimates"
 
 
 def _study_model(study: StudyParameters, data: OfferedDataSet) -> str | None:

@@ -64,6 +64,7 @@ def test_a_formula_declares_its_columns_and_levels_only_where_it_needs_them():
         {"name": "sex", "categories": ["female", "male"]},
         {"name": "stage", "categories": ["1", "2", "3", "10"]},
     ]
+    assert "the model is logistic, and the event is ill = yes" in found.notes[1]
     assert found.notes[-1].startswith("yet to join: west")
 
 
@@ -121,6 +122,9 @@ def test_a_site_without_the_data_is_no_member_and_the_others_must_allow_that():
         ({"label": "stage", "model": "logistic"}, "list those that count as the event"),
         ({"formula": "Surv(age, ill) ~ sex"}, "exact event times are not allowed"),
         ({"formula": "ill ~ factor(age)"}, "need the values of column 'age'"),
+        ({"formula": "ill ~ age * .site"}, "allowSiteEstimates"),
+        ({"formula": "stage ~ age", "model": "logistic"}, "list those that count as the event"),
+        ({"time": "age", "event": "sex"}, "list those that count as the event"),
         ({"formula": "ill ~ age +"}, "formula"),
         ({"label": "ill", "offers": {"north": None}}, "wait for north to join"),
     ],

@@ -169,6 +169,7 @@ def delete_command(target: str, yes: bool, cluster: "Cluster | None") -> None:
     On a cluster, the volume with the models is kept unless the job says otherwise.
     """
     from fedjob._cli.cluster import delete
+    from fedjob._federation.runs import delete_run
     from fedjob._local.folder import RunFolder
 
     if cluster is None:
@@ -178,7 +179,7 @@ def delete_command(target: str, yes: bool, cluster: "Cluster | None") -> None:
         detail = "with its models" if cluster is None else f"in {cluster.location}"
         click.confirm(f"Delete {target} {detail}?", abort=True)
     if cluster is None:
-        folder.delete()
+        delete_run(folder)
         answer({"deleted": target, "kept": []}, f"deleted {target}")
     else:
         delete(cluster, target)

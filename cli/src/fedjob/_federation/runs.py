@@ -1,0 +1,44 @@
+"""Stop and delete a run on this machine, together with its traces in a federation."""
+
+from contextlib import suppress
+from pathlib import Path
+
+from fedjob._errors import FedjobError, file_errors
+from fedjob._federation.folder import FederationFolder, find_folder
+from fedjob._federation.hub import LocalHub
+from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._observer import warn
+from fedjob_operator.api.resolve import federation_of
+from fedjob_protocol._federation.routes import JOB_PATH
+
+
+def withdraw(run: RunFolder) -> bool:
+    """Keep `fedjob federation serve` from resuming a run; return whether it would have."""
+    if (federation := _federation(run)) is None:
+        return False
+    with file_errors(federation.queue), suppress(FileNotFoundError):
+        federation.ticket_file(run.load().metadata.uid).unlink()
+        return True
+    return False
+
+
+def delete_run(run: RunFolder) -> None:
+    """Delete a run. Its sites stop waiting for an unfinished job, but still get the results of a finished one."""
+    run.check_deletable()
+    if federation := _federation(run):
+        withdraw(run)
+        job = run.load()
+        try:
+            if job.status.federation and not job.status.federation.is_published:
+                LocalHub(federation).request("DELETE", JOB_PATH.format(job=job.metadata.uid), None)
+        except FedjobError as error:
+            warn(f"warning: the sites may still list this job as paused: {error.message}")
+    run.delete()
+
+
+def _federation(run: RunFolder) -> FederationFolder | None:
+    with suppress(FedjobError):  # a damaged run can still be deleted
+        job = run.load()
+        if name := federation_of(job.spec):
+            return find_folder(name, Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, ".")))
+    return None
