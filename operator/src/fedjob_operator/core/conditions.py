@@ -150,7 +150,7 @@ def derive_phase(status: FederatedJobStatus) -> Phase:
         return Phase.PENDING
     progressing = status.condition(ConditionType.PROGRESSING)
     reason = progressing.reason if progressing else None
-    if reason == Reason.AWAITING_APPROVAL:
+    if reason == Reason.AWAITING_APPROVAL and status.federation:
         return Phase.AWAITING_APPROVAL
     if status.start_time is None or reason == Reason.RESUMED:
         return Phase.STARTING
