@@ -91,7 +91,8 @@ def federation(folder: Path, *, quick: bool) -> Section:
 
 
 async def _measure(folder: Path, authority: Path, *, quick: bool) -> Section:
-    rows, checks = [], []
+    rows: list[Row] = []
+    checks = []
     async with _job(folder / "uploads", authority, MEGABYTES) as job:
         for link in LINKS:
             found = await _uploads(job, link, 1 if quick else REPEATS)
