@@ -3,6 +3,7 @@
 import logging
 import os
 import sys
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -10,6 +11,7 @@ from typing import Annotated, NoReturn
 
 from cyclopts import App, Parameter
 from cyclopts.types import Directory, ExistingFile
+from filelock import FileLock, Timeout
 
 from fedjob_client._agent import commands as agent_commands
 from fedjob_client._agent.approval import commands as approval_commands
@@ -140,12 +142,9 @@ def start(*, port: Port | None = None, options: Settings = Settings(), policy: S
     except SettingsError as error:
         _die(error, EXIT_USAGE)
     prepare_environment(os.environ)
-    if mandate := mandate_of(settings.site):
-        from filelock import FileLock  # noqa: PLC0415 - not needed in a pod
-
-        with FileLock(mandate.folder / "member.lock"):  # the member of a killed agent may not have ended yet
-            _run(settings)
-    _run(settings)
+    mandate = mandate_of(settings.site)
+    with _only_member(mandate.folder) if mandate else nullcontext():
+        _run(settings)
 
 
 @main.command(help_epilogue="")
@@ -253,6 +252,16 @@ def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None
 agent_commands.add_commands(main)
 approval_commands.add_commands(main)
 offer_commands.add_commands(main)
+
+
+def _only_member(job_folder: Path) -> AbstractContextManager[object]:
+    """Lock a job of a federation. The member of a killed agent may not have ended yet."""
+    lock = FileLock(job_folder / "member.lock")
+    try:
+        return lock.acquire(timeout=0)
+    except Timeout:
+        _log.warning("waiting for the earlier member of this job to end")
+        return lock.acquire()
 
 
 def _run(settings: Settings) -> NoReturn:

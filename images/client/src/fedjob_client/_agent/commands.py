@@ -32,11 +32,11 @@ def join(
     invitation: Path | None = None,
     /,
     *,
-    draft: DraftOptions = DraftOptions(),
+    draft: DraftOptions = DraftOptions(),  # noqa: B008 - frozen
     yes: Annotated[bool, _TYPED] = False,
     no_start: Annotated[bool, _TYPED] = False,
     where: FolderOptions = FolderOptions(),
-    options: AgentOptions = AgentOptions(),
+    options: AgentOptions = AgentOptions(),  # noqa: B008
 ) -> None:
     """Join a federation and run the site's agent; if the site has joined, only start the agent.
 

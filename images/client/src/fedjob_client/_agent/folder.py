@@ -1,6 +1,7 @@
 """The files of a site in a federation. Commands and the running agent share nothing else."""
 
 import json
+import os
 import re
 import shlex
 import shutil
@@ -23,7 +24,7 @@ from fedjob_protocol._federation.site_api import JobNotice
 from fedjob_protocol.config import Device
 from fedjob_protocol.errors import quote
 from fedjob_protocol.process import utc_now
-from fedjob_protocol.system import retry_while_busy
+from fedjob_protocol.system import IS_UNIX, retry_while_busy
 from fedjob_protocol.wire import WORD_PATTERN, Answer
 
 __all__ = ["AgentFolder", "Enrolment", "KeyTrust", "read_record", "write_record"]
@@ -142,17 +143,24 @@ class AgentFolder:
         where = "" if self._is_default else f" --state-dir {shlex.quote(str(self.state_dir))}"
         return f"fedjob-client {words}{where}"
 
-    def check_room(self, size: int = 0) -> None:
-        """Raise unless so many bytes from the hub leave room for the audit log, and for other users of the disk."""
+    def has_room(self, size: int = 0) -> bool:
+        """Return whether so many bytes from the hub leave room for the audit log, and for other users of the disk."""
         total, _, free = shutil.disk_usage(self.state_dir)
-        if free < (needed := size + min(RESERVE_BYTES, total // 10)):
-            raise SettingsError(f"the disk of {self.state_dir} has less than {needed >> 20} MiB left; free some space")
+        return free >= size + min(RESERVE_BYTES, total // 10)
+
+    def check_room(self, size: int = 0) -> None:
+        """Raise unless the disk `has_room`."""
+        if not self.has_room(size):
+            raise SettingsError(f"the disk of {self.state_dir} is nearly full; free {(size + RESERVE_BYTES) >> 20} MiB")
 
     def lock(self, name: str) -> FileLock:
         """Return a lock that ends with its process."""
         with _writing(self.path):
             self.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.path.mkdir(mode=0o700, exist_ok=True)
+        if IS_UNIX and "SUDO_USER" in os.environ and (owner := self.path.stat().st_uid) != os.geteuid():
+            found = f"{self.path} belongs to another user, whose agent could not read the changes"
+            raise SettingsError(f"{found}; run this with `sudo -u '#{owner}'`")
         return FileLock(self.path / f"{name}.lock")
 
     @contextmanager

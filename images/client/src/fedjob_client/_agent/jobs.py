@@ -81,12 +81,14 @@ class SiteJobs:
         level = logging.WARNING if decision.verdict is Verdict.REFUSED else logging.INFO
         self._status.tell(job.uid, f"job {job.name} {self._standing(job, decision)}", level)
         if policy and mandate and job.member_pass and job.state is JobState.ACTIVE:
+            self._folder.check_room()  # each request to a member adds to the audit log
             self._desk.started(job)
             review.launches[job.uid] = self._launch(job, job.member_pass, mandate, policy)
 
     def _review_ended(self, job: JobNotice, review: Review) -> None:
         if job.uid in self._status:  # not for all old jobs at each start
-            end = "is complete" if job.state is JobState.COMPLETE else f"has failed; the hub says: {job.message}"
+            end = "is complete" if job.state is JobState.COMPLETE else "has failed"
+            end += f"; the hub says: {job.message}" if job.state is JobState.FAILED and job.message else ""
             self._status.tell(job.uid, f"job {job.name} {end}")
         if job.state is not JobState.COMPLETE or not self._desk.was_approved(job):
             return

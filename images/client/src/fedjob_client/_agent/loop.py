@@ -34,6 +34,8 @@ from fedjob_protocol.registration import POLL_SECONDS
 from fedjob_protocol.routes import __version__
 
 WATCH_SECONDS: Final = 0.25
+SAVING_SECONDS: Final = 0.05
+"""An editor empties or removes a file for a moment when it saves."""
 FIRST_PAUSE_SECONDS: Final = 0.1
 LONGEST_PAUSE_SECONDS: Final = 15.0
 FAREWELL_SECONDS: Final = 1.0
@@ -187,15 +189,19 @@ class Agent:
         with suppress(TimeoutError):
             async with asyncio.timeout(WATCH_SECONDS):
                 await self._wake.wait()
-        if self._wake.is_set() or self._stamp != self._file_stamp():
+        if self._wake.is_set():
             await self._reconsider()
+        elif (stamp := self._file_stamp()) != self._stamp:
+            await asyncio.sleep(SAVING_SECONDS)
+            if stamp == self._file_stamp():
+                await self._reconsider()
 
     def _file_stamp(self) -> object:
-        """Return a value that changes when a person edits the policy or runs a command."""
+        """Return a value that changes when a person edits the policy or runs a command, or when the disk fills."""
         folder, jobs = self._folder, self._notice.jobs if self._notice else ()
         files = [folder.enrolment_file, folder.keys_file, folder.policy_file_of(self._enrolment)]
         files += [file for job in jobs if job.state not in ENDED for file in folder.job_folder(job.uid).glob("*.json")]
-        return {file: _version(file) for file in files}
+        return {file: _version(file) for file in files}, folder.has_room()
 
     async def _reconsider(self) -> None:
         """Decide anew from the last notice and the site's files, also while the hub is away."""

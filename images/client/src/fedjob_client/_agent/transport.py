@@ -24,7 +24,9 @@ from fedjob_protocol.wire import MAX_MESSAGE, printable
 MAX_ANSWER_BYTES: Final = 4 << 20
 MAX_PROBLEM_BYTES: Final = 64 << 10
 CONNECT_SECONDS: Final = 10.0
-TRY_SECONDS: Final = 60.0
+SILENCE_SECONDS: Final = 45.0
+TRY_SECONDS: Final = 600.0
+"""Long enough for a piece of a model on a slow line."""
 
 Reply = TypeVar("Reply", bound=BaseModel)
 
@@ -82,7 +84,7 @@ async def request(
             route.url + path,
             data=None if message is None else message.model_dump_json(by_alias=True, exclude_none=True).encode(),
             headers={**({} if message is None else {"Content-Type": "application/json"}), **(headers or {})},
-            timeout=aiohttp.ClientTimeout(total=TRY_SECONDS, sock_connect=CONNECT_SECONDS),
+            timeout=aiohttp.ClientTimeout(total=TRY_SECONDS, sock_connect=CONNECT_SECONDS, sock_read=SILENCE_SECONDS),
             allow_redirects=False,
             ssl=_context(route.authorities) if route.url.startswith("https://") else True,
             proxy=route.proxy.url if route.proxy else None,
