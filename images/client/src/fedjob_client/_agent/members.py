@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from typing_extensions import override
 
@@ -164,7 +164,7 @@ class _MemberLog:
             problem = _PROBLEM.fullmatch(line)
             self.last = problem[3] if problem else line
             if problem and problem[2] == _OF_CONTACT:
-                asyncio.get_running_loop().call_later(CONTACT_SECONDS, self._repeat, *problem.groups())
+                asyncio.get_running_loop().call_later(CONTACT_SECONDS, self._repeat, problem[1], problem[2], problem[3])
             elif problem:
                 self._repeat(*problem.groups())
 
@@ -205,7 +205,7 @@ async def _run(launch: Launch, log: _MemberLog, stop: asyncio.Event) -> int | No
     process, child = await asyncio.get_running_loop().subprocess_exec(
         lambda: _Child(log), *command, stderr=asyncio.subprocess.STDOUT, env=environment, **DETACHED
     )
-    stopping = asyncio.create_task(stop.wait())
+    stopping: asyncio.Future[Any] = asyncio.create_task(stop.wait())
     try:
         await asyncio.wait([child.exited, stopping], return_when=asyncio.FIRST_COMPLETED)
         if not child.exited.done():
