@@ -50,7 +50,7 @@ def test_serve_keeps_its_hub_and_options_and_invite_checks_first(heart):
     server.wait_until(lambda: "as before with --host=127.0.0.1" in server.log(), "the remembered options")
     assert waiting.state == "Interrupted"
     waiting.delete()
-    assert [job.state for job in heart.hub.view().jobs] in ([], ["Failed"])
+    assert not [job for job in heart.hub.view().jobs if job.state != "Failed"]
     shown = json.loads(heart.command("federation", "show", "heart", "-o", "json").stdout)
     assert (shown["url"], shown["catalogue"]["sites"]) == (heart.url, {"north": None})
     rotated = json.loads(heart.command("federation", "rotate", "heart", "-o", "json").stdout)

@@ -55,7 +55,7 @@ def draft_for(name: str, offers: Offers, request: Request, *, data: str | None, 
     privacy = {"secureAggregation": {}, **privacy} if secure else privacy
     external = {"federation": name} | ({"members": [*having]} if others else {})
     request = replace(request, data=data, external=external, privacy=privacy or None)
-    document, choices = formula_document(request, len(having)) if request.study else _for_label(request, offers)
+    document, choices = formula_document(request, len(having))[:2] if request.study else _for_label(request, offers)
     notes += [*choices, *_ignore_partial(document["spec"], Fit(check_document(document), offers))]
     fit = Fit(check_document(document), offers)
     fit.check_columns()

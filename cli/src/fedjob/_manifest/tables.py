@@ -29,7 +29,7 @@ from fedjob_operator.api.types import as_object
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._models import model_traits
 from fedjob_protocol._study.fit import MAX_STEPS
-from fedjob_protocol._study.parameters import ORDINAL, STUDY
+from fedjob_protocol._study.parameters import ORDINAL, STUDY, StudyParameters
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.settings import Privacy
 from fedjob_protocol.tables.columns import level_rows
@@ -98,8 +98,8 @@ def draft(request: Request) -> Draft:
     return _for_formula(request) if request.study else _for_label(request)
 
 
-def formula_document(request: Request, sites: int) -> tuple[dict[str, Any], list[str]]:
-    """Return the manifest for a formula as far as it needs no data, and the choices in it."""
+def formula_document(request: Request, sites: int) -> tuple[dict[str, Any], list[str], StudyParameters]:
+    """Return the manifest for a formula as far as it needs no data, the choices in it, and the study before them."""
     data = dict(request.parameters)
     given = {**request.study, "model": request.model, "positive": data.pop("positive", None)}
     strategy = {"name": STUDY, "parameters": {name: value for name, value in given.items() if value is not None}}
@@ -119,14 +119,13 @@ def formula_document(request: Request, sites: int) -> tuple[dict[str, Any], list
     if is_open and not privacy and sites > 1 and has_single_effect(study):
         document["spec"]["strategy"]["parameters"]["siteEstimates"] = True
         choices.append(f"siteEstimates is set, so the report also has the effect of {study.by} at each site")
-    return document, choices
+    return document, choices, study
 
 
 def _for_formula(request: Request) -> Draft:
-    document, choices = formula_document(request, len(request.tables))
+    document, choices, study = formula_document(request, len(request.tables))
     job = check_document(document)
-    study, privacy = study_parameters(job.spec), client_privacy(job.spec)
-    assert study is not None
+    privacy = client_privacy(job.spec)
     rehearsal = rehearse(job if privacy and privacy.columns else _without_privacy(job), request.folder)
     if privacy and not rehearsal.survey.errors:
         choices += [] if privacy.columns else declare_for_formula(document["spec"], rehearsal)
