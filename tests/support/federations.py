@@ -11,9 +11,9 @@ from pathlib import Path
 import numpy as np
 import psutil
 import yaml
-from fedjob._federation.hub import find_hub
 
 from fedjob._errors import FedjobError
+from fedjob._federation.hub import find_hub
 from tests.support.outside import HandStarted
 from tests.support.runs import FEDJOB, PROGRAMS, assert_gone, environment, fedjob, live_run, write_manifest
 from tests.support.tcp_ports import free_port

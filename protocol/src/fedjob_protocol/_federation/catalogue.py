@@ -63,4 +63,4 @@ class Catalogue(Answer):
 
     federation: Label
     sites: dict[Label, SiteOffer | None] = Field(default={})
-    """All sites that are invited or have joined, in their order; ``None`` for one that has not sent its offer."""
+    """All sites but those that have left, in their order; ``None`` for one that has not sent its offer."""

@@ -1,0 +1,79 @@
+"""Jobs of a standing federation give the results of `--listen`, one after the other and at once."""
+
+import hashlib
+import json
+
+import pytest
+import yaml
+
+from tests.integration.federation.jobs import training, waiting_message
+from tests.support.federations import FORMULA, MARKER, SITES, Consortium, at_each, confirm, listening_digest
+from tests.support.runs import Folder
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def heart(tmp_path_factory):
+    with Consortium(tmp_path_factory.mktemp("heart")) as consortium:
+        consortium.join(SITES)
+        confirm(consortium.agents)
+        yield consortium
+
+
+def files(heart):
+    return {name: agent.file for name, agent in heart.agents.items()}
+
+
+def test_a_drafted_study_has_the_digest_of_listen_and_reaches_every_site(heart, tmp_path):
+    heart.command("init", "--federation", "heart", "--data", "patients", "--formula", FORMULA)
+    heart.command("run", "job.yaml", "--dir", "first")
+    document = yaml.safe_load((heart.home / "job.yaml").read_text())
+    digest = Folder(heart.home / "first").status().model.digest
+
+    assert digest == listening_digest(tmp_path, document, files(heart))
+    report = json.loads(heart.command("report", "first", "-o", "json").stdout)
+    for agent in heart.agents.values():
+        results = agent.results(document["metadata"]["name"])
+        assert f"sha256:{hashlib.sha256((results / 'model.safetensors').read_bytes()).hexdigest()}" == digest
+        assert json.loads((results / "report.json").read_bytes()) == report
+        sums = [line for line in agent.audit() if line["task"] in {"survey", "analyse"} and line["sent_bytes"]]
+        assert {tuple(line["privacy"]["listed"]) for line in sums} == {tuple(sorted(SITES))}
+    seen = b"".join(file.read_bytes() for file in heart.home.rglob("*") if file.is_file())
+    assert b"weight" in seen
+    assert MARKER.encode() not in seen
+    assert b"patient_id" not in seen
+
+
+def test_parallel_jobs_survive_the_crash_of_one_member_and_write_whole_lines(heart, tmp_path):
+    north = heart.agents["north"]
+    runs = [heart.run(training(name, rounds=40)) for name in ("left", "right")]
+    runs[0].wait_until(lambda: all(run.folder.committed() > 0 for run in runs), "a round of both")
+    left, right = (run.folder.document()["metadata"]["uid"] for run in runs)
+    (member,) = [child for child in north.children() if left in " ".join(child.cmdline())]
+    member.kill()
+
+    expected = {heart.complete(run) for run in runs}
+    assert expected == {listening_digest(tmp_path, training("alone", rounds=40), files(heart))}
+    joins = [line["job_uid"] for line in north.audit() if line["task"] == "join"]
+    assert joins.count(left) > joins.count(right) > 0
+
+
+def test_two_jobs_finish_although_the_sites_approve_them_in_opposite_orders(tmp_path):
+    with Consortium(tmp_path) as heart:
+        heart.join(["north", "south"], "--without-secure-aggregation", "--set", "limits.jobs=1", approval="Ask")
+        north, south = heart.agents.values()
+        runs = {name: heart.run(training(name, secure=False)) for name in ("left", "right")}
+        for name, run in runs.items():
+            run.wait_until(lambda name=name: {*heart.verdicts(name).values()} == {"AwaitingApproval"}, "both answers")
+        north.command("approve", "left")
+        south.command("approve", "right")
+        left = runs["left"]
+        left.wait_until(lambda: "south" in (text := waiting_message(left)) and "north" not in text, "the wait")
+        north.command("approve", "right")
+        south.command("approve", "left")
+
+        assert len({heart.complete(run) for run in runs.values()}) == 1
+        order = [line["job"] for line in north.audit() if line["task"] == "train"]
+        assert order == sorted(order, key=order.index)
+        assert all("left" in done.stdout for done in at_each([north, south], "jobs"))
