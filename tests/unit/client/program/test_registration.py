@@ -26,6 +26,7 @@ from fedjob_protocol.registration import (
     RegisteredAnswer,
     RegisterRequest,
 )
+from tests.support.waiting import async_wait_until
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_config
 
@@ -164,6 +165,20 @@ async def test_at_a_hub_a_member_shows_its_pass_and_repeats_what_is_lost(outside
             await delivered.wait()
     assert {shown for _, shown in seen} == {"the-pass"}
     assert sizes[:3] == [None, 100_000, None], "the poll was answered by an older server, which takes no pieces"
+
+
+@pytest.mark.parametrize(("shown", "level"), [("the-pass", "INFO"), ("", "ERROR")])
+async def test_the_end_of_a_job_at_a_hub_is_no_error(outside, monkeypatch, caplog, shown, level):
+    monkeypatch.setenv("FEDJOB_SITE_PASS", shown)
+    caplog.set_level("INFO")
+
+    async def send_json(*_request, **_limits):
+        raise TransferError("job study has ended", retryable=False, code=ErrorCode.FORBIDDEN)
+
+    server = SimpleNamespace(server_url="http://server", send_json=send_json, try_next_server=lambda: None)
+    async with background(Membership(SimpleNamespace(transfer=server, settings=outside, boot_id="b"), None).run(), "m"):
+        await async_wait_until(lambda: "has ended" in caplog.text, "the refusal is logged")
+    assert caplog.records[-1].levelname == level
 
 
 def test_a_request_is_small():

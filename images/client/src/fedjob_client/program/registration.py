@@ -121,7 +121,10 @@ class Membership:
                     _log.error("%s: %s; this client stops", self._transfer.server_url, error.message)
                     exit_now(EXIT_FATAL)
                 pause = HUB_REFUSED_SECONDS if self._has_hub else REFUSED_SECONDS
-                self._failed(error, logging.ERROR, f"%s refuses this client, trying again every {pause:g} s: %s")
+                if self._has_hub and error.code == ErrorCode.FORBIDDEN:  # as at the end of every job
+                    self._failed(error, logging.INFO, "%s is closed to this member: %s")
+                else:
+                    self._failed(error, logging.ERROR, f"%s refuses this client, trying again every {pause:g} s: %s")
                 await asyncio.sleep(pause)
 
     def _retrying(self, is_transient: Callable[[TransferError], bool], warning: str) -> AsyncRetrying:
