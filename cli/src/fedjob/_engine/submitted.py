@@ -83,7 +83,8 @@ class _TicketObserver(Observer):
 
     @override
     def inform(self, text: str) -> None:
-        self._outer.inform(text)
+        if not text.startswith("note: "):  # about defaults that a stored job spells out
+            self._outer.inform(text)
 
     @override
     def warn(self, text: str) -> None:

@@ -6,7 +6,7 @@ from typing import TypeAlias
 from fedjob._cluster.code.packing import site_modules
 from fedjob._cluster.code.selection import module_paths
 from fedjob._errors import ManifestError
-from fedjob._federation.column_checks import Findings, column_errors, column_warnings
+from fedjob._federation.column_checks import Findings, column_errors, column_warnings, lacking_declarations
 from fedjob._federation.overview import MAX_NAMED, by_finding
 from fedjob._federation.policy_checks import refusals, roster_refusal, sum_refusals
 from fedjob._local.code import Code
@@ -69,6 +69,8 @@ class Fit:
         (doubts if is_draft else refused).extend(self._roster_refusals())
         can_do_without = len(sites_of(spec)) - len(dict(refused)) >= min_sites(spec)
         self._refuse(errors if can_do_without else [*refused, *errors])
+        if entries := ", ".join(lacking_declarations(self.config, self.offers)):
+            raise ManifestError([Problem("spec.privacy.columns", f"must list all that the study uses; add {entries}")])
         return [f"{sites}: {finding}" for finding, sites in by_finding([*refused, *doubts]).items()]
 
     def notes(self) -> list[str]:

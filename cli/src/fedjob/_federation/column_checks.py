@@ -1,17 +1,18 @@
 """Compare the columns of a job with those that its sites offer. Each check yields sites with their problems. Pure."""
 
+import json
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final, TypeAlias
 
-from fedjob._federation.offered_values import Parts, has_words, name_of, spellings
+from fedjob._federation.offered_values import Parts, has_words, name_of, spellings, stated_factors, united
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.units import listed_keys, offered_columns, other_units, used_columns
 from fedjob_protocol.algorithms._declared import study_of
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables._keys import is_number, key_among, name_key, near_names
-from fedjob_protocol.tables.summary import Kind
+from fedjob_protocol.tables.summary import UNUSABLE, Kind
 
 Findings: TypeAlias = Iterator[tuple[str, str]]
 _RECODE: Final = "ask the site to recode it in its policy's offer"
@@ -33,6 +34,25 @@ def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Find
     for key in sorted(valued & columns.keys()):
         mismatches = [] if key in stated else [*_other_kinds(columns[key])] or [*_other_words(columns[key])]
         yield from mismatches or _undeclared(config, key, columns[key])
+
+
+def lacking_declarations(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Iterator[str]:
+    """Yield the entries that ``privacy.columns`` needs for a formula, as they would be written there."""
+    study, columns = (
+        study_of(config.site_algorithm.name, config.site_algorithm.parameters),
+        offered_columns(offers, config.data.name),
+    )
+    if study is None or config.privacy is None:
+        return
+    declared = {name_key(each.name): each.categories for each in config.privacy.columns or ()}
+    selection = study.selection(declared)
+    for key in sorted(selection.surveyed & columns.keys()):
+        parts = columns[key]
+        has_levels = key in stated_factors(config, selection) or any(map(has_words, parts.values()))
+        is_lacking = key not in declared or (has_levels and not declared[key])
+        if is_lacking and not any(part.kind in UNUSABLE for part in parts.values()):
+            levels = {"categories": united(parts) or ["…"]} if has_levels else {}
+            yield json.dumps({"name": name_of(parts), **levels}, ensure_ascii=False)
 
 
 def column_warnings(config: ClientConfig, offers: Mapping[str, SiteOffer]) -> Findings:

@@ -7,7 +7,7 @@ from itertools import groupby
 from typing import Final
 
 from fedjob_operator._report.privacy import epsilon_text
-from fedjob_operator.api.resolve import group_size, has_formula
+from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.status import FederatedJobStatus, RecentRound
 from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -106,18 +106,16 @@ def _findings(status: FederatedJobStatus) -> list[str]:
 
 def _has_few_members(job: FederatedJob) -> bool:
     """Return whether the job has few enough external clients to print a line for each one that joins."""
-    outside = [group_size(group) for group in job.spec.client_groups if group.external]
-    return 0 < sum(outside) <= MAX_NAMED_MEMBERS
+    outside = [group.external.min_clients for group in job.spec.client_groups if group.external]
+    return job.status.federation is None and 0 < sum(outside) <= MAX_NAMED_MEMBERS
 
 
 def _client_problems(status: FederatedJobStatus) -> set[str]:
     """Return the parts of a status message about clients that are not merely starting."""
     parts = (status.message or "").split("; ")
-    return {
-        part
-        for part in parts
-        if part.startswith(("client ", "the host of ")) and part.partition(": ")[2] not in ORDINARY
-    }
+    sites = (f"{name}: " for name in status.federation.names) if status.federation else ()
+    subjects = ("client ", "the host of ", *sites)
+    return {part for part in parts if part.startswith(subjects) and part.partition(": ")[2] not in ORDINARY}
 
 
 def committed_rows(job: FederatedJob, before: FederatedJobStatus) -> list[RecentRound]:

@@ -165,6 +165,11 @@ def test_harmless_differences_pass_and_an_unstated_unit_is_a_warning():
     assert warning.startswith("south: column 'weight' states no unit")
 
 
+def test_an_edited_formula_is_told_the_entry_that_it_needs():
+    with pytest.raises(fedjob.ManifestError, match=r'add {"name": "stage", "categories": \["1", "2", "3"\]}$'):
+        Fit(a_job("spec.strategy.parameters.formula=ill ~ age + factor(stage)"), OFFERS).check()
+
+
 def test_an_unknown_member_is_named():
     with pytest.raises(fedjob.ManifestError, match="heart has no site nort, only north"):
         Fit(a_job("spec.clientGroups[0].external.members=[nort, south, east]"), OFFERS)

@@ -11,9 +11,11 @@ from fedjob._cli import federation
 from fedjob._federation.folder import PARENT_VARIABLE, find_folder
 from fedjob._federation.hub import Hub
 from fedjob._federation.overview import changes
+from fedjob._results.progress import notices
+from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_protocol._federation.admin_api import FederationView
 from tests.support.runs import write_manifest
-from tests.unit.cli.federation.test_catalogue import FORMULA, drafted
+from tests.unit.cli.federation.test_catalogue import FORMULA, a_job, drafted
 
 KEY, DIGEST = f"ed25519:{'1' * 64}", f"sha256:{'1' * 64}"
 VIEW = {"name": "heart", "id": KEY, "url": "https://localhost", "version": "1"}
@@ -83,3 +85,17 @@ def test_joins_and_departures_get_a_line_each():
     before = view(a="Invited", b="Connected", c="Connected", d="Connected", e="Connected")
     now = view(a="Connected", b="Absent", c="Left", d="Connected")
     assert [*changes(before, now)] == ["a has joined", "b is not connected", "c has left", "e is removed"]
+
+
+@pytest.mark.parametrize(
+    ("phase", "reason", "news", "is_shown"),
+    [
+        ("AwaitingApproval", "AwaitingApproval", "north, south: no answer yet", True),
+        ("Starting", "WaitingForClients", "north: a class has too few rows", True),
+        ("Starting", "WaitingForClients", "north: was just registered", False),
+    ],
+)
+def test_a_run_shows_whom_it_waits_for_but_not_each_registration(phase, reason, news, is_shown):
+    before = FederatedJobStatus(phase=phase, reason=reason, federation={"name": "heart", "sites": [{"name": "north"}]})
+    job = a_job().model_copy(update={"status": before.model_copy(update={"message": f"0 of 3; {news}"})})
+    assert notices(job, before) == [f"{phase}: 0 of 3; {news}"] * is_shown
