@@ -19,7 +19,8 @@ WIDTH = 100
 def command_line() -> str:
     """Return the page."""
     texts = {context.command_path: context.command.get_help(context) for context in _walk(cli, "fedjob", None)}
-    for program, words in ((client, []), (client, ["check"]), (aggregator, []), (aggregator, ["hub"])):
+    of_client = [(client, [name]) for name in client if not name.startswith("-")]
+    for program, words in ((client, []), *of_client, (aggregator, []), (aggregator, ["hub"])):
         texts[" ".join([*program.name, *words])] = _help(program, words)
     blocks = [block for name, text in texts.items() for block in (f"## {name}", fence("text", text))]
     return page("Command line", "The output of `--help` for each command.", *blocks)
