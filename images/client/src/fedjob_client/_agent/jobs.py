@@ -33,7 +33,7 @@ CANNOT_START: Final = "the site's member cannot start; the log of its agent has 
 
 
 @dataclass(frozen=True, slots=True)
-class Review:
+class JobsReview:
     """What a site does about the jobs of a notice."""
 
     decisions: dict[str, Decision] = field(default_factory=dict)
@@ -49,9 +49,9 @@ class SiteJobs:
         self._folder, self._desk, self._cannot_start = folder, desk, cannot_start
         self._status = StatusLog()
 
-    def review(self, jobs: Sequence[JobNotice], policy: Site | None) -> Review:
+    def review(self, jobs: Sequence[JobNotice], policy: Site | None) -> JobsReview:
         """Decide on each job; ``policy`` is ``None`` while it is invalid. One job's error spares the others."""
-        review, trust = Review(), self._folder.trust()
+        review, trust = JobsReview(), self._folder.trust()
         for job in jobs:
             with self._status.attempt(f"job {job.name}"):
                 if job.state in ENDED:
@@ -73,7 +73,7 @@ class SiteJobs:
         for path in sorted(unused, key=lambda path: path.stat().st_mtime)[:-MAX_JOBS]:
             shutil.rmtree(path)
 
-    def _review_open(self, job: JobNotice, policy: Site | None, trust: KeyTrust, review: Review) -> None:
+    def _review_open(self, job: JobNotice, policy: Site | None, trust: KeyTrust, review: JobsReview) -> None:
         decision, mandate = self._desk.decide(job, policy, trust) if policy else (_refusal(job, INVALID_POLICY), None)
         if policy and mandate and self._cannot_start(job.uid, mandate, policy):
             decision, mandate = _refusal(job, CANNOT_START), None
@@ -85,7 +85,7 @@ class SiteJobs:
             self._desk.started(job)
             review.launches[job.uid] = self._launch(job, job.member_pass, mandate, policy)
 
-    def _review_ended(self, job: JobNotice, review: Review) -> None:
+    def _review_ended(self, job: JobNotice, review: JobsReview) -> None:
         if job.uid in self._status:  # not for all old jobs at each start
             end = "is complete" if job.state is JobState.COMPLETE else "has failed"
             end += f"; the hub says: {job.message}" if job.state is JobState.FAILED and job.message else ""

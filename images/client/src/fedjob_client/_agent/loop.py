@@ -12,7 +12,7 @@ from typing import Final
 
 from fedjob_client._agent.approval.desk import Desk
 from fedjob_client._agent.folder import AgentFolder
-from fedjob_client._agent.jobs import ENDED, Review, SiteJobs, close_job
+from fedjob_client._agent.jobs import ENDED, JobsReview, SiteJobs, close_job
 from fedjob_client._agent.key_lists import ALARM, fetch_keys, keep_invited
 from fedjob_client._agent.link import DismissedError, HubLink, open_link
 from fedjob_client._agent.members import Members
@@ -56,7 +56,7 @@ class Agent:
         self._members, self._status = Members(self._wake.set), StatusLog()
         self._jobs = SiteJobs(self._folder, self._desk, self._members.cannot_start)
         self._boot_id, self._enrolment = secrets.token_hex(8), self._folder.enrolment()
-        self._published, self._review, self._next_poll = published, Review(), 0.0
+        self._published, self._review, self._next_poll = published, JobsReview(), 0.0
         self._policy: Site | None = None
         self._offer: tuple[Site, SiteOffer] | None = None
         self._notice: Notice | None = None
@@ -207,7 +207,7 @@ class Agent:
         """Decide anew from the last notice and the site's files, also while the hub is away."""
         async with self._reviewing:
             self._wake.clear()
-            self._stamp, review = self._file_stamp(), Review()
+            self._stamp, review = self._file_stamp(), JobsReview()
             with self._status.attempt("all jobs are stopped"):
                 self._read_site()
                 if self._notice and not self.stopping.is_set():

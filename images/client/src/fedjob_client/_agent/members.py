@@ -42,8 +42,6 @@ FIRST_PAUSE_SECONDS: Final = 0.25
 LONGEST_PAUSE_SECONDS: Final = 60.0
 SETTLED_SECONDS: Final = 60.0
 """A member that has run so long has started."""
-CONTACT_SECONDS: Final = 5.0
-"""Delay of a member's complaints about the hub. It may notice the normal end of its job before the agent does."""
 MAX_FAILED_STARTS: Final = 3
 GIVE_UP_SECONDS: Final = 300.0
 """Time until a member that cannot start is tried again, unless its terms change."""
@@ -54,8 +52,7 @@ _NOT_INHERITED: Final = frozenset(
     | {f"FEDJOB_{name}" for name in ("CLIENT_URL", "GROUP", "INDEX", "PORT", "METRICS_PORT", "SERVER_CA")}
 )
 """Settings and tokens that the site may have for a client outside the federation."""
-_PROBLEM: Final = re.compile(r"\S+ \S+ (WARNING|ERROR|CRITICAL) ([\w.]+): (.*)")
-_OF_CONTACT: Final = "fedjob_client.program.registration"
+_PROBLEM: Final = re.compile(r"\S+ \S+ (WARNING|ERROR|CRITICAL) [\w.]+: (.*)")
 
 _log = logging.getLogger("fedjob_client.agent")
 
@@ -121,7 +118,7 @@ class Members:
         await asyncio.gather(*(each.task for each in self._running.values()))
 
     async def _supervise(self, uid: str, launch: Launch, stop: asyncio.Event) -> None:
-        log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name, stop)
+        log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
         _log.info("job %s: starting its member, which logs to %s", launch.name, log.file)
         crashes = failed_starts = 0
         while not stop.is_set():
@@ -149,8 +146,8 @@ class Members:
 class _MemberLog:
     """Stores a member's output, and repeats its problems in the agent's log."""
 
-    def __init__(self, file: Path, job: str, stop: asyncio.Event) -> None:
-        self.file, self._job, self._stop, self.last = file, job, stop, ""
+    def __init__(self, file: Path, job: str) -> None:
+        self.file, self._job, self.last = file, job, ""
         self._repeated: deque[str] = deque(maxlen=20)
 
     def add(self, output: bytes) -> None:
@@ -162,16 +159,10 @@ class _MemberLog:
                 self.file.replace(self.file.with_suffix(".log.1"))
         for line in filter(None, lines):
             problem = _PROBLEM.fullmatch(line)
-            self.last = problem[3] if problem else line
-            if problem and problem[2] == _OF_CONTACT:
-                asyncio.get_running_loop().call_later(CONTACT_SECONDS, self._repeat, problem[1], problem[2], problem[3])
-            elif problem:
-                self._repeat(*problem.groups())
-
-    def _repeat(self, level: str, logger: str, message: str) -> None:
-        if message not in self._repeated and not (logger == _OF_CONTACT and self._stop.is_set()):
-            self._repeated.append(message)
-            _log.log(logging.getLevelNamesMapping()[level], "job %s: %s", self._job, message)
+            self.last = problem[2] if problem else line
+            if problem and self.last not in self._repeated:
+                self._repeated.append(self.last)
+                _log.log(logging.getLevelNamesMapping()[problem[1]], "job %s: %s", self._job, self.last)
 
 
 class _Child(asyncio.SubprocessProtocol):
