@@ -125,6 +125,9 @@ test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or pri
 test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time
 	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
 
+test-federation: $(VENV)/.dev ## Run a hub, agents and jobs as real processes: changes of sites and keys, code, kills (part of test-slow)
+	$(PYTEST) tests/integration/federation $(ARGS)
+
 test-contract: $(VENV)/.dev ## Run each algorithm in processes, on hosts and at members; masked; killed (one: ARGS="-k Scaffold")
 	$(PYTEST) tests/contract $(ARGS)
 
