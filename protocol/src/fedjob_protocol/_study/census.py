@@ -83,7 +83,10 @@ class Census:
             "levels": np.concatenate([np.zeros(0), *counts]),
             "codes": outcome_codes(frame),
             "words": [float(_is_common(frame, node, word)) for node, word in self.words],
-            "refusals": [float(not frame.consent.event_times), float(not frame.consent.quantiles)],
+            "refusals": [
+                float(self.selection.formula.time is not None and not frame.consent.event_times),
+                float(not frame.consent.quantiles),
+            ],
         }
 
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:
