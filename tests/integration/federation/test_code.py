@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("nginx"), re
 TRAINER = """
 import os
 import numpy as np
-from fedjob_client import Update
+from fedjob_client.trainer import Update
 
 with open({imports!r}, "a") as file:
     print(__file__, file=file)
