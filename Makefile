@@ -11,7 +11,7 @@ PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses $(WORKERS)
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 QUICK := -m "not slow"
-SUITES := test test-slow test-federation test-contract test-install test-stores test-adapters test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
+SUITES := test test-slow test-contract test-install test-stores test-adapters test-compile test-references test-r test-api test-platforms test-chart e2e test-faults e2e-faults
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
@@ -124,9 +124,6 @@ test-gpu: $(VENV)/.dev ## Run the GPU kernel tests on this machine's GPU, or pri
 
 test-slow: $(VENV)/.dev ## Run the tests that `make test` leaves out for their time
 	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
-
-test-federation: $(VENV)/.dev ## Run a hub, agents and jobs as real processes: changes of sites and keys, code, kills (part of test-slow)
-	$(PYTEST) tests/integration/federation tests/integration/agent $(ARGS)
 
 test-contract: $(VENV)/.dev ## Run each algorithm in processes, on hosts and at members; masked; killed (one: ARGS="-k Scaffold")
 	$(PYTEST) tests/contract $(ARGS)
