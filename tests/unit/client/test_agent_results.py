@@ -65,3 +65,11 @@ async def test_a_browser_runs_no_script_of_a_report(tmp_path):
     assert "has run" in sent
     assert "calm" in stored
     assert "has run" not in stored
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(CHROMIUM is None, reason="no Chromium")
+async def test_a_report_leads_the_browser_to_no_other_page(tmp_path):
+    (tmp_path / "other.html").write_text("elsewhere")
+    await Hub(MODEL | {"report.html": b"<meta HTTP-equiv=refresh content='0; other.html'>calm"}).fetch(tmp_path)
+    assert "calm" in seen((tmp_path / "report.html").as_uri(), str(tmp_path / "p"))

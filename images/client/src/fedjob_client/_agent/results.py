@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import json
 import os
+import re
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -26,6 +27,8 @@ PAGE_HEAD: Final = (
     b"content=\"default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'\">\n"
 )
 """The page comes from another organisation. After this line it can neither run scripts nor load anything."""
+_PRAGMA: Final = re.compile(rb'http-equiv(?!="Content-Security-Policy")', re.IGNORECASE)
+"""No such policy stops a refresh, which would open another page."""
 
 
 def has_results(notice: JobNotice, target: Path) -> bool:
@@ -80,6 +83,6 @@ def _keep(part: Path, name: JobFile, digest: str) -> None:
         part.unlink()
         raise RefusedError(f"{name} has the digest {found}, but the hub lists {digest}; it is fetched again")
     if name is JobFile.REPORT:
-        write_durably(part, [PAGE_HEAD, part.read_bytes()])
+        write_durably(part, [PAGE_HEAD, _PRAGMA.sub(b"data-equiv", part.read_bytes())])
     part.replace(part.with_name(name.value))
     write_durably(part.with_name(RECEIPT), [json.dumps(_receipt(part.parent) | {name: digest}).encode()])
