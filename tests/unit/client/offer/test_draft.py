@@ -4,6 +4,7 @@ import re
 import shlex
 import subprocess
 import sys
+from contextlib import suppress
 
 import numpy as np
 import pyarrow as pa
@@ -195,3 +196,14 @@ def test_files_are_read_in_another_process(tmp_path):
         assert "ward: {kind: Category" in draft.text and "numpy" not in sys.modules
     """
     assert subprocess.run([sys.executable, "-c", program], cwd=tmp_path, timeout=120, check=False).returncode == 0
+
+
+@pytest.mark.slow
+def test_a_policy_that_is_cut_off_still_demands_secure_sums(tmp_path):
+    Member(tmp_path)
+    data, file = {"patients": tmp_path / "rows.csv"}, tmp_path / "site.yaml"
+    lines = draft_policy(data, "heart", approval="Policy", secure=True, code=False, settings=[]).text.splitlines()
+    for end in range(len(lines)):
+        file.write_text("\n".join(lines[:end]), encoding="utf-8")
+        with suppress(ClientError):
+            assert (site := read_site(file)).require.federation_rule or not site.data, lines[end - 1]

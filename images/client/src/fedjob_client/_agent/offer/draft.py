@@ -34,6 +34,9 @@ _TEMPLATE: Final = f"""\
 # Refuse analyses that could single out a row.
 strict: true
 
+# With secureAggregation, the coordinator learns only totals over the sites whose keys you have confirmed.
+require: {{}}
+
 # Columns that are not in `offer` do not exist for jobs. The draft leaves out identifiers, dates and text.
 # The coordinator sees the name, kind, unit and categories of each column, and your file has to fit them.
 # `allowRare` accepts further values that fewer than minCell rows have, without naming them.
@@ -57,10 +60,8 @@ approval: Ask
 
 # Never, or Ask: jobs may bring code, which runs with your rights after a person has approved it.
 code: Never
-
-# With secureAggregation, the coordinator learns only totals over the sites whose keys you have confirmed.
-require: {{}}
 """
+"""Demands come before permissions, so a file that is written only in part allows no more than the whole."""
 
 
 @dataclass(frozen=True, slots=True)
