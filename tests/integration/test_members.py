@@ -133,6 +133,7 @@ def test_named_members_have_fixed_slots_and_lose_them_with_their_tokens(tmp_path
         lab.wait_for_log("as client 1;")
         hospital.wait_for_log("as client 0;")
         stranger.wait_for_log("the registration token is missing or wrong")
+        stranger.wait_for_log("or this job does not list your site")
         run.wait_until(lambda: run.folder.committed() >= 2, "round 2")
         names = {each.name for record in run.folder.rounds()[1:] for each in record.contributors}
         assert names == {"north-hospital", "lab-7"}

@@ -10,6 +10,7 @@ from fedjob_client.secure.folder import KEY_FILE, PartyFolder, SealError, kept_s
 from fedjob_client.secure.inputs import Input
 from fedjob_client.secure.party import Party
 from fedjob_client.site.policy import SecureRule
+from fedjob_protocol._federation.keys import HubIdentity, join_statement, login_statement
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.privacy.identities import IdentityKey
@@ -22,7 +23,7 @@ from fedjob_protocol.privacy.masks import (
     wide_values,
     with_wide_masks,
 )
-from fedjob_protocol.privacy.secure_api import Purpose, SumName, digest_of, seal_of
+from fedjob_protocol.privacy.secure_api import Purpose, SumName, digest_of, seal_of, signed_part
 
 KEYS = [IdentityKey(bytes([index])) for index in range(5)]
 FIRST, SECOND = (SumName(purpose=Purpose.UPDATE, round=1, attempt=attempt) for attempt in (1, 2))
@@ -105,6 +106,26 @@ def test_a_rule_refuses_a_leak_unless_it_allows_it(tmp_path, listed, size, input
         strict[0].accept(FIRST, roster_of(strict, inputs=inputs))
     lenient = started(tmp_path, size, a_rule(listed, allowance))
     assert lenient[0].accept(FIRST, roster_of(lenient, inputs=inputs)).peers == ["site-0", "site-1", "site-2"]
+
+
+def test_a_replaced_key_is_not_taken_for_an_absent_site(tmp_path):
+    parties = started(tmp_path, 4, a_rule(3))
+    roster = roster_of(parties)
+    with pytest.raises(RefusedError, match="site-2, but a key that this site does not list") as caught:
+        parties[0].accept(FIRST, roster[:2] + roster[3:])
+    assert "ChangingRoster" not in str(caught.value)
+
+
+def test_no_signature_for_a_hub_counts_in_a_sum(tmp_path):
+    """The hub chooses the challenge and the secret, so it can make them the statement of a sum."""
+    parties = started(tmp_path)
+    roster = roster_of(parties)
+    wanted, hub = signed_part(roster[-1]).decode(), KEYS[4].public
+    known = HubIdentity(federation="heart", id=hub, key=hub, url="http://127.0.0.1:1")
+    for statement in (login_statement(known, "north", wanted), join_statement(hub, "north", wanted)):
+        with pytest.raises(RefusedError, match="signature of party 2"):
+            parties[0].accept(FIRST, changed(roster, signature=KEYS[2].sign(statement)))
+    assert parties[0].accept(FIRST, changed(roster, signature=KEYS[2].sign(wanted))).masks
 
 
 def test_parties_of_the_server_do_not_replace_listed_ones(tmp_path):

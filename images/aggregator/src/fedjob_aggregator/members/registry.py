@@ -295,7 +295,10 @@ class Registrations:
             raise Refusal(ErrorCode.FORBIDDEN, f"no group {wanted!r} accepts registrations; available: {known}")
         fitting = tuple(item for item in named if item.accepts(shown))
         if not fitting:
-            raise Refusal(ErrorCode.BAD_TOKEN, "the registration token is missing or wrong (FEDJOB_REGISTRATION_TOKEN)")
+            problem = "the registration token is missing or wrong (FEDJOB_REGISTRATION_TOKEN)"
+            if any(item.external.members for item in named):
+                problem += ", or this job does not list your site in external.members"
+            raise Refusal(ErrorCode.BAD_TOKEN, problem)
         return fitting
 
     def _index_for(

@@ -47,7 +47,11 @@ def check_rule(roster: Sequence[Ready], own: Ready, rule: SecureRule, weights: S
     absent = [name for name in rule.parties if name not in present]
     if len(present) < MIN_PARTIES or (absent and Allowance.CHANGING_ROSTER not in rule.allow):
         remedy = "let every round wait for all listed sites, or allow ChangingRoster, which needs three of them"
-        raise _refused(f"the sum has no examples of {shortened(absent, MAX_NAMED)}; {remedy}")
+        found = f"the sum has no examples of {shortened(absent, MAX_NAMED)}"
+        if len(listed) < min(len(roster), len(rule.parties)):
+            found += ", but a key that this site does not list"
+            remedy = "if a site has a new key, get it from that site itself; else let every round wait for all sites"
+        raise _refused(f"{found}; {remedy}")
     if weights is not None and Allowance.UNEQUAL_WEIGHTS not in rule.allow:
         # The sum of a peer with weight w is a multiple of w, which the remainder of the total would reveal.
         found_weights = {weights.weight(count) for each in present.values() for count in each.examples.values()}
