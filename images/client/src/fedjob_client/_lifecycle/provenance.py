@@ -6,13 +6,19 @@ import os
 import secrets
 from hashlib import sha256
 from pathlib import Path
+from pprint import pformat
 from typing import Final
 
 from fedjob_client._lifecycle.data_files import DataFiles
 from fedjob_client._lifecycle.source_code import read_sources
+from fedjob_client.data._offer import offer_of
+from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
+from fedjob_client.site._job_columns import column_filter
+from fedjob_client.site._job_policy import mandate_of
 from fedjob_client.site._locks import first_value
+from fedjob_client.site._studies import study_in
 from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._provenance import Provenance
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
@@ -24,6 +30,7 @@ from fedjob_protocol.config import ClientConfig, DataConfig, Role
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.object_urls import TEST_PATHS
 from fedjob_protocol.privacy.secure_api import digest_of
+from fedjob_protocol.tables.summary import Kind
 
 FOLDER: Final = "_fingerprints"
 """In the state directory."""
@@ -86,7 +93,8 @@ class ProvenanceTracker:
         folders = [Path(folder) for folder in (self._config.trainer_path or "").split(os.pathsep) if folder]
         digests, stale = read_sources(modules, folders)
         if stale and self._settings.server_urls:
-            raise RefusedError(f"the code of {name} has changed since this client imported it; restart the client")
+            program = "site's agent" if mandate_of(self._settings.site) else "client"
+            raise RefusedError(f"the code of {name} has changed since this client imported it; restart the {program}")
         if not digests:
             return None
         fingerprint = _fingerprint(name.encode(), digest_of("code", digests).encode())
@@ -96,6 +104,8 @@ class ProvenanceTracker:
 
     def _data(self, digest: bytes) -> str | None:
         config, is_member = self._config, bool(self._settings.server_urls)
+        if is_member:  # unlike a manifest, a policy can change during the job
+            digest = sha256(digest + pformat(_reading_rules(config)).encode()).digest()
         owner = "member" if is_member else f"client-{config.index}"
         if config.privacy and config.privacy.differential:  # whether a row was corrected is a fact about that row
             if self._kept(f"{owner}-job-{config.job_uid}", digest) not in (None, digest):
@@ -118,6 +128,26 @@ class ProvenanceTracker:
         except OSError as error:
             _log.warning("%s: %s; a change of the data during a restart may go unnoticed", file, error.strerror)
             return None
+
+
+def _reading_rules(config: ClientConfig) -> dict[str, object]:
+    """Return the settings by which a member reads its file; of an offer, only those of the columns in use."""
+    rules = {name: value for name, value in config.data.parameters.items() if name not in TEST_PATHS}
+    offer = offer_of(config.data)
+    if not (offer and offer.strict and offer.strict.offered):
+        return rules
+    may_use, names_outcome = (
+        column_filter(config),
+        study_in(config) or isinstance(rules.get("label", rules.get("event")), str),
+    )
+    kinds = {
+        key: terms.kind is Kind.CATEGORY
+        for key, terms in offer.strict.offered.items()
+        if may_use(key) or not names_outcome
+    }
+    for name in ("recode", "reference"):
+        rules[name] = {key: rule for at, rule in (rules.get(name) or {}).items() if (key := name_key(at)) in kinds}
+    return rules | dict.fromkeys(("ignore", "numeric", "categorical")) | {"offer": kinds}
 
 
 def _fingerprint(scope: bytes, value: bytes) -> str:
