@@ -163,7 +163,7 @@ def check(
     escape_unencodable_output()
     has_problem = False
     try:
-        site = policy.read()
+        site = _policy(policy, ledgers)
         if need_of_agent(site):
             site = policy_to_check(site, ledgers.folder())
         if site.require.secure_aggregation:
@@ -209,7 +209,7 @@ def create_ledger(
 
     escape_unencodable_output()
     try:
-        print(created(policy.read(), name, ledgers.folder(), order))
+        print(created(_policy(policy, ledgers), name, ledgers.folder(), order))
     except ClientError as error:
         sys.exit(f"fedjob-client: {error}")
 
@@ -221,7 +221,7 @@ def show_ledgers(*, policy: SiteOptions = SiteOptions(), ledgers: LedgerOptions 
 
     escape_unencodable_output()
     try:
-        for line in shown(policy.read(), ledgers.folder()):
+        for line in shown(_policy(policy, ledgers), ledgers.folder()):
             print(line)
     except ClientError as error:
         sys.exit(f"fedjob-client: {error}")
@@ -252,6 +252,16 @@ def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None
 agent_commands.add_commands(main)
 approval_commands.add_commands(main)
 offer_commands.add_commands(main)
+
+
+def _policy(given: SiteOptions, where: LedgerOptions) -> Site:
+    """Return the policy of the options; without any, that of the folder's agent, if it has one."""
+    from fedjob_client._agent.folder import AgentFolder  # noqa: PLC0415 - not needed to start
+
+    state = where.state_dir or state_folder(os.environ, where.port)
+    if given == SiteOptions() and state and os.path.isfile((folder := AgentFolder(state)).enrolment_file):  # noqa: PTH113 - never raises
+        return folder.policy()
+    return given.read()
 
 
 def _only_member(job_folder: Path) -> AbstractContextManager[object]:
