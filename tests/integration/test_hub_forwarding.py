@@ -1,6 +1,7 @@
 """The forwarder of a hub, between real connections."""
 
 import asyncio
+import tracemalloc
 from contextlib import asynccontextmanager
 
 import aiohttp
@@ -11,6 +12,7 @@ from yarl import URL
 
 from fedjob_aggregator._hub import forwarding
 from fedjob_aggregator._hub.forwarding import MAX_BODY_BYTES, Forwarder, Passage
+from fedjob_protocol._pieces import PIECE_BYTES
 from fedjob_protocol.errors import ErrorCode, Refusal
 from tests.support.served import served
 from tests.support.waiting import async_wait_until
@@ -136,3 +138,31 @@ async def test_a_member_has_a_limited_number_of_open_requests(monkeypatch):
         assert (await hub.ask("GET", "/jobs/one/v1/models/1"))[0] == 503
         hub.may_answer.set()
         assert (await asking)[0] == 200
+
+
+@pytest.mark.slow
+async def test_the_memory_of_a_hub_does_not_grow_with_a_model():
+    piece, pieces, sizes = bytes(PIECE_BYTES), 100, []
+
+    async def aggregator(request):
+        sizes.append(sum([len(block) async for block in request.content.iter_any()]))
+        count = pieces if request.method == "GET" else 0
+        response = web.StreamResponse(headers={"Content-Length": str(count * PIECE_BYTES)})
+        await response.prepare(request)
+        for _ in range(count):
+            await response.write(piece)
+        return response
+
+    async with running() as hub, RawTestServer(aggregator) as server:
+        hub.passage = Passage(str(server.make_url("")), None, "token-of-north")
+        tracemalloc.start()
+        try:
+            for _ in range(pieces):
+                await hub.ask("PUT", "/jobs/one/v1/rounds/1/updates/0", piece)
+            async with hub.session.get(f"{hub.url}/jobs/one/v1/models/1", headers={"Fedjob-Site": "north"}) as response:
+                received = sum([len(block) async for block in response.content.iter_any()])
+            _, peak = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+    assert sum(sizes) == received == pieces * PIECE_BYTES
+    assert peak < received / 4

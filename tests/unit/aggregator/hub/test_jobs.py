@@ -108,6 +108,21 @@ async def test_places_outlast_restart_and_absence_but_not_the_lease(hub):
     assert (await north.job()).state == "Failed"
 
 
+async def test_a_day_s_absence_of_sites_and_operator_needs_no_new_approval(hub):
+    north, south = await hub.sites("north", "south")
+    await hub.announce(BOTH)
+    await north.decide()
+    await south.decide()
+    hub.advance(days=1)
+    await hub.restart()
+    await hub.announce(BOTH)
+    for site in (north, south):
+        await site.login()
+        await site.poll()
+    assert await hub.verdicts() == ["Approved", "Approved"]
+    assert (await north.job()).member_pass
+
+
 async def test_a_site_stays_out_until_its_units_are_known_to_fit(hub):
     def weighing(unit):
         return {"patients": {"columns": [{"name": "weight", "unit": unit}]}}

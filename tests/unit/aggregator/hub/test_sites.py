@@ -71,8 +71,9 @@ async def test_credential_and_pass_outlast_a_restart_but_not_the_membership(hub,
     await hub.restart()
     with refused(reason):
         await north.poll()
-    with refused(reason):
-        await north.call("GET", "/jobs/one/v1/models/1", shown=member_pass)
+    for method, path in (("PUT", "clients"), ("GET", "models/1"), ("PUT", "rounds/1/updates/0")):
+        with refused(reason):
+            await north.call(method, f"/jobs/one/v1/{path}", shown=member_pass)
     await hub.call("PUT", "/v1/sites", Members(names=("north",)))
     for invitation in (north.invitation, spare.invitation):
         with refused("forbidden: the invitation"):
