@@ -6,6 +6,7 @@ import shutil
 import psutil
 import pytest
 
+from fedjob_client._agent.approval.records import JobStore
 from fedjob_client._agent.link import open_link
 from fedjob_client._agent.loop import Agent
 from fedjob_protocol._federation import routes
@@ -96,11 +97,12 @@ def test_members_outlive_each_other_and_the_hub_but_not_their_job_policy_or_agen
     site.logs("is connected", 2)
     assert not is_gone(members["second"])
 
-    (update := site.folder.job_folder("first") / "party.update").touch()
+    (state := site.state / JobStore(site.folder).read("first").start.state).mkdir(exist_ok=True)
+    (update := state / "party.update").touch()
     hub.announce("first", state="Paused")
     site.runs("second")
     assert update.exists()
-    hub.announce("first", state="Failed")
+    hub.announce("first", state="Complete")
     agent.wait_until(lambda: not update.exists(), "the end of the unmasked update")
 
     site.policy.write_text("data: [")

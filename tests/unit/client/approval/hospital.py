@@ -71,6 +71,10 @@ def variations(message):
 
 
 def _other(name, value):
+    if name == "delta":
+        return value / 2
+    if name == "columns" and value:
+        return [dict(value[0]) | {"categories": ["x"]}]
     if isinstance(value, Enum):
         return next(each for each in type(value) if each != value)
     if isinstance(value, bool):

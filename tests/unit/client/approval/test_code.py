@@ -129,3 +129,14 @@ async def test_the_sites_sign_the_digest_of_the_code_and_otherwise_the_released_
     assert member.last["party"]["ready"]["terms"] == signed_digest(
         "terms", *released, *[job["analysis"].code] * has_code
     )
+
+
+def test_a_job_with_code_cannot_guess_an_ignored_column(site, bringing):
+    site.edit(entry={"offer": ["age", "ill"], "ignore": ["crp"]})
+    withheld, absent = (site.announce(**bringing(data=labelled(label=name))) for name in ("crp", "absent"))
+    assert absent == withheld.replace("crp", "absent")
+
+
+def test_code_in_an_encoding_that_hides_it_in_a_comment_is_pointed_out(site, bringing):
+    site.announce(**bringing({"spare.py": "# coding: unicode_escape\n# nothing\\nprint(1)\n"}))
+    assert "disguise" in site.show()

@@ -1,11 +1,24 @@
 """The commands by which a person reads and decides on jobs."""
 
 import json
+from datetime import UTC, datetime
 
 import pytest
 
+from fedjob_client._agent.approval.description import described
+from fedjob_client._agent.approval.desk import Desk
+from fedjob_client._agent.jobs import SiteJobs
 from fedjob_client.command import main
-from tests.unit.client.approval.hospital import COLUMNS, SECURE, SITES, a_study, an_analysis, demand, labelled
+from tests.unit.client.approval.hospital import (
+    COLUMNS,
+    SECURE,
+    SITES,
+    a_study,
+    an_analysis,
+    demand,
+    labelled,
+    variations,
+)
 
 
 @pytest.fixture
@@ -119,3 +132,65 @@ def test_check_applies_the_policy_of_a_federation(site, typed):
     assert "has no secure sums" in check()
     site.list_keys(SITES[:2], waives=True)
     assert check().startswith("sites: accepted")
+
+
+@pytest.mark.slow
+def test_new_names_and_dates_do_not_pass_off_another_analysis_as_the_shown_one(site, typed):
+    site.announce(an_analysis(job_uid="old"), announced_at=datetime(2040, 1, 1, tzinfo=UTC))
+    site.approve()
+    site.announce(an_analysis(job_uid="old"), announced_at=site.notice.announced_at, state="Complete")
+    site.announce(an_analysis(job_uid="a1"))
+    site.show()
+    site.announce(an_analysis(job_uid="a1", job_name="renamed", rounds=9))
+    assert "changed since it was last shown" in typed("approve", "a1")
+    site.announce(an_analysis(job_uid="a2"))
+    assert "replaced by another" in typed("approve", "risk")
+
+
+@pytest.mark.slow
+def test_many_jobs_do_not_make_a_site_forget_what_was_read_or_rejected(site, monkeypatch):
+    monkeypatch.setattr("fedjob_client._agent.jobs.MAX_JOBS", 1)
+    for uid in ("read", "rejected"):
+        site.announce(an_analysis(job_uid=uid))
+    site.review.show("read")
+    site.review.reject("rejected")
+    for uid in ("x1", "x2"):
+        site.announce(an_analysis(job_uid=uid))
+    SiteJobs(site.folder, Desk(site.folder), lambda *_: False).tidy([], [])
+    assert sorted(path.name.strip("12") for path in site.folder.jobs.iterdir()) == ["read", "rejected", "x"]
+
+
+def test_every_field_that_matters_changes_the_description(site):
+    noise = {"unit": "Record", "noiseMultiplier": 2, "maxEpsilon": 9}
+    privacy = SECURE | {"tls": True, "differential": noise}
+    site.announce(analysis := an_analysis(privacy=privacy, min_sites=2))
+    site.approve()
+
+    def text(each):
+        return described(each, site.policy, site.mandate.model_copy(update={"analysis": each}))
+
+    unseen = {path.removeprefix("config.") for path, other in variations(analysis) if text(other) == text(analysis)}
+    in_heading, refused = {"job_uid", "job_name"}, {"role", "trainer_path", "model_file", "data.path", "hosts"}
+    places = {"index", "name", "group"}
+    unused = {"model_digest", "model_url", "columns", "epochs", "privacy.tls", "training.seed"}
+    assert unseen <= in_heading | refused | places | unused
+
+
+@pytest.mark.parametrize(
+    ("parameters", "entry", "columns"),
+    [
+        ({}, {}, "age, and the last offered column of the file"),
+        ({"label": 1}, {}, "age, and the offered column with the name or position 1, counted from 0"),
+        ({}, {"time": "weight", "event": "ill"}, "age, ill, weight"),
+    ],
+)
+def test_the_columns_include_an_outcome_that_the_job_does_not_name(site, parameters, entry, columns):
+    site.edit(entry={"offer": COLUMNS, **entry})
+    site.announce(an_analysis(privacy=SECURE, data={"name": "patients", "parameters": parameters}))
+    assert f"  Columns: {columns}" in site.review.approve("risk")
+
+
+def test_the_ledger_has_the_budget_of_the_agent_s_policy(site, typed):
+    site.edit(require={"recordPrivacy": {"patients": {"epsilon": 3}}})
+    assert typed("ledger", "create", "patients").startswith("created")
+    assert "epsilon 0 of 3" in typed("ledger", "show")

@@ -5,13 +5,19 @@ import json
 import pytest
 
 from fedjob_client._agent.approval.desk import KEPT_STATES, Desk
+from fedjob_client._agent.jobs import SiteJobs
+from fedjob_client._agent.key_lists import INVITED_FILE, keep_invited
+from fedjob_client._agent.members import MANDATE_FILE
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.local.personal import forget_old_jobs
+from fedjob_client.secure.job import party_of
 from fedjob_client.settings import Settings
 from fedjob_client.site import permitted
 from fedjob_client.site._job_policy import under_mandate
 from fedjob_client.site._mandate import state_name
 from fedjob_client.site._studies import allows_site_estimates
+from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._federation.site_api import Notice
 from tests.unit.aggregator.harness import JOB
 from tests.unit.client.approval.hospital import (
     COLUMNS,
@@ -23,6 +29,8 @@ from tests.unit.client.approval.hospital import (
     labelled,
     variations,
 )
+from tests.unit.client.lifecycle.test_provenance import MEMBER, tracked
+from tests.unit.client.secure.test_party import an_input
 
 
 def test_an_approval_is_for_one_job_and_outlasts_new_keys(site):
@@ -206,3 +214,62 @@ def test_only_the_states_of_old_ended_jobs_are_deleted(site):
     forget_old_jobs(site.path)
     assert [job for job in jobs if not (site.path / state_name(job.config)).exists()] == [jobs[1]]
     assert results.exists()
+
+
+@pytest.mark.parametrize("key", ["ignore", "columns"])
+def test_a_job_cannot_confirm_withheld_names_by_repeating_the_policy(site, key):
+    entry = {"offer": ["age", "ill"], "label": "ill", "classes": 2, "ignore": ["crp"], "columns": ["age", "crp", "ill"]}
+    site.edit(entry=entry, require={"recordPrivacy": {"patients": {"epsilon": 3}}})
+    privacy = {"differential": {"unit": "Record", "noiseMultiplier": 2, "maxEpsilon": 9}}
+    right, wrong = (an_analysis(privacy=privacy, data=labelled(**{key: guess})) for guess in (entry[key], ["x"]))
+    assert site.announce(right) == site.announce(wrong)
+
+
+def test_a_job_that_continues_a_failed_one_finds_its_last_update(site):
+    def party_folder(uid):
+        site.announce(an_analysis(privacy=SECURE), uid=uid)
+        site.approve()
+        (site.mandate.folder / MANDATE_FILE).write_text(site.mandate.model_dump_json(by_alias=True))
+        policy = under_mandate(site.policy, site.mandate)
+        return party_of(
+            site.mandate.config, Settings(site=policy, server_urls=("http://127.0.0.1",), state_dir=site.path)
+        ).folder
+
+    def end(state):
+        ended = site.notice.model_copy(update={"state": state})
+        SiteJobs(site.folder, Desk(site.folder), lambda *_: False).tidy([ended], [])
+
+    party_folder("first").keep_update(sealed := an_input(0))
+    end(JobState.FAILED)
+    assert party_folder("second").update(sealed.context, None) is not None
+    end(JobState.COMPLETE)
+    assert not [*site.path.rglob("party.update")]
+
+
+@pytest.mark.parametrize(
+    ("offer", "is_change"),
+    [
+        ({"weight": {"factor": 0.4536}}, True),
+        ({"weight": {"from": "crp"}}, True),
+        ({"weight": {"kind": "Category"}}, True),
+        ({"ill": {"values": {0: 1, 1: 0}}}, True),
+        ({"weight": {"unit": "kg"}, "age": {"factor": 12}, "crp": {"factor": 2}}, False),
+    ],
+)
+def test_a_new_rule_for_a_column_in_use_is_a_change_of_the_data(site, offer, is_change):
+    def fingerprint():
+        policy = under_mandate(site.policy, site.mandate)
+        config = permitted(policy, site.mandate.config)
+        return tracked(config, site=policy, state_dir=site.path, **MEMBER).told.data_fingerprint
+
+    site.announce(a_study("ill ~ weight"))
+    site.approve()
+    before = fingerprint()
+    site.edit(entry={"offer": dict.fromkeys(COLUMNS) | offer})
+    assert (fingerprint() != before) == is_change
+
+
+def test_a_damaged_list_of_invited_sites_is_replaced(site):
+    (file := site.folder.path / INVITED_FILE).write_text("{")
+    keep_invited(site.folder, Notice(tag="1", hub=1, keys=site.keys.digest, invited=["hill"]))
+    assert json.loads(file.read_text())["names"] == ["hill"]

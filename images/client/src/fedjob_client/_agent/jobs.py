@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from fedjob_client._agent.approval.desk import Desk
-from fedjob_client._agent.folder import AgentFolder, write_record
+from fedjob_client._agent.folder import AgentFolder, read_record, write_record
 from fedjob_client._agent.members import LOG_FILE, MANDATE_FILE, Launch
 from fedjob_client._agent.own_key import OwnKey
 from fedjob_client._agent.results import has_results
@@ -17,7 +17,7 @@ from fedjob_client._agent.status_log import StatusLog
 from fedjob_client._agent.transport import route_of
 from fedjob_client._agent.trust import KeyTrust
 from fedjob_client.site import Site
-from fedjob_client.site._mandate import Mandate
+from fedjob_client.site._mandate import STATE_PREFIX, UPDATE_FILE, Mandate, state_name
 from fedjob_protocol._federation.jobs import Decision, JobState, Verdict
 from fedjob_protocol._federation.routes import MEMBERS_ROOT
 from fedjob_protocol._federation.site_api import MAX_JOBS, JobNotice
@@ -61,17 +61,25 @@ class SiteJobs:
         return review
 
     def tidy(self, jobs: Sequence[JobNotice], running: Collection[str]) -> None:
-        """Delete the unmasked updates of ended jobs, and the folders of all but the latest jobs that never ran."""
+        """Delete the unmasked updates of complete jobs, and the folders of old jobs that were neither read nor run."""
         listed, unused = {job.uid: job.state for job in jobs}, []
         for path in self._folder.jobs.glob("*/"):
             if path.name in running or listed.get(path.name, JobState.FAILED) not in ENDED:
                 continue
             if path.name in listed or path.stat().st_mtime < (utc_now() - UNLISTED_TIME).timestamp():
-                close_job(path)
+                self._close(path, keeps_update=listed.get(path.name) is JobState.FAILED)
             if path.name not in listed and not any(path.glob(f"{LOG_FILE}*")):
                 unused.append(path)
         for path in sorted(unused, key=lambda path: path.stat().st_mtime)[:-MAX_JOBS]:
-            shutil.rmtree(path)
+            if not self._desk.was_read(path.name):
+                shutil.rmtree(path)
+
+    def _close(self, job: Path, *, keeps_update: bool) -> None:
+        """A job that continues the volume of a failed one has to repeat the update of a sealed sum."""
+        if not keeps_update and (mandate := read_record(job / MANDATE_FILE, Mandate)):
+            for file in self._folder.state_dir.glob(f"{state_name(mandate.analysis.config)}/{UPDATE_FILE}*"):
+                file.unlink(missing_ok=True)
+        (job / MANDATE_FILE).unlink(missing_ok=True)
 
     def _review_open(self, job: JobNotice, policy: Site | None, trust: KeyTrust, review: JobsReview) -> None:
         decision, mandate = self._desk.decide(job, policy, trust) if policy else (_refusal(job, INVALID_POLICY), None)
@@ -144,10 +152,10 @@ class SiteJobs:
         )
 
 
-def close_job(folder: Path) -> None:
-    """Delete the files that only an unfinished job needs."""
-    for name in ("party.update", "party.update.new", MANDATE_FILE):
-        (folder / name).unlink(missing_ok=True)
+def close_jobs(folder: AgentFolder) -> None:
+    """Delete all files that only unfinished jobs need."""
+    for file in (*folder.state_dir.glob(f"{STATE_PREFIX}*/{UPDATE_FILE}*"), *folder.jobs.glob(f"*/{MANDATE_FILE}")):
+        file.unlink(missing_ok=True)
 
 
 def _refusal(job: JobNotice, message: str) -> Decision:

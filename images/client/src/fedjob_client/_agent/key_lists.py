@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from contextlib import suppress
 from typing import Final
 
 from fedjob_client._agent.folder import AgentFolder, read_record, write_record
@@ -86,8 +87,10 @@ def _store(folder: AgentFolder, own: OwnKey, before: KeyRecord, keys: KeyList) -
 def keep_invited(folder: AgentFolder, notice: Notice) -> None:
     """Store the invited sites for the commands. They cannot ask, since their poll would replace the agent."""
     invited, file = _Invited(keys=notice.keys, names=notice.invited), folder.path / INVITED_FILE
-    if read_record(file, _Invited) != invited:
-        write_record(file, invited)
+    with suppress(SettingsError):  # a damaged copy is replaced
+        if read_record(file, _Invited) == invited:
+            return
+    write_record(file, invited)
 
 
 def newest_keys(folder: AgentFolder) -> tuple[KeyList, KeyReport]:

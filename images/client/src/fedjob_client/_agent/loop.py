@@ -12,7 +12,7 @@ from typing import Final
 
 from fedjob_client._agent.approval.desk import Desk
 from fedjob_client._agent.folder import AgentFolder
-from fedjob_client._agent.jobs import ENDED, JobsReview, SiteJobs, close_job
+from fedjob_client._agent.jobs import ENDED, JobsReview, SiteJobs, close_jobs
 from fedjob_client._agent.key_lists import ALARM, fetch_keys, keep_invited
 from fedjob_client._agent.link import DismissedError, HubLink, open_link
 from fedjob_client._agent.members import Members
@@ -84,8 +84,7 @@ class Agent:
             await cancel_all([stopping, *tasks])
             await self._members.close()
         if not is_member:
-            for path in self._folder.jobs.glob("*/"):
-                close_job(path)
+            close_jobs(self._folder)
             _log.info("this site has left the federation, so its agent stops")
             return
         with suppress(ClientError, TimeoutError):

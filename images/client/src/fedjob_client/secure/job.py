@@ -11,7 +11,7 @@ from fedjob_client.secure.party import Party
 from fedjob_client.settings import Settings
 from fedjob_client.site import Note, Site
 from fedjob_client.site._job_policy import mandate_of
-from fedjob_client.site._mandate import UPDATE_FILE
+from fedjob_client.site._mandate import UPDATE_FILE, state_name
 from fedjob_client.tasks._turns import Turns
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.credentials import IDENTITY_VARIABLE
@@ -103,7 +103,8 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
     seals, own = root / "_seals" / f"job-{config.job_uid}", root / config.job_uid / f"party-{config.index}"
     if settings.server_urls:  # one list of seals, whatever index the server gives it
         mandate = mandate_of(settings.site)
-        identity, folder = site_identity(root), PartyFolder(seals, (mandate.folder if mandate else root) / UPDATE_FILE)
+        state = root / state_name(mandate.analysis.config) if mandate else root
+        identity, folder = site_identity(root), PartyFolder(seals, state / UPDATE_FILE)
     else:
         given = os.environ.get(IDENTITY_VARIABLE)
         identity, folder = IdentityKey(given.encode() if given else kept_secret(own)), PartyFolder(own, own / "update")

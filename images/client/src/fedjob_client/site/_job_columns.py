@@ -1,6 +1,6 @@
 """The columns that a job names, and those that it may use. All are keys; no file is read."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data.reading.keys import name_key
@@ -18,10 +18,8 @@ def visible_columns(data: DataConfig) -> tuple[str, ...] | None:
     return tuple(sorted(filter(offer.strict.shows, offer.strict.offered)))
 
 
-def check_named(wanted: ClientConfig, data: DataConfig) -> None:
+def check_named(wanted: ClientConfig, offered: Collection[str]) -> None:
     """Raise `RefusedError` if a job names a column that the policy does not list, whether or not the file has it."""
-    if (offered := visible_columns(data)) is None:
-        return
     if lacking := sorted(named_columns(wanted).difference(offered)):
         remedy = "correct the name, or ask the site to offer it"
         raise RefusedError(f"offer: {wanted.data.name} has no column {lacking[0]!r}; {remedy}")

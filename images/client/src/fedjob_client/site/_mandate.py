@@ -39,7 +39,7 @@ class Mandate(Message):
 
 
 def state_name(config: ClientConfig) -> str:
-    """Return the name of the folder, in the state directory, for what a job's trainer and algorithm keep.
+    """Return the name of the folder, in the state directory, for what a job's trainer, algorithm and party keep.
 
     The hub chooses a job's id. So the name is not the id, and only a job that continues the same training gets it too.
     """

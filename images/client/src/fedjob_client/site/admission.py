@@ -64,9 +64,8 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     if wanted.epochs is not None:
         check_epochs(site, wanted.epochs)
     limit = min(wanted.max_model_bytes, MAX_MADE_BYTES, site.limits.max_model_bytes)
+    _check_offered(site, wanted)
     data = _data(site, wanted)
-    if isinstance(site, JobPolicy):
-        check_named(wanted, data)
     allowed = wanted.model_copy(update={"data": data, "max_model_bytes": limit})
     return with_record_demand(site, wanted, allowed)
 
@@ -80,6 +79,17 @@ def check_epochs(site: Site, epochs: int) -> None:
     most = site.limits.epochs_per_round
     if most is not None and epochs > most:
         raise RefusedError(f"limits.epochsPerRound: {epochs} epochs are more than {most}")
+
+
+def _check_offered(site: Site, wanted: ClientConfig) -> None:
+    """Refuse what could be a guess at a withheld name, before any rule compares it with the policy."""
+    name = wanted.data.name
+    if not isinstance(site, JobPolicy) or name not in site.data or not (offered := column_terms(site, name)):
+        return
+    check_named(wanted, offered)
+    for key in ("columns", "ignore") if name in site.require.record_privacy else ("columns",):
+        if wanted.data.parameters.get(key) is not None:
+            raise _reserved(key, name)
 
 
 def _data(site: Site, wanted: ClientConfig) -> DataConfig:

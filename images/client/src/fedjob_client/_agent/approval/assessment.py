@@ -25,11 +25,6 @@ class Assessment:
     terms: Mandate | None = None
     """Set if the policy allows the job. Only with the verdict ``Approved`` may a member get them."""
 
-    @property
-    def scope(self) -> Scope | None:
-        """That which an approval of the terms would cover."""
-        return Scope(analysis=self.terms.analysis.digest, columns=self.terms.columns) if self.terms else None
-
 
 def subject_of(analysis: Analysis) -> str:
     """Return the digest of what makes a job the same, so that a hub cannot reuse its old keys for another study."""

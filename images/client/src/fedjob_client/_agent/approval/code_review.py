@@ -1,5 +1,6 @@
 """Lay out a job's code for a person to read."""
 
+import re
 from collections.abc import Iterator
 
 from fedjob_client.site._job_code import code_files, outline, write_files
@@ -19,7 +20,11 @@ def review_lines(terms: Mandate) -> Iterator[str]:
     yield "That is a copy: a change there does not change what runs."
     yield f"Digest of the code: {digest}"
     for name, content in sorted(files.items()):
-        warning = "; has invisible characters, which can disguise code" if _is_disguised(name, content) else ""
+        warning = (
+            "; has invisible characters or an odd encoding, which can disguise code"
+            if _is_disguised(name, content)
+            else ""
+        )
         yield f"- {name} ({len(content)} bytes{warning})"
     for reference in (config.trainer, config.algorithm.name if config.algorithm else None):
         if reference:
@@ -32,4 +37,7 @@ def review_lines(terms: Mandate) -> Iterator[str]:
 
 def _is_disguised(name: str, content: bytes) -> bool:
     text = content.decode("utf-8-sig", errors="replace") if name.endswith(".py") else ""
+    codings = re.findall(r"coding[:=][ \t]*([-\w.]+)", "\n".join(text.split("\n")[:2]))
+    if any(coding.lower() not in {"utf-8", "utf8", "ascii"} for coding in codings):  # it may end a comment unseen
+        return True
     return not text.replace("\r\n", "").replace("\n", "").replace("\t", "").isprintable()

@@ -1,26 +1,30 @@
 """Describe an analysis to the people who answer for a site's data. Pure; the caller makes the lines printable."""
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import ClientError
 from fedjob_client.site import Site
 from fedjob_client.site._job_columns import column_filter, named_columns
 from fedjob_client.site._mandate import Mandate, differences
 from fedjob_client.site._studies import allows_site_estimates, in_words, received_study
-from fedjob_client.site.offers import format_for
+from fedjob_client.site.offers import OUTCOME, format_for
 from fedjob_client.site.policy import Allowance
 from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._formula.tree import SITE, Node
+from fedjob_protocol._models import model_traits
 from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import TABLE, Outcome
+from fedjob_protocol.wire import Message
 
 _ALLOWED: Final = {
     Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own figures.",
@@ -88,24 +92,46 @@ def _computation(analysis: Analysis, policy: Site, terms: Mandate | None) -> Ite
         yield f"It adds up figures over the rows, with the algorithm {config.site_algorithm.name}."
     yield f"Data: {config.data.name}" + (f", from {entry.path}" if entry and entry.path else "")
     if terms is not None:
-        yield f"Columns: {_columns(terms, outcome)}"
+        yield f"Columns: {_columns(terms, given)}"
     yield f"Rounds of questions to this site: at most {analysis.rounds}"
     settings = {
         "Trainer": config.trainer,
         "Settings for the data": config.data.parameters,
         "Settings of the model": config.model.parameters,
         "Settings of the algorithm": None if study else config.site_algorithm.parameters,
+        "Values that it expects in the columns": {
+            each.name: stated
+            for each in (config.privacy or Privacy()).columns or ()
+            if (stated := each.model_dump(exclude={"name"}, exclude_none=True))
+        },
         "Layers that stay at this site": config.model.exclude,
         "It begins with the existing model": analysis.init_from,
+        "Other settings": _other_settings(config, study),
     }
     yield from (f"{title}: {_literal(value)}" for title, value in settings.items() if value)
 
 
-def _columns(terms: Mandate, outcome: object) -> str:
+def _other_settings(config: ClientConfig, study: StudyParameters | None) -> dict[str, object]:
+    dump = partial(Message.model_dump, mode="json", by_alias=True, exclude_defaults=True)
+    return {
+        **dump(config, include={"seed", "device", "max_model_bytes"}),
+        **dump(config.data, exclude={"name", "parameters"}),
+        **(dump(study, include={"robust"}) if study else {}),
+    }
+
+
+def _columns(terms: Mandate, given: Mapping[str, object]) -> str:
+    """Name the columns; ``given`` has the parameters of job and site."""
     config, study = terms.config, _study(terms.config)
     if (study and not study.has_dot) or (config.privacy and config.privacy.columns):
-        is_named = study or outcome is None or outcome in config.data.parameters.values()
-        return ", ".join([*sorted(named_columns(config)), *([] if is_named else [str(outcome)])])
+        roles = [] if study else [given[role] for role in OUTCOME if given.get(role) is not None]
+        names = named_columns(config) | {name_key(str(role)) for role in roles if type(role) is not int}
+        others = [
+            f"the offered column with the name or position {at}, counted from 0" for at in roles if type(at) is int
+        ]
+        if not roles and (config.trainer or model_traits(config.model.name).outcome is not Outcome.NONE):
+            others.append("the last offered column of the file")
+        return ", and ".join([", ".join(sorted(names)), *others])
     if terms.columns is None:
         return "all that neither the site's policy nor the job ignores"
     return ", ".join(filter(column_filter(config), terms.columns))
@@ -179,6 +205,7 @@ def _protection(policy: Site, terms: Mandate) -> Iterator[str]:
     if privacy.secure_aggregation:
         rule = policy.require.secure_aggregation or terms.rule or policy.require.federation_rule
         yield "Secure sums: the figures are masked, and the coordinator can read only their totals over the sites."
+        yield f"A total has at least {privacy.secure_aggregation.min_parties} parties."
         yield "This site's number of rows is not masked. Totals of two similar jobs can still reveal a patient."
         yield from (_ALLOWED[each] for each in (rule.allow if rule else ()))
         if study and any(node.is_constant(SITE) for node in study.formula.walk()):
@@ -194,6 +221,7 @@ def _protection(policy: Site, terms: Mandate) -> Iterator[str]:
         else:
             yield f"Differential privacy: this site adds noise that hides each row ({budget})."
             yield from ["The metrics have no noise."] * terms.analysis.evaluates
+        yield f"Each part is clipped to {noise.clip_norm:g}, and the noise is {noise.noise_multiplier:g} times that."
     else:
         yield "No noise is added, so the results are exact."
     yield "The site's policy applies whatever you approve, and each message has a line in the audit log."

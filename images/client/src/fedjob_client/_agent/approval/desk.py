@@ -98,6 +98,11 @@ class Desk:
         record = self._store.read(notice.uid)
         return record is not None and self._updated(record, notice).approval is not None
 
+    def was_read(self, uid: str) -> bool:
+        """Return whether a person has read or rejected a job. Further jobs must not make the site forget that."""
+        record = self._store.read(uid)
+        return record is not None and (record.shown is not None or record.rejection is not None)
+
     def _analysis(self, notice: JobNotice) -> Analysis | None:
         with suppress(RefusedError):
             return self._store.analysis(notice.uid, notice.analysis)
@@ -112,7 +117,8 @@ class Desk:
         others = (each.notice for each in self._store.all()[0] if each.notice.uid != notice.uid and not each.clash)
         places = {self._folder.results_folder(each).name.lower(): each.uid for each in others}
         clash = places.get(self._folder.results_folder(notice).name.lower())
-        return JobRecord(notice=notice, clash=clash, rejection=old.rejection if old else None)
+        rejection, shown = (old.rejection, old.shown) if old else (None, None)
+        return JobRecord(notice=notice, clash=clash, rejection=rejection, shown=shown)
 
     def _tidy(self, ended: JobRecord) -> None:
         """Delete the states of old jobs, so that a hub cannot fill the disk with them."""

@@ -40,6 +40,13 @@ class Approval(Scope):
     by_person: bool
 
 
+class Reading(Scope):
+    """That which a person has seen of a job. Name and time are kept here, since the hub can change its own."""
+
+    name: str
+    at: AwareDatetime
+
+
 class Start(Answer):
     """The list of keys with which a job's member has first run."""
 
@@ -62,7 +69,7 @@ class JobRecord(Answer):
     """Oldest first."""
     rejection: str | None = None
     """A person's reason, which may be empty. It holds for every later analysis of the job too."""
-    shown: Scope | None = None
+    shown: Reading | None = None
     start: Start | None = None
 
     @property

@@ -9,7 +9,7 @@ from typing import Any
 from fedjob_client._agent.approval.assessment import Assessment, assess, if_approved
 from fedjob_client._agent.approval.code_review import review_lines
 from fedjob_client._agent.approval.description import changes, described, section
-from fedjob_client._agent.approval.records import Approval, JobRecord, JobStore, Scope
+from fedjob_client._agent.approval.records import Approval, JobRecord, JobStore, Reading
 from fedjob_client._agent.approval.trial import findings
 from fedjob_client._agent.folder import AgentFolder
 from fedjob_client._agent.results import has_results
@@ -39,8 +39,7 @@ class Review:
         with self._changing(job) as record:
             new = if_approved(self._store, record, policy, self._folder.trust())
             lines = [*self._heading(record, policy), *self._description(record, policy, new.terms)]
-            shown = new.scope or Scope(analysis=record.notice.analysis)
-            self._store.write(record.model_copy(update={"shown": shown}))
+            self._store.write(_as_shown(record, new.terms))
         if new.terms and record.is_open:
             found = findings(policy, new.terms, self._folder.state_dir)
             lines += section("A trial on this site's rows (only you see this)", found)
@@ -55,12 +54,12 @@ class Review:
                 raise SettingsError(f"the job {notice.uid} has ended ({notice.state}), so there is nothing to approve")
             if new.terms is None:
                 raise SettingsError(f"the job cannot be approved: {new.message}")
-            self._check_seen(record, new.terms, digest)
+            self._check_seen(job, record, new.terms, digest)
             lines = [*self._description(record, policy, new.terms), *self._differences(record, new)]
             columns, code = new.terms.columns, new.terms.analysis.code
             self._audit(record, Verdict.APPROVED, approved=notice.analysis, code=code, columns=columns)
             approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
-            self._store.write(record.with_approval(approval).model_copy(update={"shown": new.scope}))
+            self._store.write(_as_shown(record.with_approval(approval), new.terms))
         then = f"It waits: {new.message}" if new.message else "The agent runs it once enough sites have approved."
         return [_title(record), *lines, "", f"You have approved this analysis: {notice.analysis}", then]
 
@@ -86,7 +85,7 @@ class Review:
         with self._store.changing(found.notice.uid) as record:
             yield record or found
 
-    def _check_seen(self, record: JobRecord, terms: Mandate, digest: str | None) -> None:
+    def _check_seen(self, typed: str, record: JobRecord, terms: Mandate, digest: str | None) -> None:
         notice, shown = record.notice, record.shown
         remedy = f"read it with `{self._folder.command(f'show {notice.uid}')}`"
         if digest is not None:
@@ -98,15 +97,15 @@ class Review:
             raise SettingsError(f"the analysis has changed since it was last shown; {remedy}")
         elif shown and shown.columns not in (None, terms.columns):
             raise SettingsError(f"the offered columns have changed since the job was last shown; {remedy}")
-        elif shown is None and self._replaces_shown(record):
+        elif shown is None and self._replaces_shown({typed, notice.name}):
             raise SettingsError(f"the job that was shown under this name has been replaced by another; {remedy}")
 
-    def _replaces_shown(self, record: JobRecord) -> bool:
-        """Return whether the person has last read, and not decided on, another job with this name."""
-        namesakes = [each for each in self._store.all()[0] if each.notice.name == record.notice.name and each.shown]
+    def _replaces_shown(self, names: set[str]) -> bool:
+        """Return whether the person has last read, and not decided on, another job under one of these names."""
+        namesakes = [(each.shown, each) for each in self._store.all()[0] if each.shown and each.shown.name in names]
         return any(
-            each.shown and each.rejection is None and all(at.analysis != each.shown.analysis for at in each.approvals)
-            for each in namesakes[-1:]
+            each.rejection is None and all(at.analysis != shown.analysis for at in each.approvals)
+            for shown, each in sorted(namesakes, key=lambda pair: pair[0].at)[-1:]
         )
 
     def _audit(self, record: JobRecord, verdict: Verdict, **fields: Any) -> None:
@@ -180,6 +179,12 @@ class Review:
             yield f"To approve it: {self._folder.command(f'approve {uid}')}"
         if record.rejection is None:
             yield f"To reject it:  {self._folder.command(f'reject {uid}')}"
+
+
+def _as_shown(record: JobRecord, terms: Mandate | None) -> JobRecord:
+    notice, columns = record.notice, terms.columns if terms else None
+    shown = Reading(analysis=notice.analysis, columns=columns, name=notice.name, at=utc_now())
+    return record.model_copy(update={"shown": shown})
 
 
 def _title(record: JobRecord) -> str:
