@@ -185,3 +185,4 @@ def test_a_paused_job_with_secure_sums_keeps_the_key_from_changing(hub):
     hub.announce("first", *names, state="Paused")
     assert "job first has not ended" in site.run("rotate", code=1)
     site.run("rotate", "--force")
+    site.run("rotate")

@@ -229,3 +229,31 @@ async def test_delivered_files_and_old_jobs_are_pruned(hub):
     await hub.restart()
     hub.advance(days=60)
     assert ((await north.poll()).jobs, [*(hub.folder / "announced").iterdir()]) == ((), [])
+
+
+async def started_without_south(hub):
+    north, south = await hub.sites("north", "south")
+    await hub.announce(analysis("north", "south", min_sites=1, privacy={"secureAggregation": {}}))
+    assert (await north.decide()).member_pass
+    await south.decide("AwaitingKeys")
+    return south
+
+
+async def test_a_late_site_keeps_the_key_that_a_running_job_needs(hub):
+    south = await started_without_south(hub)
+    with refused("south cannot change its key"):
+        await south.change_key("next")
+    await south.decide("Rejected")
+    await south.change_key("next")
+
+
+async def test_nobody_waits_for_a_late_site_to_confirm_an_outdated_list(hub):
+    await started_without_south(hub)
+    assert await hub.verdicts() == ["Approved", "AwaitingKeys"]
+    await hub.sites("east")
+    assert await hub.verdicts() == ["Approved", "Refused"]
+
+
+async def test_a_late_site_without_an_offer_is_not_merely_unanswered(hub):
+    await (await hub.invite("north")).join()
+    assert "has not published its offer" in (await hub.announce(analysis("north"))).sites[0].message

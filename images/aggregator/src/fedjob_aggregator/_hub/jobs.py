@@ -18,6 +18,7 @@ from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.privacy.settings import secure_aggregation
 
 HUB_VERDICTS: Final = frozenset({Verdict.NOT_JOINED, Verdict.UNANSWERED, Verdict.REMOVED})
+_OUT: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
 FILES_TIME: Final = timedelta(days=7)
 """Time after its end for which a job keeps its files, and longer while a site lacks its results."""
 JOB_TIME: Final = timedelta(days=90)
@@ -135,10 +136,12 @@ class HubJob:
             return decision.verdict, decision.message
         if site in self.other_units:
             return Verdict.REFUSED, self.other_units[site]
+        if site in self.without_offer and (decision is None or decision.verdict is Verdict.APPROVED):
+            return Verdict.UNANSWERED, "its agent has not published its offer"
         if decision is None or decision.keys != self.keys_digest(members):
             return Verdict.UNANSWERED, ""
-        if decision.verdict is Verdict.APPROVED and site in self.without_offer:
-            return Verdict.UNANSWERED, "its agent has not published its offer"
+        if decision.verdict is Verdict.AWAITING_KEYS and decision.keys != members.keys_digest:
+            return Verdict.REFUSED, "the job began with a list of keys that it can no longer confirm; start a new job"
         return decision.verdict, decision.message
 
     def approves(self, site: str, members: Membership) -> bool:
@@ -148,6 +151,11 @@ class HubJob:
     def runs_at(self, site: str, members: Membership) -> bool:
         """Return whether a site is to run its member."""
         return site in self.held and self.approves(site, members)
+
+    def needs_key_of(self, site: str, members: Membership) -> bool:
+        """Return whether a site takes part, or may still enter the job's secure sums with its present key."""
+        is_listed = self._needed_keys is not None and site in self.analysis.sites
+        return site in self.held or (is_listed and self.verdict(site, members)[0] not in _OUT)
 
     def demand(self, members: Membership) -> Demand:
         """Return the facts that its admission depends on."""
@@ -245,7 +253,9 @@ def _with_files(job: HubJob, files: Mapping[JobFile, FileInfo]) -> HubJob:
 def _check(told: Announcement, term: int) -> None:
     sites = told.analysis.sites
     if told.term < term:
-        raise Refusal(ErrorCode.STALE_TERM, f"term {told.term} is over: the job was announced in term {term}")
+        found = f"term {told.term} is over: the job was announced in term {term}"
+        remedy = "if it was restored from a backup and runs nowhere else, restart it until it has reached that term"
+        raise Refusal(ErrorCode.STALE_TERM, f"{found}; {remedy}")
     if len(set(sites)) < len(sites):
         raise Refusal(ErrorCode.BAD_REQUEST, "analysis.sites: a site is listed twice")
     if told.analysis.min_sites > len(sites):

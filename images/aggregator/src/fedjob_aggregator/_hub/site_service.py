@@ -49,7 +49,7 @@ class SiteService:
         if own and own.successions[-1:] == (change,):
             return  # the answer was lost, and the change has ended the credential
         site = self.site_of(shown)
-        if running := [job.name for job in state.active_jobs() if site in job.held]:
+        if running := [job.name for job in state.active_jobs() if job.needs_key_of(site, state.members)]:
             problem = f"{site} cannot change its key while it takes part in {shortened(running, 3)}"
             raise Refusal(ErrorCode.TRAINING_IN_PROGRESS, f"{problem}; try again between jobs")
         state.save_members(state.members.change_key(site, change, secrets.token_hex(32)))

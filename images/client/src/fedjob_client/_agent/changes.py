@@ -39,8 +39,9 @@ def _check_unused(folder: AgentFolder) -> None:
     if folder.policy().require.secure_aggregation is not None:
         remedy = "add --force, and then list the new key in the policies of all parties"
         raise SettingsError(f"{folder.policy_file} lists this key in require.secureAggregation.parties; {remedy}")
+    own = {*OwnKey(folder).candidates()}
     for file in sorted(folder.jobs.glob(f"*/{MANDATE_FILE}")):
-        if (mandate := read_record(file, Mandate)) and mandate.rule is not None:
+        if (mandate := read_record(file, Mandate)) and mandate.rule and mandate.rule.parties.get(folder.site) in own:
             found = f"job {file.parent.name[:8]} has not ended, and its secure sums need the current key"
             raise SettingsError(
                 f"{found}; wait for its end (`{folder.command('jobs')}`), or give up a paused one with --force"
