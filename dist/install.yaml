@@ -3719,8 +3719,8 @@ spec:
                         StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
                         DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
                         ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
-                        NegativeVariance, UpdateNotDelivered, EvaluationNotDelivered
-                        or Study.
+                        NegativeVariance, UpdateNotDelivered, EvaluationNotDelivered,
+                        SiteMissing or Study.
                       maxLength: 1024
                       type: string
                     round:

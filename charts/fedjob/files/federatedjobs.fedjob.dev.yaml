@@ -2704,7 +2704,8 @@ spec:
                       description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, TensorsMissing, BudgetRestarted,
                         StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit, DataChanged, CodeChanged,
                         CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored, UnweightedEvaluation,
-                        UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered, EvaluationNotDelivered or Study.
+                        UntrainedPersonalLayers, NegativeVariance, UpdateNotDelivered, EvaluationNotDelivered, SiteMissing
+                        or Study.
                       type: string
                       maxLength: 1024
                     round:

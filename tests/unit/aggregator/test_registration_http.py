@@ -99,7 +99,7 @@ async def test_an_absent_member_cannot_be_called(api, monkeypatch):
     monkeypatch.setattr("fedjob_aggregator.members.registry.LOST_SECONDS", 0.0)
     status, answer, _ = await api.call("GET", "/v1/members/0/v1/info")
     assert (status, answer["code"]) == (503, "unavailable")
-    assert "client 0 has been silent" in answer["detail"]
+    assert "client 0 has stopped or lost its connection" in answer["detail"]
 
 
 async def test_a_request_that_no_member_takes_is_refused(api):

@@ -183,6 +183,8 @@ def test_a_job_does_without_a_site_that_it_does_not_need(moment):
     outcome = world.run()
     assert (outcome.status.phase, outcome.contributors[1:]) == (Phase.COMPLETE, ((0, 2), (0, 2)))
     assert (world.hub.told.analysis.min_sites, world.hub.told.analysis.is_sampled) == (2, True)
+    assert "round 1 lacks south;" in {each.reason: each.message for each in outcome.status.warnings}["SiteMissing"]
+    assert "south: asked, but in no round of this job" in json.loads(world.hub.files[JobFile.REPORT_JSON])["warnings"]
 
 
 @pytest.mark.slow

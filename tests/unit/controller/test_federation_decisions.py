@@ -170,3 +170,8 @@ def test_long_refusals_leave_room_for_what_the_other_sites_lack():
     assert len(text) < MAX_MESSAGE
     for words in ("a: refused (aaa", "b: refused (bbb", "c: not joined", "d, e: keys not confirmed", "not connected"):
         assert words in text
+
+
+@pytest.mark.parametrize("verdict", ["Unanswered", "AwaitingApproval", "AwaitingKeys"])
+def test_the_reason_of_a_waiting_site_is_passed_on(verdict):
+    assert "yet (east must join)" in lacks([Participation(name="north", verdict=verdict, message="east must join")])

@@ -75,9 +75,8 @@ class Fit:
 
     def notes(self) -> list[str]:
         """Say which sites could not be checked."""
-        text = (
-            f"yet to join: {shortened(self.awaited, MAX_NAMED)}; the job waits for them, and their data are unchecked"
-        )
+        plan = "waits for" if len(self.offers) < min_sites(self.job.spec) else "may run without"
+        text = f"yet to join: {shortened(self.awaited, MAX_NAMED)}; the job {plan} them, and their data are unchecked"
         return [text] if self.awaited else []
 
     def _refusals(self, sent: Sequence[str]) -> Findings:

@@ -3,9 +3,10 @@
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from fedjob_protocol._federation.admin_api import FederationView, Participation, SiteState
+from fedjob_protocol._federation.admin_api import FederationView, SiteState
 from fedjob_protocol._federation.catalogue import Catalogue, OfferedColumn, OfferedDataSet, SiteOffer
-from fedjob_protocol._federation.jobs import JobState, Verdict
+from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._federation.obstacles import obstacle_of
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol.errors import shortened
 
@@ -94,14 +95,8 @@ def job_lines(view: FederationView) -> Iterator[str]:
     for job in view.jobs:
         yield f"{job.name} ({job.uid[:8]}): {job.state}, announced {job.announced_at:%Y-%m-%d %H:%M} UTC"
         if job.state in (JobState.ACTIVE, JobState.PAUSED):
-            verdicts = by_finding((site.name, _verdict(site)) for site in job.sites)
+            verdicts = by_finding((site.name, obstacle_of(site) or "approved") for site in job.sites)
             yield from (f"  {sites}: {verdict}" for verdict, sites in verdicts.items())
-
-
-def _verdict(site: Participation) -> str:
-    is_away = not site.is_connected and site.verdict not in (Verdict.NOT_JOINED, Verdict.REMOVED)
-    state = ", not connected" if is_away else ", busy with another job" if site.is_busy else ""
-    return f"{site.verdict}{state}{f': {site.message}' if site.message else ''}"
 
 
 def changes(before: FederationView, now: FederationView) -> Iterator[str]:

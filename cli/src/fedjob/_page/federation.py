@@ -13,22 +13,13 @@ from typing_extensions import override
 from fedjob._errors import FedjobError
 from fedjob._federation.hub import Hub
 from fedjob._page.loopback import LoopbackServer, PageHandler
-from fedjob_protocol._federation.admin_api import FederationView, Participation
+from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue, OfferedColumn, OfferedDataSet
-from fedjob_protocol._federation.jobs import Verdict
+from fedjob_protocol._federation.obstacles import obstacle_of
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables._keys import name_key
 
 FILES: Final = {"page.css": "text/css", "federation.js": "text/javascript"}
-_LACKS: Final = {
-    Verdict.AWAITING_APPROVAL: "has to approve it",
-    Verdict.AWAITING_KEYS: "has to confirm the keys",
-    Verdict.REJECTED: "has rejected it",
-    Verdict.REFUSED: "refuses it",
-    Verdict.NOT_JOINED: "has not joined",
-    Verdict.UNANSWERED: "has not answered",
-    Verdict.REMOVED: "has left, or has another key",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +63,7 @@ def page_of(view: FederationView, catalogue: Catalogue) -> str:
     for site, offer in catalogue.sites.items():
         for name, each in offer.data.items() if offer else ():
             data[name][site] = each
-    return _template().render(view=view, offers=catalogue.sites, data=data, columns=_columns, lack=_lack)
+    return _template().render(view=view, offers=catalogue.sites, data=data, columns=_columns, lack=obstacle_of)
 
 
 @cache
@@ -90,10 +81,3 @@ def _columns(sites: dict[str, OfferedDataSet]) -> list[list[_Variant]]:
             form = column.kind, column.unit, frozenset(column.categories or ())
             found[name_key(column.name)].setdefault(form, _Variant(column, [])).sites.append(site)
     return [[*variants.values()] for variants in found.values()]
-
-
-def _lack(site: Participation) -> str:
-    """Say what keeps a site from taking part; nothing if it is ready."""
-    if site.verdict in _LACKS:
-        return _LACKS[site.verdict]
-    return "is busy with other jobs" if site.is_busy else "" if site.is_connected else "is not connected"

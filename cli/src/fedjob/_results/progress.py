@@ -11,6 +11,7 @@ from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.status import FederatedJobStatus, RecentRound
 from fedjob_operator.api.types import IntentState, Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import member_name
 from fedjob_operator.core.conditions import TERMINAL
 from fedjob_operator.core.inventory import NOT_LISTED, ORDINARY
 from fedjob_protocol.errors import shortened
@@ -64,7 +65,7 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
         changed = False
     if changed and status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE:
         lines.append(f"{status.phase}: {status.message}")
-    lines += _lost(sorted(set(status.clients.lost_indices) - set(before.clients.lost_indices)))
+    lines += _lost(job, sorted(set(status.clients.lost_indices) - set(before.clients.lost_indices)))
     lines += [
         f"round {row.number} has no complete evaluation: {row.evaluation_problem}"
         for row in committed_rows(job, before)
@@ -80,11 +81,14 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     return lines
 
 
-def _lost(clients: list[int]) -> list[str]:
+def _lost(job: FederatedJob, clients: list[int]) -> list[str]:
     """Return a line for each lost client, or one for all if they are many, like those of a host."""
+    sites = {index: name for index in clients if job.status.federation and (name := member_name(job, index))}
+    lines = [f"{shortened([*sites.values()], MAX_NAMED_MEMBERS)}: not connected to the job"] if sites else []
+    clients = [index for index in clients if index not in sites]
     if len(clients) <= MAX_LOST_LINES:
-        return [f"client {index} is lost" for index in clients]
-    return [f"{len(clients)} clients are lost: {index_ranges(clients)}"]
+        return [*lines, *(f"client {index} is lost" for index in clients)]
+    return [*lines, f"{len(clients)} clients are lost: {index_ranges(clients)}"]
 
 
 def index_ranges(indices: Sequence[int]) -> str:

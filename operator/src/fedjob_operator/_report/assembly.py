@@ -20,6 +20,7 @@ from fedjob_operator._report.performance import auc_interval, curves, overall_fi
 from fedjob_operator._report.privacy import privacy_document
 from fedjob_operator._report.protection import omissions
 from fedjob_operator._report.study import Study
+from fedjob_operator.core._federation.sites import site_indices
 from fedjob_operator.core._regression import regression_warnings
 from fedjob_operator.core.clients import client_name
 from fedjob_protocol._provenance import Discrepancy
@@ -114,11 +115,13 @@ def _warnings(study: Study) -> Iterator[str]:
     if final.evaluation_problem:
         yield f"the evaluation is incomplete: {_FEW_ROWS.sub('too few rows to evaluate', final.evaluation_problem)}"
     yield from (each.message for each in study.job.status.warnings or () if each.reason in set(Discrepancy))
+    trained = {item.client for record in study.records[1:] for item in record.contributors}
+    if trained and (absent := [name for name, index in site_indices(study.job).items() if index not in trained]):
+        yield f"{shortened(absent, 10)}: asked, but in no round of this job"
     if study.survey.basis is not None:
         yield from _private_warnings(study)
         return
     surveyed = {site.client for site in study.survey.sites}
-    trained = {item.client for record in study.records[1:] for item in record.contributors}
     evaluated = {item.client for item in final.client_evaluations if item.metrics}
     for clients, text in (
         (surveyed - trained, "in Table 1, but in no round of the training"),

@@ -158,7 +158,7 @@ class JobWarning(Answer):
     StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-    UpdateNotDelivered, EvaluationNotDelivered or Study."""
+    UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study."""
     round: RoundNumber
     """The first round with it."""
     message: Text

@@ -296,11 +296,13 @@ def uninformed(job: FederatedJob, seen: Observed) -> list[PodView]:
 def member_pods(job: FederatedJob, seen: Observed) -> list[PodView]:
     """Return all members in order, each as a pod with a URL of the aggregator; a lost one has exited."""
     aggregator = newest_aggregator(job, seen.pods)
-    return [_member_pod(member, aggregator) for _, member in sorted((seen.members or {}).items())]
+    return [_member_pod(job, member, aggregator) for _, member in sorted((seen.members or {}).items())]
 
 
-def _member_pod(member: Member, aggregator: PodView | None) -> PodView:
+def _member_pod(job: FederatedJob, member: Member, aggregator: PodView | None) -> PodView:
     message = f"it left, its token was removed or replaced, or it was silent for {LOST_SECONDS:g} s"
+    if job.status.federation:
+        message = "its member has stopped or lost its connection"
     gone = Cause(reason=Reason.CLIENT_LOST, message=message) if member.is_lost else None
     if member.mismatch is not None:
         gone = Cause(reason=Reason.PROTOCOL_MISMATCH, message=member.mismatch)

@@ -43,7 +43,7 @@ def federation(text="weight"):
 
 def test_it_shows_pending_approvals_and_where_the_sites_differ():
     words = " ".join(re.sub("<[^>]*>", " ", page_of(*federation())).split())
-    assert "Waiting 0 of 3 south refuses it: weight north has to approve it east has not joined" in words
+    assert "Waiting 0 of 3 south: refused (weight) north: not approved yet (fedjob-client approve) east: not" in words
     assert "The results have not reached south." in words
     assert "weight Number kg north Number lb weight south sex male, weight all" in words
 

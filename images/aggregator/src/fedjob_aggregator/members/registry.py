@@ -441,7 +441,8 @@ class Registrations:
         if member is None:
             raise Refusal(ErrorCode.UNAVAILABLE, f"no client {index} is registered")
         if member.is_lost:
-            raise Refusal(ErrorCode.UNAVAILABLE, f"client {index} has been silent for more than {LOST_SECONDS:g} s")
+            name = entry.name if (entry := self._entry(member.boot_id)) and entry.name else f"client {index}"
+            raise Refusal(ErrorCode.UNAVAILABLE, f"{name} has stopped or lost its connection")
         return member.boot_id
 
     def connected(self) -> int:

@@ -1,11 +1,11 @@
 """Fix the list of a job's sites, and say what each one lacks."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator
 from datetime import timedelta
 from typing import Final
 
 from fedjob_operator.api.problems import Problem, suggestion
-from fedjob_operator.api.resolve import federation_of, sites_of
+from fedjob_operator.api.resolve import clients_per_round, federation_of, num_clients, sites_of
 from fedjob_operator.api.status import FederatedJobStatus, JobFederation, SiteVerdict
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.actions import Announce, ListSites
@@ -14,6 +14,8 @@ from fedjob_operator.core.context import Context
 from fedjob_operator.core.observed import CallFailure, Cause
 from fedjob_protocol._federation.admin_api import JobView, Participation, SiteState
 from fedjob_protocol._federation.jobs import JobState, Verdict
+from fedjob_protocol._federation.obstacles import obstacle_of
+from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.reasons import Reason
 
@@ -23,15 +25,6 @@ MAX_NAMED: Final = 10
 MAX_REASON: Final = 400
 """Characters of a site's reason."""
 GONE: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
-_LACKS: Final[Mapping[Verdict, str]] = {
-    Verdict.NOT_JOINED: "not joined yet (fedjob-client join)",
-    Verdict.UNANSWERED: "no answer yet",
-    Verdict.AWAITING_APPROVAL: "not approved yet (fedjob-client approve)",
-    Verdict.AWAITING_KEYS: "keys not confirmed yet (fedjob-client confirm)",
-    Verdict.REFUSED: "refused",
-    Verdict.REJECTED: "rejected",
-    Verdict.REMOVED: "removed",
-}
 
 
 def needs_hub(job: FederatedJob) -> bool:
@@ -90,6 +83,18 @@ def num_gone(status: FederatedJobStatus) -> int:
     return sum(site.verdict in GONE for site in status.federation.sites) if status.federation else 0
 
 
+def site_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
+    """Yield a warning if a round lacks sites, unless the sampling may have left them out."""
+    known, present = job.status.federation, {item.client for item in record.contributors}
+    if known is None or not record.round or not present:
+        return
+    is_sampled = clients_per_round(job.spec) < num_clients(job.spec)
+    excused = {site.name for site in known.sites if is_sampled and site.verdict == Verdict.APPROVED}
+    if absent := [name for name, index in site_indices(job).items() if index not in present and name not in excused]:
+        remedy = "to wait for more sites, raise spec.minClients and spec.roundPolicy.minReports"
+        yield "SiteMissing", f"round {record.round} lacks {shortened(absent, MAX_NAMED)}; {remedy}"
+
+
 def active_view(context: Context) -> JobView | None:
     """Return the hub's last answer, if it is about the analysis in the status and the job is active there."""
     view, known = context.seen.hub.job, context.status.federation
@@ -112,18 +117,12 @@ def _hub_cause(context: Context, failure: CallFailure) -> Cause:
 def lacks(sites: Collection[Participation]) -> str:
     """Return what keeps some sites from taking part. Those with the same cause are named together."""
     names: dict[str, list[str]] = {}
+    has_room = sum(map(len, {site.message for site in sites})) <= MAX_REASON
     for site in sites:
-        if lack := _lack(site):
+        keeps_reason = has_room or site.verdict in (*GONE, Verdict.REFUSED)
+        if lack := obstacle_of(site if keeps_reason else site.model_copy(update={"message": ""})):
             names.setdefault(lack, []).append(site.name)
     # The shortest come first, and the others share the room, since a message is cut at its end.
     most = max(2 * MAX_REASON // max(len(names), 1), 80)
     parts = [f"{shortened(names[lack], MAX_NAMED)}: {lack[:most]}" for lack in sorted(names, key=len)]
     return shortened(parts, MAX_NAMED, "; ")
-
-
-def _lack(site: Participation) -> str:
-    if site.verdict in (*GONE, Verdict.REFUSED):
-        return _LACKS[site.verdict] + (f" ({site.message})" if site.message else "")
-    is_absent = not site.is_connected and site.verdict is not Verdict.NOT_JOINED
-    parts = [_LACKS.get(site.verdict), "not connected" * is_absent, "busy with other jobs (limits.jobs)" * site.is_busy]
-    return " and ".join(filter(None, parts))

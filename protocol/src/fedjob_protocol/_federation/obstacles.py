@@ -1,0 +1,29 @@
+"""Say what keeps a site from taking part in a job. The job's status, the commands and the page use the same words."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from fedjob_protocol._federation.admin_api import Participation
+from fedjob_protocol._federation.jobs import Verdict
+
+_WAITS: Final[Mapping[Verdict, tuple[str, str]]] = {
+    Verdict.NOT_JOINED: ("not joined yet", "fedjob-client join"),
+    Verdict.UNANSWERED: ("no answer yet", ""),
+    Verdict.AWAITING_APPROVAL: ("not approved yet", "fedjob-client approve"),
+    Verdict.AWAITING_KEYS: ("keys not confirmed yet", "fedjob-client confirm"),
+}
+"""The words, and the next step of a site that gives no reason."""
+
+
+def obstacle_of(site: Participation) -> str:
+    """Return why a site does not take part; nothing if it is ready."""
+    words, step = _WAITS.get(site.verdict, (site.verdict.lower(), ""))
+    words += f" ({site.message or step})" if site.message or step else ""
+    if site.verdict in (Verdict.NOT_JOINED, Verdict.REFUSED, Verdict.REJECTED, Verdict.REMOVED):
+        return words
+    holds = {
+        words: site.verdict is not Verdict.APPROVED,
+        "not connected": not site.is_connected,
+        "busy with other jobs (limits.jobs)": site.is_busy,
+    }
+    return " and ".join(part for part, applies in holds.items() if applies)
