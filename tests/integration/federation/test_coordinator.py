@@ -43,6 +43,9 @@ def test_serve_keeps_its_hub_and_options_and_invite_checks_first(heart):
         fedjob.Job(rounds=1, model="logistic", data="patients", evaluation={"modes": []}, client_groups=[SITES])
     )
     server.wait_until(lambda: heart.verdicts("job") == {"north": "NotJoined"}, "the announcement")
+    with pytest.warns(fedjob.FedjobWarning, match="once lab has joined, .* have not started: job;"):
+        federation.invite("lab")
+    federation.remove("lab")
     server.kill()
     waiting.stop()
     server.arguments = server.arguments[:4]

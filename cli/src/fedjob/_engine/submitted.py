@@ -139,7 +139,10 @@ class SubmittedJobs:
             with suppress(FedjobError):
                 ticket.model_copy(update={"problem": str(error) or repr(error)}).save(file)
             raise
-        file.unlink(missing_ok=True)
+        if (known := job.status.federation) and known.analysis and known.is_published is None:
+            warn(f"{known.message}; the next start of `serve` does that too")
+        else:
+            file.unlink(missing_ok=True)
         inform(f"{ticket.folder}: {job.status.phase}: {job.status.message}")
         return job
 

@@ -18,9 +18,12 @@ from fedjob._local.processes import Program, last_line
 from fedjob._observer import inform, warn
 from fedjob_protocol._durable import write_durably
 from fedjob_protocol.errors import backoff_seconds
+from fedjob_protocol.system import IS_UNIX
 from fedjob_protocol.wire import Message
 
 LOCK_SECONDS: Final = 1.0
+MAX_LOG_BYTES: Final = 4 << 20
+"""Size at which the log becomes ``hub.log.1``."""
 STEADY_SECONDS: Final = 10.0
 """A hub that has run for this long is started again without a pause."""
 _File: TypeAlias = Annotated[Path, AfterValidator(Path.absolute)]
@@ -62,6 +65,7 @@ class HubProcess:
         # Variables for a server or a pod would change the hub behind the remembered options.
         foreign = {name for name in os.environ if name.startswith("FEDJOB_") and name != "FEDJOB_LOG_LEVEL"}
         environment = {name: value for name, value in os.environ.items() if name not in foreign}
+        self._rotate_log()
         with file_errors(folder.log_file):
             self._program = Program("fedjob_aggregator", *arguments, environment=environment, log=folder.log_file)
         try:
@@ -80,6 +84,8 @@ class HubProcess:
             for line in _WARNING.findall(log.read()):
                 warn(f"warning: {line.decode(errors='replace')}")
             self._log_read = log.tell()
+        if IS_UNIX:  # on Windows, a running hub would go on at its former position
+            self._rotate_log()
         age = time.monotonic() - self._started
         if self._program is not None:
             if (code := self._program.process.poll()) is None:
@@ -94,6 +100,15 @@ class HubProcess:
             except FedjobError as error:
                 self._failures += 1
                 warn(f"warning: {error.message}")
+
+    def _rotate_log(self) -> None:
+        """Empty the file in place, since the hub keeps it open."""
+        if self._log_read <= MAX_LOG_BYTES:
+            return
+        with suppress(OSError):
+            shutil.copyfile(self.folder.log_file, self.folder.log_file.with_suffix(".log.1"))
+            os.truncate(self.folder.log_file, 0)
+            self._log_read = 0
 
     def close(self) -> None:
         """End the hub."""

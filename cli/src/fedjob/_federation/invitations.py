@@ -14,8 +14,10 @@ from fedjob._federation.folder import check_name
 from fedjob._federation.hub import Hub
 from fedjob._observer import option
 from fedjob_protocol._durable import write_durably
-from fedjob_protocol._federation.admin_api import SiteState
+from fedjob_protocol._federation.admin_api import FederationView, SiteState
+from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._federation.site_api import Invitation
+from fedjob_protocol.errors import shortened
 
 JOINED: Final = frozenset({SiteState.CONNECTED, SiteState.ABSENT})
 
@@ -28,7 +30,7 @@ class InvitationFile:
     file: Path
     expires_at: datetime
     note: str | None
-    """Its effect on an earlier key or invitation."""
+    """Its effect on an earlier key or invitation, or on waiting jobs."""
 
 
 def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[InvitationFile]:
@@ -52,7 +54,15 @@ def write_invitations(hub: Hub, sites: Sequence[str], folder: Path) -> Iterator[
             note += "`remove` locks that key out at once, after which you invite the site again"
         elif site in known and known[site].invited_until:
             note = f"the earlier invitation of {site} does not work any more"
+        elif waiting := _waiting_without(view, site):
+            note = f"once {site} has joined, sites that demand secure sums with all others refuse the jobs that have "
+            note += f"not started: {shortened(waiting, 5)}; send the invitation after their start"
         yield InvitationFile(site=site, file=file, expires_at=invitation.expires_at, note=note)
+
+
+def _waiting_without(view: FederationView, site: str) -> list[str]:
+    waiting = (job for job in view.jobs if job.state is JobState.ACTIVE and not job.is_admitted)
+    return [job.name for job in waiting if all(each.name != site for each in job.sites)]
 
 
 def _check_folder(folder: Path) -> None:

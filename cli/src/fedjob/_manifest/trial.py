@@ -15,7 +15,7 @@ from fedjob._manifest.reading import with_layout
 from fedjob._observer import option, warn
 from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import evaluation_modes, group_size
+from fedjob_operator.api.resolve import evaluation_modes, federation_group, group_size
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -24,7 +24,9 @@ from fedjob_operator.core.clients import client_group, client_indices, clients_p
 from fedjob_operator.core.observed import PodRole
 from fedjob_operator.core.rounds import training_config
 from fedjob_protocol._environment import FIXED_HASH_SEED
+from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
+from fedjob_protocol.group_data import effective_data
 from fedjob_protocol.system import UTF8_STREAMS
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.trial import LeakCheck, TrialOptions
@@ -80,6 +82,10 @@ def trial_settings(
     indices = client_indices(job.status.layout)
     if index not in indices:
         raise UsageError(f"{option('--client')} {index}: the job has the clients 0 to {len(indices) - 1}")
+    if (group := client_group(job, index)) == federation_group(job.spec) and (problem := data_at_sites(job)):
+        if group.trainer is None:
+            raise UsageError(problem)
+        warn(f"warning: {problem}")  # it may not need them
     config = _config(job, index, import_path).model_dump_json(by_alias=True, exclude_none=True)
     by_clients = EvaluationMode.CLIENTS in evaluation_modes(job.spec)
     options = TrialOptions(
@@ -90,6 +96,15 @@ def trial_settings(
     )
     arguments = [_training(job, index).model_dump_json(by_alias=True), options.model_dump_json(by_alias=True)]
     return arguments, {**FIXED_HASH_SEED, **os.environ, CONFIG_VARIABLE: config}
+
+
+def data_at_sites(job: FederatedJob) -> str | None:
+    """Return a message if a job names a data set that only the sites of its federation have."""
+    group = federation_group(job.spec)
+    if group is None or (name := effective_data(job.spec.data, group.data).name) in (None, *DATA_SETS):
+        return None
+    remedy = "to try a file of your own, set spec.data.name=table and spec.data.path=FILE"
+    return f"only the sites have the data {name!r}; {remedy}"
 
 
 def _training(job: FederatedJob, index: int) -> TrainingConfig:

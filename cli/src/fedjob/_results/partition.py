@@ -11,6 +11,8 @@ from pydantic import ValidationError
 from fedjob._errors import EXIT_USAGE, DataError, UsageError, file_errors
 from fedjob._local.processes import run_module
 from fedjob._manifest.reading import with_layout
+from fedjob._manifest.trial import data_at_sites
+from fedjob_operator.api.resolve import federation_group
 from fedjob_operator.api.spec import ClientGroup
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import client_config
@@ -36,6 +38,8 @@ def count_examples(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     if not request.clients:
         found = "all groups have their own trainer, which reads its own data"
         raise DataError(f"{job.metadata.name}: {found}; to divide a built-in data set, set spec.data.partition")
+    if (sites := federation_group(job.spec)) and sites.name not in own and (problem := data_at_sites(job)):
+        raise UsageError(problem)
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
     done = run_module("fedjob_client.checks.shares", folder=home, task="reading the data", text=text)

@@ -1,6 +1,7 @@
 """The coordinator's commands, as far as they need no hub."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -8,14 +9,19 @@ from click.testing import CliRunner
 from fedjob import UsageError
 from fedjob.__main__ import cli
 from fedjob._cli import federation
-from fedjob._federation.folder import PARENT_VARIABLE, find_folder
+from fedjob._engine.submitted import SubmittedJobs, Ticket
+from fedjob._federation import hub_process
+from fedjob._federation.folder import PARENT_VARIABLE, FederationFolder, find_folder
 from fedjob._federation.hub import Hub
 from fedjob._federation.overview import changes
+from fedjob._manifest.trial import Hosting, trial_settings
 from fedjob._results.progress import notices
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_protocol._federation.admin_api import FederationView
+from fedjob_protocol.system import IS_UNIX
 from tests.support.runs import write_manifest
 from tests.unit.cli.federation.test_catalogue import FORMULA, a_job, drafted
+from tests.unit.controller.test_federation_decisions import federated, listed
 
 KEY, DIGEST = f"ed25519:{'1' * 64}", f"sha256:{'1' * 64}"
 VIEW = {"name": "heart", "id": KEY, "url": "https://localhost", "version": "1"}
@@ -44,6 +50,7 @@ def test_the_nearest_folder_is_found_unless_a_variable_names_another(tmp_path, m
         ("run FILE --listen 127.0.0.1:0", "remove --listen"),
         ("server FILE --port 0", "start `fedjob federation serve heart`"),
         ("submit FILE --federation lung", "is for the federation heart, not lung"),
+        ("partition FILE", "only the sites have the data 'patients'"),
         ("federation show ../heart", "cannot be the name of a federation"),
         ("init new.yaml --data patients --label ill", "need --federation"),
     ],
@@ -55,6 +62,11 @@ def test_a_wrong_command_is_refused_and_leaves_nothing(tmp_path, monkeypatch, co
     done = CliRunner().invoke(cli, command.replace("FILE", file.name))
     assert (done.exit_code, [*tmp_path.iterdir()]) == (2, [file])
     assert message in done.output
+
+
+def test_a_trial_says_that_the_data_are_at_the_sites():
+    with pytest.raises(UsageError, match="only the sites have the data 'patients'"):
+        trial_settings(federated().having(data={"name": "patients"}).build(), 0, "", Hosting(libraries=(), chosen={}))
 
 
 def test_texts_of_sites_stay_text(monkeypatch):
@@ -99,3 +111,36 @@ def test_a_run_shows_whom_it_waits_for_but_not_each_registration(phase, reason, 
     before = FederatedJobStatus(phase=phase, reason=reason, federation={"name": "heart", "sites": [{"name": "north"}]})
     job = a_job().model_copy(update={"status": before.model_copy(update={"message": f"0 of 3; {news}"})})
     assert notices(job, before) == [f"{phase}: 0 of 3; {news}"] * is_shown
+
+
+def test_a_site_whose_member_stops_is_named():
+    job = listed(federated()).accepted().build()
+    status = job.status.model_copy(update={"clients": job.status.clients.model_copy(update={"lost_indices": (2,)})})
+    assert notices(job.model_copy(update={"status": status}), job.status) == ["east: not connected to the job"]
+
+
+@pytest.mark.skipif(not IS_UNIX, reason="Windows shortens the log only at a start")
+def test_the_log_of_a_running_hub_stays_short(tmp_path, monkeypatch):
+    (folder := FederationFolder(tmp_path)).queue.mkdir(parents=True)
+    monkeypatch.setattr(hub_process, "Program", lambda *_, **__: Mock(**{"process.poll.return_value": None}))
+    monkeypatch.setattr(hub_process, "warn", (warnings := []).append)
+    (hub := hub_process.HubProcess(folder, hub_process.HubOptions())).start()
+    with folder.log_file.open("ab", buffering=0) as log:
+        for text in (b"day time WARNING fedjob: first\n" + b"." * (5 << 20), last := b"day time ERROR fedjob: next\n"):
+            log.write(text)
+            hub.keep_running()
+    assert folder.log_file.stat().st_size == len(last)
+    assert b"first" in folder.log_file.with_name("hub.log.1").read_bytes()
+    assert warnings == ["warning: first", "warning: next"]
+
+
+@pytest.mark.parametrize("is_published", [None, True])
+def test_a_submitted_job_keeps_its_ticket_until_the_hub_has_its_results(tmp_path, monkeypatch, is_published):
+    known = {"name": "heart", "sites": [{"name": "north"}], "analysis": DIGEST, "isPublished": is_published}
+    job = a_job().model_copy(update={"status": FederatedJobStatus(phase="Complete", federation=known)})
+    monkeypatch.setattr(SubmittedJobs, "_run", lambda *_: job)
+    monkeypatch.setattr("fedjob._engine.submitted.warn", (warnings := []).append)
+    folder, ticket = FederationFolder(tmp_path), Ticket(folder=tmp_path, continuation="")
+    ticket.save(file := folder.ticket_file("a"))
+    SubmittedJobs(folder)._work(file, ticket, None)
+    assert file.exists() == bool(warnings) == (not is_published)
