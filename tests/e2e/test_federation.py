@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 
 import pytest
 import yaml
@@ -22,7 +22,7 @@ from tests.support.federations import (
     study_files,
     write_patients,
 )
-from tests.support.kubectl import committed, condition
+from tests.support.kubectl import condition
 from tests.support.runs import fedjob
 from tests.support.waiting import wait_until
 
@@ -59,6 +59,18 @@ def awaits(waiting_for):
     return lambda status: [job.get("waitingFor") for job in status["jobs"]] == [waiting_for]
 
 
+@contextmanager
+def held_in_a_round(agent):
+    """Stop a site's member after its first sums, so that the study cannot end meanwhile."""
+    wait_until(lambda: any(line["task"] == "analyse" for line in agent.audit()), "a round", STUDY_SECONDS)
+    (member,) = agent.children()
+    member.suspend()
+    try:
+        yield
+    finally:
+        member.resume()
+
+
 def test_a_secure_study_survives_hub_and_operator_and_has_the_digest_of_listen(
     kubectl, installation, address, tmp_path
 ):
@@ -79,10 +91,10 @@ def test_a_secure_study_survives_hub_and_operator_and_has_the_digest_of_listen(
         assert kubectl.names("pods") == {"heart-hub"}
         at_each(agents.values(), "approve", "risk")
 
-        kubectl.wait_for_job("risk", lambda status: committed(status) >= 0, "round 0", STUDY_SECONDS)
-        kubectl("delete", "pod", "heart-hub")
-        assert not is_complete(kubectl.status("risk"))
-        installation.kubectl("delete", "pod", "-l", OPERATOR_SELECTOR)
+        with held_in_a_round(agents["north"]):
+            kubectl("delete", "pod", "heart-hub")
+            installation.kubectl("delete", "pod", "-l", OPERATOR_SELECTOR)
+            assert not is_complete(kubectl.status("risk"))
         digest = kubectl.wait_for_job("risk", is_complete, "Complete", STUDY_SECONDS)["model"]["digest"]
         for agent in agents.values():
             results = agent.results("risk")

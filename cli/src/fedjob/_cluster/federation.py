@@ -11,21 +11,23 @@ from fedjob._cluster.client import Cluster
 from fedjob._errors import ClusterError
 from fedjob._observer import observer, warn
 from fedjob_operator.adapters.kube.documents import FEDERATIONS, PODS, SECRETS
-from fedjob_operator.api._federation_resource import READY, Federation, HubReason, HubStatus
+from fedjob_operator.api._federation_resource import ACCEPTED, Federation, HubReason, HubStatus
 from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
 from fedjob_operator.api.problems import path_of
-from fedjob_operator.api.types import Document, as_object, entries
+from fedjob_operator.api.types import ConditionStatus, Document, as_object, entries
 from fedjob_protocol._federation.routes import ADMIN_PORT
 from fedjob_protocol.reasons import Reason
 from fedjob_protocol.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
 
 START_SECONDS: Final = 180.0
-"""Timeout for a hub that is starting."""
+"""Timeout for a hub that is starting, or waits for a volume or a node."""
 OPERATOR_SECONDS: Final = 30.0
-"""Timeout for an operator to see a spec, and for a cause that may pass."""
+"""Timeout for an operator to see a spec."""
 LOOK_SECONDS: Final = 0.2
 MAX_CONFLICTS: Final = 10
-_MAY_PASS: Final = frozenset({HubReason.UNREACHABLE, Reason.VOLUME_UNAVAILABLE, Reason.UNSCHEDULABLE, Reason.EVICTED})
+_MAY_PASS: Final = frozenset(
+    {HubReason.STARTING, HubReason.UNREACHABLE, Reason.VOLUME_UNAVAILABLE, Reason.UNSCHEDULABLE, Reason.EVICTED}
+)
 
 
 def parse_federation(document: Document) -> Federation:
@@ -110,13 +112,14 @@ class ClusterHub:
             while (federation := self.load()).problem or federation.status.hub is None:
                 if time.monotonic() - started >= _patience_seconds(federation):
                     found = f"the hub of Federation {self.name} is not ready: {federation.problem}"
-                    raise ClusterError(f"{found}; see `kubectl describe federation {self.name}` and `fedjob doctor`")
+                    where = f"-n {self.cluster.current_namespace}"
+                    raise ClusterError(f"{found}; see `kubectl describe federation {self.name} {where}`")
                 time.sleep(LOOK_SECONDS)
         return federation, federation.status.hub
 
 
 def _patience_seconds(federation: Federation) -> float:
-    ready = federation.status.condition(READY)
-    if ready is None or ready.observed_generation != federation.metadata.generation or ready.reason in _MAY_PASS:
+    accepted = federation.status.condition(ACCEPTED)
+    if accepted is None or accepted.observed_generation != federation.metadata.generation:
         return OPERATOR_SECONDS
-    return START_SECONDS if ready.reason == HubReason.STARTING else 0.0
+    return START_SECONDS if accepted.status is ConditionStatus.TRUE and federation.status.reason in _MAY_PASS else 0.0
