@@ -42,6 +42,7 @@ async def test_a_cut_download_goes_on_and_the_hub_chooses_no_names(tmp_path, mon
     assert await hub.fetch(tmp_path / "job")
     assert await hub.fetch(tmp_path / "job")
     assert hub.sent == 100
+    assert results.has_results(hub.notice.model_copy(update={"files": ()}), tmp_path / "job"), "the hub prunes its own"
     assert {file.name: file.read_bytes() for file in tmp_path.rglob("[!.]*.*")} == MODEL
 
 

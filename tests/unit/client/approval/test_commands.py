@@ -80,6 +80,13 @@ def test_approve_takes_only_what_was_shown(site, typed):
     assert site.answer() == "Approved"
 
 
+def test_an_interrupted_job_leaves_its_name_to_a_new_one(site):
+    site.announce(an_analysis(job_uid="a1"), state="Paused")
+    site.announce(an_analysis(job_uid="a2"))
+    site.review.approve("risk", site.notice.analysis)
+    assert site.answer() == "Approved"
+
+
 @pytest.mark.slow
 def test_a_name_means_its_one_open_job_unless_another_was_read(site, typed):
     site.announce(an_analysis(job_uid="a1"))

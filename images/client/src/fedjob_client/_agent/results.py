@@ -33,7 +33,7 @@ _PRAGMA: Final = re.compile(rb'http-equiv(?!="Content-Security-Policy")', re.IGN
 
 def has_results(notice: JobNotice, target: Path) -> bool:
     """Return whether the model of a complete job, and all other results that the hub lists, have been stored."""
-    has_model = any(file.name == JobFile.MODEL for file in notice.files)
+    has_model = JobFile.MODEL in _receipt(target)  # the hub lists its files only for a week
     return notice.state is JobState.COMPLETE and has_model and not _lacking(notice, target)
 
 

@@ -119,9 +119,10 @@ class JobStore:
         return sorted(filter(None, records), key=lambda each: (each.notice.announced_at, each.notice.uid)), problems
 
     def find(self, typed: str) -> JobRecord:
-        """Return the job with a name, or with an id that begins so. Of several with the name, only open ones count."""
+        """Return the job with a name, or with an id that begins so. A name means its active jobs, else open ones."""
         records, problems = self.all()
         named = [each for each in records if each.notice.name == typed]
+        named = [each for each in named if each.notice.state is JobState.ACTIVE] or named
         by_id = [each for each in records if each.notice.uid == typed]
         by_id = by_id or [each for each in records if typed and each.notice.uid.startswith(typed)]
         found = {each.notice.uid: each for each in (*([each for each in named if each.is_open] or named), *by_id)}
