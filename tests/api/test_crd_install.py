@@ -76,7 +76,7 @@ def test_an_upgrade_keeps_the_jobs_and_gives_them_the_new_defaults(empty_server,
     job = document(gone="x")
     empty_server.request("POST", JOBS, job).ok()
 
-    assert empty_server.kubectl("apply", "-f", CRDS).stdout.endswith(f"{CRD} configured\n")
+    assert empty_server.kubectl("apply", "-f", CRDS).stdout.split()[1::2] == ["configured", "created"]
 
     path = f"{JOBS}/{job['metadata']['name']}"
     # The server takes a moment to use the new definition.
