@@ -1,8 +1,10 @@
 """Jobs of a standing federation give the results of `--listen`, one after the other and at once."""
 
 import hashlib
+import io
 import json
 
+import pandas as pd
 import pytest
 import yaml
 
@@ -43,6 +45,7 @@ def test_a_drafted_study_has_the_digest_of_listen_and_reaches_every_site(heart, 
     assert b"weight" in seen
     assert MARKER.encode() not in seen
     assert b"patient_id" not in seen
+    assert "ask for a job with --label" in agent.command("predict", "study", agent.file, check=False).stderr
 
 
 def test_parallel_jobs_survive_the_crash_of_one_member_and_write_whole_lines(heart, tmp_path):
@@ -57,6 +60,26 @@ def test_parallel_jobs_survive_the_crash_of_one_member_and_write_whole_lines(hea
     assert expected == {listening_digest(tmp_path, training("alone", rounds=40), files(heart))}
     joins = [line["job_uid"] for line in north.audit() if line["task"] == "join"]
     assert joins.count(left) > joins.count(right) > 0
+
+
+@pytest.mark.parametrize("options", [(), ("--model", "mlp", "--set", "spec.rounds=2")], ids=["logistic", "mlp"])
+def test_a_site_predicts_from_its_own_units_as_the_coordinator_does_from_the_agreed_ones(tmp_path, options):
+    with Consortium(tmp_path) as heart:
+        heart.join(["north"], "--without-secure-aggregation", "--set", "data.patients.offer.weight.factor=2")
+        north = heart.agents["north"]
+        heart.command("init", "risk.yaml", "--federation", "heart", "--label", "ill", *options)
+        heart.command("run", "risk.yaml")
+        model = north.results("risk") / "model.safetensors"
+        (north.folder / "new.csv").write_text("sex;weight;age\nmale;70,5;75\nfemale;;35\n")
+        (heart.home / "new.csv").write_text("age,weight,sex\n75,141,male\n35,,female\n")
+
+        done = north.command("predict", "risk", "new.csv")
+        expected = json.loads(heart.command("predict", "runs/risk", "--inputs", "new.csv", "-o", "json").stdout)
+        found = pd.read_csv(io.StringIO(done.stdout), index_col="row")
+        assert [*found.iloc[:, -1]] == pytest.approx([yes for _, yes in expected["probabilities"]], abs=1e-6)
+        assert "1 of 2 cells are missing" in done.stderr
+        model.unlink()
+        assert "has no model of job risk" in north.command("predict", "risk", "new.csv", check=False).stderr
 
 
 def test_two_jobs_finish_although_the_sites_approve_them_in_opposite_orders(tmp_path):

@@ -1,6 +1,7 @@
 """The commands of a site in a federation. Each imports what it needs, since every client starts with this module."""
 
 import asyncio
+import csv
 import os
 import sys
 from collections.abc import Iterator
@@ -24,7 +25,7 @@ _TYPED: Final = Parameter(allow_config=False)
 
 def add_commands(app: App) -> None:
     """Add the commands to the client's command line."""
-    for command in (join, keys, confirm, rotate, leave, service):
+    for command in (join, keys, confirm, predict, rotate, leave, service):
         app.command(command, help_epilogue="")
 
 
@@ -110,6 +111,22 @@ def confirm(
 
     with _reporting():
         confirm_keys(where.open(), "".join(code).strip(), agrees_to_plain_sums=without_secure_aggregation)
+
+
+def predict(job: str, file: Path, /, *, where: FolderOptions = FolderOptions()) -> None:
+    """Apply the model of a complete job to a table, and print CSV. Nothing is sent.
+
+    Args:
+        job: Its name, or the start of its id.
+        file: Rows with this site's own names, units and codes, which the policy converts. They need no outcome.
+        where: The site's folder.
+    """
+    from fedjob_client._agent.prediction import predictions
+
+    with _reporting():
+        rows, notes = predictions(where.open(), job, file)
+    sys.stderr.writelines(f"note: {printable(note)}\n" for note in notes)
+    csv.writer(sys.stdout, lineterminator="\n").writerows([printable(str(cell)) for cell in row] for row in rows)
 
 
 def rotate(*, force: Annotated[bool, _TYPED] = False, where: FolderOptions = FolderOptions()) -> None:
