@@ -4,6 +4,7 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -31,6 +32,7 @@ _USAGES: Final = {
     r"\bignore\b": "--ignore COLUMN",
     r"parameters\.columns\b": "--columns A,B",
 }
+_JOB_NAME: Final = re.compile(r"[a-z]([a-z0-9-]{0,28}[a-z0-9])?")
 _RECODE: Final = re.compile(r"(?:(?P<site>[^:={]*):)?(?P<column>.+?)=\s*(?P<rules>\{.*)", re.DOTALL)
 
 
@@ -77,6 +79,9 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
 
 def _from_catalogue(file: Path, request: Request, options: Mapping[str, Any], cluster: Cluster | None) -> None:
     name = options["federation"]
+    job = re.sub(r"[ _.]+", "-", file.stem.lower())
+    if job != "job" and _JOB_NAME.fullmatch(job):  # the sites tell jobs apart by their names
+        request = replace(request, overrides=(f'metadata.name="{job}"', *request.overrides))
     offers = running_hub(name, cluster, request.folder).offers()
     with _explained(file):
         found = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])

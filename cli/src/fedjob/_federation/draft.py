@@ -8,7 +8,7 @@ from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import Fit, Offers
 from fedjob._federation.offered_values import Parts, has_words, name_of, spellings, stated_factors, united
 from fedjob._federation.overview import MAX_NAMED
-from fedjob._federation.policy_checks import UNEQUAL_WEIGHTS, allows
+from fedjob._federation.policy_checks import UNEQUAL_WEIGHTS, allows, withholds_curves
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.tables import (
     NUMBERS,
@@ -64,7 +64,7 @@ def draft_for(name: str, offers: Offers, request: Request, *, data: str | None, 
     if is_secure(fit.job.spec):
         notes += _for_secure_sums(document["spec"], fit)
     warnings = Fit(check_document(document), offers).check(is_draft=True)
-    return FederationDraft(document, (*notes, *fit.notes()), (*warnings, *_idle_ignores(fit)))
+    return FederationDraft(document, (*notes, *fit.notes()), (*warnings, *_idle_ignores(fit), *_lacking_curves(fit)))
 
 
 def _check_options(request: Request) -> None:
@@ -196,6 +196,14 @@ def _outcome_notes(fit: Fit) -> Iterator[str]:
     if events := shortened([values[level] for level in outcome.events], 8):
         found = f"the model is {outcome.model}, and the event is {node.text} = {events}"
         yield f"{found}; {option('--positive')} sets another"
+
+
+def _lacking_curves(fit: Fit) -> Iterator[str]:
+    study = study_parameters(fit.job.spec)
+    if sites := [site for site, offer in fit.offers.items() if study and withholds_curves(study, offer)]:
+        found = f"{shortened(sites, MAX_NAMED)}: exact event times are not allowed, so there will be no survival curves"
+        grid = f"set {option('--time-grid')} so wide that each site has five events in an average step"
+        yield f"{found}; {grid}, or ask for statistics.allowEventTimes"
 
 
 def _idle_ignores(fit: Fit) -> Iterator[str]:

@@ -27,7 +27,7 @@ def refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, sen
     """Yield why a site would refuse data, model or algorithm; ``sent`` are the classes that the job brings."""
     if (data := offer.data.get(config.data.name)) is None:
         found = f"the data {config.data.name!r} are not offered, only {shortened([*offer.data], 8) or 'nothing'}"
-        yield f"{found}; correct spec.data.name, or list the other sites in members"
+        yield f"{found}; correct spec.data.name, ask the site to rename its data, or list the other sites in members"
         return
     if sent and not offer.accepts_code:
         yield f"code is not accepted; ask the site for `code: Ask` in its policy, or to install and list {sent[0]}"
@@ -47,10 +47,14 @@ def refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, sen
         yield f"{config.data.name} demands differential privacy; add spec.privacy.differential with unit Record"
 
 
+def withholds_curves(study: StudyParameters, offer: SiteOffer) -> bool:
+    """Return whether a site keeps a study of times from having survival curves."""
+    return bool(study.selection().formula.time) and study.time_grid is None and "allowEventTimes" not in offer.consents
+
+
 def _lacking_consents(study: StudyParameters, offer: SiteOffer, *, is_masked: bool) -> Iterator[str]:
     formula = study.selection().formula
-    is_exact = formula.time and study.time_grid is None and not any(at.is_constant(SITE) for at in formula.strata)
-    if is_exact and "allowEventTimes" not in offer.consents:
+    if withholds_curves(study, offer) and not any(at.is_constant(SITE) for at in formula.strata):
         remedy = "add strata(.site) to the formula, set timeGrid, or ask the site for statistics.allowEventTimes"
         yield f"sums by exact event times are not allowed; {remedy}"
     is_by_site = any(len(term) > 1 and at.is_constant(SITE) for term in formula.terms for at in term)

@@ -1,10 +1,15 @@
 """Drafting and checking a job from the offers of its sites."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+import yaml
+from click.testing import CliRunner
 
 import fedjob
+from fedjob.__main__ import cli
+from fedjob._cli import init_tables
 from fedjob._cluster.code import packing
 from fedjob._cluster.code.images import Image
 from fedjob._federation.checks import Fit, check_offers
@@ -90,6 +95,31 @@ def test_a_column_of_only_some_sites_is_left_out_with_a_note(outcome):
     assert found.document["spec"]["data"]["parameters"]["ignore"] == ["stage"]
     assert "stage" not in str(found.document["spec"]["privacy"])
     assert "only some sites offer: stage" in str(found.notes)
+
+
+@pytest.mark.parametrize(
+    ("words", "name"),
+    [
+        ([], "study"),
+        (["Cox_2.yaml"], "cox-2"),
+        (["no.yaml"], "no"),
+        (["größe.yaml"], "study"),
+        (["cox.yaml", "--set", "metadata.name=other"], "other"),
+    ],
+)
+def test_a_job_is_named_after_its_file(tmp_path, monkeypatch, words, name):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(init_tables, "running_hub", lambda *_: SimpleNamespace(offers=lambda: OFFERS))
+    done = CliRunner().invoke(cli, ["init", *words, "--federation", "heart", "--formula", FORMULA])
+    assert done.exit_code == 0, done.output
+    assert [yaml.safe_load(file.read_bytes())["metadata"]["name"] for file in tmp_path.glob("*.yaml")] == [name]
+
+
+def test_a_draft_warns_if_the_report_will_lack_its_curves():
+    formula, offers = "Surv(age, ill) ~ sex + strata(.site)", OFFERS | {"south": offer(consents=["allowEventTimes"])}
+    (warning,) = drafted(offers, formula).warnings
+    assert warning.startswith("north, east: exact event times are not allowed, so there will be no survival curves")
+    assert drafted(offers, formula, study={"timeGrid": 5}).warnings == ()
 
 
 def test_two_sites_do_without_secure_sums():
