@@ -11,6 +11,7 @@ from fedjob_client._agent.folder import AgentFolder, Enrolment, write_record
 from fedjob_client._agent.offer.changes import changed, read_change
 from fedjob_client._agent.offer.commands import add_commands
 from fedjob_client._agent.offer.yaml_text import comments, rewritten
+from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.site.policy_file import _parsed
 from fedjob_protocol.options import program
 from tests.unit.client.offer.test_draft import AT, OFFER, Drafted
@@ -33,6 +34,24 @@ def site(tmp_path, capsys):
 
     site.run, site.file = run, tmp_path / "site.yaml"
     return site
+
+
+@pytest.mark.parametrize(("values", "categories"), [("{9: 3}", "0123"), ("{9: 2}", "012"), ("{0: 1, 1: 0}", "0129")])
+def test_recoded_values_take_their_categories_along(site, values, categories):
+    assert "refused" not in site.run("set", f"{OFFER}.stage.values={values}")
+    _, stage, _ = json.loads(site.run("offer", "-o", "json"))["data"]["patients"]["columns"]
+    assert sorted(stage["categories"]) == [*categories]
+
+
+def test_each_consent_is_told_in_words(site):
+    keys = [field.alias for name, field in Disclosure.model_fields.items() if name.startswith("allow_")]
+    site.run("set", *(f"statistics.{key}=true" for key in keys))
+    assert sorted(re.findall(r"jobs may .+ \(statistics\.(\w+)\)", site.run("offer"))) == sorted(keys)
+
+
+def test_a_name_in_place_of_a_list_is_answered_with_the_brackets(site):
+    with pytest.raises(SystemExit, match="ignore: expected a list in brackets"):
+        site.run("set", "data.patients.ignore=stage")
 
 
 def test_set_changes_the_offer_and_keeps_the_comments(site):

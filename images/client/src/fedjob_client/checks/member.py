@@ -27,9 +27,16 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol.routes import SERVER_URL
 from fedjob_protocol.sums import centred
-from fedjob_protocol.tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, Question, SiteSummary
+from fedjob_protocol.tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, Question, Sign, SiteSummary
 
 CSV_COLUMNS: Final = "sent before round 1: the numbers of columns and classes, and the columns' names or their hashes"
+_SIGNS: Final = {
+    Sign.MISSING_CODE: "that a number such as 999 seems to stand for a gap (if so, list it in missingValues)",
+    Sign.PER_UNIT: "that its few whole numbers get one slope",
+    Sign.FILLED: "that its gaps are filled",
+    Sign.TIME: "that it is the time of follow-up",
+    Sign.UNUSED: "that it is empty and left out",
+}
 
 
 def disclosures(
@@ -136,7 +143,7 @@ def _column(column: ColumnSummary, cell: int) -> str:
         parts.append("that it gives the label away")
     parts += [f"the title {column.title!r}"] if column.title else []
     parts += ["that its codes run from {} to {}".format(*column.coding)] if column.coding and not column.levels else []
-    parts += [f"the flag {sign}" for sign in column.signs or ()]
+    parts += [_SIGNS[sign] for sign in column.signs or ()]
     return ", ".join([*parts, f"{column.missing} missing"]) + f" ({column.kind.lower()})"
 
 

@@ -46,4 +46,6 @@ def first_error(errors: Sequence[Any], known: Iterable[str] = ()) -> str:
         return f"{name} is not known"
     if first["type"] == "extra_forbidden":
         return f"{name} is not known; known: {', '.join(known) or 'none'}"
+    if first["type"] == "tuple_type":
+        return f"{name}: expected a list in brackets, as in [a] or [a, b]"
     return f"{name}: {first['msg']}"

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
+from typing import Final
 
 from fedjob_client._agent.offer.catalogue import stated_offer
 from fedjob_client._agent.offer.doubts import Doubts, in_policy_terms
@@ -13,6 +14,14 @@ from fedjob_client.site._columns import column_terms
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, SiteOffer
 from fedjob_protocol.tables.summary import Kind
 from fedjob_protocol.wire import printable
+
+_CONSENTS: Final = {
+    "allowSmallGroups": "use groups so small that single rows can show",
+    "allowSimilarRows": "use nearly the rows of an earlier job",
+    "allowEventTimes": "get sums by the exact time of each event",
+    "allowSiteEstimates": "get estimates from this site's rows alone",
+    "allowQuantiles": "get the counts that give medians and quartiles",
+}
 
 
 def described(
@@ -47,7 +56,7 @@ def _seen(offer: SiteOffer) -> Iterator[str]:
     yield f"code from the coordinator: {'runs after a person has approved it' if offer.accepts_code else 'never runs'}"
     exceptions = f", but with {' and '.join(offer.allow)}" if offer.allow else ""
     yield f"secure sums: {'required' if offer.requires_secure_aggregation else 'not required'}{exceptions}"
-    yield f"consents: {', '.join(offer.consents) or 'none'}"
+    yield from (f"jobs may {_CONSENTS[consent]} (statistics.{consent})" for consent in offer.consents)
 
 
 def _content(column: OfferedColumn) -> str:

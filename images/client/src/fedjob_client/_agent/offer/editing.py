@@ -15,7 +15,7 @@ from fedjob_client._agent.offer.draft import Draft, absolute, check_data_names, 
 from fedjob_client._agent.offer.profiles import FileProfile, read_profiles
 from fedjob_client._agent.offer.yaml_text import comments, is_offer, rewritten
 from fedjob_client.data.reading.keys import name_key, value_key
-from fedjob_client.errors import DataError, SettingsError
+from fedjob_client.errors import ClientError, DataError, SettingsError
 from fedjob_client.site import Site
 from fedjob_client.site._column_offer import ColumnOffer
 from fedjob_client.site._columns import offered_columns
@@ -47,7 +47,7 @@ class PolicyEditor:
         document = changed(self._document, changes)
         text = rewritten(self._text, document)
         policy = checked(text, self._file, self._federation)
-        if stale := [*_replaced_categories(policy, changes)]:
+        if stale := [*_replaced_categories(policy, changes), *self._recoded_categories(policy, changes)]:
             text = rewritten(self._text, changed(document, stale))
             policy = checked(text, self._file, self._federation)
         _check_stays_listed(policy, changes)
@@ -60,6 +60,22 @@ class PolicyEditor:
         lines = [printable(f"{each.name}: {line}") for each in doubts for line in each.of(profiles.get(each.name))]
         lines += _kept_units(policy, changes)
         return [*self.store(text, [*(f"--unset {key}" for key in unset), *settings]), *lines]
+
+    def _recoded_categories(self, policy: Site, changes: Sequence[Change]) -> Iterator[Change]:
+        """Give the categories their new names when a column first gets ``values``; else its jobs would be refused."""
+        stated = dict(_columns_with(policy, changes, "categories"))
+        for path, column in dict(_columns_with(policy, changes, "values")).items():
+            if path in stated or not column.categories or column.rule().keys() - {"from", "missing", "values"}:
+                continue
+            with suppress(ClientError, KeyError):  # the former policy may be invalid, or lack the column
+                if not offered_columns(self._folder.policy().data[path[1]])[path[3]].values:
+                    new = {value_key(old): value for old, value in column.values.items()}
+                    kept = (at for at in column.categories if value_key(at) not in map(value_key, column.missing))
+                    names = {value_key(name): name for name in (new.get(value_key(at), at) for at in kept)}
+                    change = Change((*path, "categories"), [*names.values()] or None)
+                    document = changed(self._document, [*changes, change])
+                    checked(rewritten(self._text, document), self._file, self._federation)  # words may not fit its kind
+                    yield change
 
     def store(self, text: str, settings: Sequence[str]) -> list[str]:
         """Write the audit line and the policy, and return the lines for the owner."""
