@@ -143,7 +143,7 @@ def _column(column: ColumnSummary, cell: int) -> str:
         parts.append("that it gives the label away")
     parts += [f"the title {column.title!r}"] if column.title else []
     parts += ["that its codes run from {} to {}".format(*column.coding)] if column.coding and not column.levels else []
-    parts += [_SIGNS[sign] for sign in column.signs or ()]
+    parts += [_SIGNS[Sign(sign)] for sign in column.signs or ()]
     return ", ".join([*parts, f"{column.missing} missing"]) + f" ({column.kind.lower()})"
 
 
