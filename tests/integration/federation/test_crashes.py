@@ -94,5 +94,6 @@ def test_more_rounds_need_a_new_approval(heart):
 
     assert run.finish() != 0
     assert "too long" in run.output
+    assert "too long" in heart.command("federation", "show", "heart").stdout
     assert "north" in run.folder.status().message
     assert "\x1b[2J" not in run.output

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from fedjob_protocol._federation.admin_api import FederationView, SiteState
 from fedjob_protocol._federation.catalogue import Catalogue, OfferedColumn, OfferedDataSet, SiteOffer
-from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._federation.jobs import JobState, Verdict
 from fedjob_protocol._federation.obstacles import obstacle_of
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol.errors import shortened
@@ -91,11 +91,13 @@ def _terms(offer: SiteOffer | None) -> Iterator[str]:
 
 
 def job_lines(view: FederationView) -> Iterator[str]:
-    """Yield each job, with the verdicts of its sites unless it has ended."""
+    """Yield each job, with the verdicts of its sites; of a failed one, only those against it."""
     for job in view.jobs:
         yield f"{job.name} ({job.uid[:8]}): {job.state}, announced {job.announced_at:%Y-%m-%d %H:%M} UTC"
-        if job.state in (JobState.ACTIVE, JobState.PAUSED):
-            verdicts = by_finding((site.name, obstacle_of(site) or "approved") for site in job.sites)
+        if job.state is not JobState.COMPLETE:
+            against = (Verdict.REJECTED, Verdict.REFUSED)
+            told = [site for site in job.sites if job.state is not JobState.FAILED or site.verdict in against]
+            verdicts = by_finding((site.name, obstacle_of(site) or "approved") for site in told)
             yield from (f"  {sites}: {verdict}" for verdict, sites in verdicts.items())
 
 

@@ -66,6 +66,7 @@ REFUSED = {
     "clientPods": "PerRound",
     "suspend": "true",
     f"{GROUP}.external.tokenSecretRef": "{name: door}",
+    f"{GROUP}.external.federation": "heart",
 }
 OF_PODS = {
     f"{GROUP}.replicas": "7",

@@ -140,5 +140,5 @@ def _cause(error: Exception, route: Route) -> str:
     if getattr(error, "status", None) == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
         return "check user and password in HTTPS_PROXY: http://USER:PASSWORD@HOST:PORT"
     found = error.strerror if isinstance(error, aiohttp.ClientConnectorError) else str(error)
-    hint = "; check HTTPS_PROXY, or add the hub to NO_PROXY to connect directly" if route.proxy else ""
-    return (found or "no answer") + hint
+    hint = "; check HTTPS_PROXY, or add the hub to NO_PROXY to connect directly"
+    return (found or "no answer") + (hint if route.proxy else "; if this lasts, ask the coordinator whether it runs")
