@@ -229,7 +229,7 @@ class _FederationWatches(Watches):
         try:
             while self._stop and not self._is_stopped.is_set():
                 try:
-                    for namespace in self.namespaces or [None]:
+                    for namespace in [*self.namespaces] if self.namespaces else (None,):
                         await client.list(FEDERATIONS, namespace, limit=1)
                 except ApiRefusedError as error:
                     if (failures := failures + 1) == 1:
