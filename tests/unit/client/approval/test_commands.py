@@ -201,3 +201,18 @@ def test_the_ledger_has_the_budget_of_the_agent_s_policy(site, typed):
     site.edit(require={"recordPrivacy": {"patients": {"epsilon": 3}}})
     assert typed("ledger", "create", "patients").startswith("created")
     assert "epsilon 0 of 3" in typed("ledger", "show")
+
+
+def test_approve_names_the_site_whose_sums_two_jobs_reveal(site):
+    def approved(number, sites, **changes):
+        site.list_keys(sites)
+        uid = f"{number}" * 8 + "-0000-4000-8000-000000000000"
+        site.announce(an_analysis(job_uid=uid, job_name=f"job{number}", sites=sites, privacy=SECURE, **changes))
+        return "\n".join(site.review.approve(uid))
+
+    site.edit(require=demand())
+    approved(1, SITES)
+    assert "Subtracting" not in approved(2, (*SITES, "lab"))  # the first has sent nothing
+    site.start()
+    assert "Subtracting" not in approved(3, ("lab", *SITES))
+    assert "The sites of 'job2' and of this job differ by west." in approved(4, (*SITES, "lab", "west"))

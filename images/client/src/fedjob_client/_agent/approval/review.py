@@ -10,6 +10,7 @@ from fedjob_client._agent.approval.assessment import Assessment, assess, if_appr
 from fedjob_client._agent.approval.code_review import review_lines
 from fedjob_client._agent.approval.description import changes, described, section
 from fedjob_client._agent.approval.records import Approval, JobRecord, JobStore, Reading
+from fedjob_client._agent.approval.rosters import other_rosters
 from fedjob_client._agent.approval.trial import findings
 from fedjob_client._agent.folder import AgentFolder
 from fedjob_client._agent.results import has_results
@@ -155,6 +156,8 @@ class Review:
         yield from described(analysis, policy, terms)
         if terms and analysis.code:
             yield from section("Code that would run on this computer", review_lines(terms))
+        if record.is_open and (lines := other_rosters(self._store, record, analysis)):
+            yield from section("What it reveals together with earlier jobs", lines)
 
     def _differences(self, record: JobRecord, new: Assessment) -> list[str]:
         if not record.approvals or not record.is_open:

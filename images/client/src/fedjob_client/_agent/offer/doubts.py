@@ -108,8 +108,10 @@ class Doubts:
             if names:
                 found = f"fewer than {limits.min_cell} rows have some value of {shortened([*map(repr, names)], 20)}"
                 yield f"{found}, so jobs that use {use} are refused"
-        if small or coded:
-            joining = self._own({"RARE": "OTHER"}, "offer", (small or coded)[0], "values")
+        if coded and not small:
+            yield "jobs that use them as numbers, such as counts, need no change"
+        if small:
+            joining = self._own({"RARE": "OTHER"}, "offer", small[0], "values")
             yield f"to join a rare value with another: {joining}"
             yield f"to accept that a job may show such rows: {self._set(True, 'statistics', 'allowSmallGroups')}"
 

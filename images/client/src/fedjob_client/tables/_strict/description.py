@@ -14,7 +14,8 @@ def study_lines(frame: Frame, survey: Iterable[str], privacy: Privacy | None) ->
     yield f"the study {in_words(selection.parameters)}"
     yield f"it reads the columns {', '.join(sorted(selection.read | selection.grouping))}"
     yield f"rows: {frame.offered} offered, {frame.eligible} in the subset, {len(frame)} complete"
-    yield "sent before round 1, about the complete rows:"
+    masked = ", and only as masked parts of sums" if secure_aggregation(privacy) else ""
+    yield f"sent before round 1, about the complete rows{masked}:"
     yield from survey
     yield "sent in the rounds:"
     yield from (f"  {line}" for line in sent_in_rounds(frame, privacy))
