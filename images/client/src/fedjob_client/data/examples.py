@@ -1,0 +1,44 @@
+"""Pictures and texts as the ``x`` of a split. Each is read when it is used."""
+
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+
+class PromptAnswer(NamedTuple):
+    """An example for a language model, which learns only the answer."""
+
+    prompt: str
+    answer: str
+
+
+class LazyExamples:
+    """A sequence whose items are read on each access.
+
+    An item of ``images`` is an upright RGB image of Pillow. An item of ``texts`` is a `str`, a `PromptAnswer`, or a
+    list of chat messages with ``role`` and ``content``. A slice or an array of positions gives another `LazyExamples`.
+
+    Args:
+        read: Returns the item of a row.
+        rows: The row of each position.
+    """
+
+    def __init__(self, read: Callable[[int], Any], rows: npt.NDArray[np.int64]) -> None:
+        self._read, self._rows = read, rows
+
+    @property
+    def shape(self) -> tuple[int]:
+        """The number of examples, as an array would tell it."""
+        return (len(self._rows),)
+
+    def __len__(self) -> int:
+        return len(self._rows)
+
+    def __getitem__(self, at: Any) -> Any:
+        rows = self._rows[at]
+        return LazyExamples(self._read, rows) if rows.ndim else self._read(int(rows))
+
+    def __iter__(self) -> Iterator[Any]:
+        return (self._read(int(row)) for row in self._rows)
