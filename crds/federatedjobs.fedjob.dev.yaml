@@ -218,8 +218,8 @@ spec:
                 type: object
                 properties:
                   name:
-                    description: A built-in data set (cifar10, csv, digits, mnist, npz, synthetic-linear, synthetic-logistic,
-                      table), or any name if all groups have a custom trainer.
+                    description: A built-in data set (cifar10, csv, digits, images, mnist, npz, synthetic-linear, synthetic-logistic,
+                      table, texts), or any name if all groups have a custom trainer.
                     type: string
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                     minLength: 1

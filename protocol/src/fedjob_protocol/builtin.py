@@ -163,51 +163,6 @@ class CsvParameters(Message):
     """Height, width and channels, if each line is an image."""
 
 
-class NpzParameters(Message):
-    """``data.parameters`` of ``npz``."""
-
-    classes: int | None = Field(default=None, ge=2, le=MAX_CLASSES)
-
-
-Samples: TypeAlias = Annotated[int, Field(ge=1, le=100_000_000)]
-
-
-class SyntheticParameters(Message):
-    """``data.parameters`` of all synthetic data sets."""
-
-    num_samples: Samples = 1000
-    num_test_samples: Samples = 1000
-    features: int = Field(default=1, ge=1, le=100_000)
-
-    @property
-    def generated_bytes(self) -> int:
-        """Size of all examples, which a site limits."""
-        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8
-
-
-Weight: TypeAlias = Annotated[float, Field(ge=-1e6, le=1e6)]
-
-
-class LinearDataParameters(SyntheticParameters):
-    """``data.parameters`` of ``synthetic-linear``."""
-
-    noise: float = Field(default=0.5, ge=0, le=1e6)
-    """Standard deviation of the noise that is added to each value."""
-    w: Weight = 3.5
-    """True weight of every feature."""
-    b: Weight = 2.0
-    """True intercept."""
-
-
-class LogisticDataParameters(SyntheticParameters):
-    """``data.parameters`` of ``synthetic-logistic``."""
-
-    w: Weight = 1.5
-    """True weight of every feature."""
-    b: Weight = -0.75
-    """True intercept."""
-
-
 Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]
 """A name or value as YAML reads it: ``no`` without quotes is a boolean."""
 Cells: TypeAlias = Annotated[tuple[Cell, ...], Field(max_length=10_000)]
@@ -267,10 +222,86 @@ class FileFormat(Message):
     """By the name that the job uses: how a column of this file is read."""
 
 
+ColumnName: TypeAlias = Cell | None
 TableClasses: TypeAlias = Annotated[
     Annotated[int, Field(ge=2, le=1000, strict=True)] | Annotated[Cells, Field(min_length=2, max_length=1000)] | None,
     either("the number of classes, 2 to 1000, or the list of their names"),
 ]
+
+
+class ExampleParameters(FileFormat):
+    """``data.parameters`` of pictures and texts."""
+
+    label: ColumnName = None
+    """Name of the column with the class."""
+    group: ColumnName = None
+    """Name of the column with the patient, whose examples are all trained on or all held out."""
+    classes: TableClasses = None
+    """All labels in order, or their number if they count from 0; absent: those that the sites have."""
+    ignore: Cells = ()
+    """Columns that are never read."""
+    held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
+    """Share of the examples that are held out. With 0, metrics are those of the training examples."""
+    test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    """A file or folder with the held-out examples, instead of a share."""
+
+
+class ImagesParameters(ExampleParameters):
+    """``data.parameters`` of ``images``."""
+
+    file: ColumnName = None
+    """In a table: name of the column with each picture's path; absent: the one that has such paths."""
+    group_pattern: Annotated[str, Field(min_length=1, max_length=253)] | None = None
+    """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
+    max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = 64_000_000
+    """Most pixels of a picture."""
+
+
+class NpzParameters(Message):
+    """``data.parameters`` of ``npz``."""
+
+    classes: int | None = Field(default=None, ge=2, le=MAX_CLASSES)
+
+
+Samples: TypeAlias = Annotated[int, Field(ge=1, le=100_000_000)]
+
+
+class SyntheticParameters(Message):
+    """``data.parameters`` of all synthetic data sets."""
+
+    num_samples: Samples = 1000
+    num_test_samples: Samples = 1000
+    features: int = Field(default=1, ge=1, le=100_000)
+
+    @property
+    def generated_bytes(self) -> int:
+        """Size of all examples, which a site limits."""
+        return (self.num_samples + self.num_test_samples) * (self.features + 1) * 8
+
+
+Weight: TypeAlias = Annotated[float, Field(ge=-1e6, le=1e6)]
+
+
+class LinearDataParameters(SyntheticParameters):
+    """``data.parameters`` of ``synthetic-linear``."""
+
+    noise: float = Field(default=0.5, ge=0, le=1e6)
+    """Standard deviation of the noise that is added to each value."""
+    w: Weight = 3.5
+    """True weight of every feature."""
+    b: Weight = 2.0
+    """True intercept."""
+
+
+class LogisticDataParameters(SyntheticParameters):
+    """``data.parameters`` of ``synthetic-logistic``."""
+
+    w: Weight = 1.5
+    """True weight of every feature."""
+    b: Weight = -0.75
+    """True intercept."""
+
+
 ClassWeights: TypeAlias = Annotated[
     Literal["Balanced"]
     | dict[Annotated[str, Field(coerce_numbers_to_str=True)], Annotated[float, Field(gt=0, le=1e6)]]
@@ -312,6 +343,21 @@ class TableParameters(FileFormat):
     """Rules for the rows of a prediction; absent: the job's ``recode``, without those of any group."""
 
 
+class TextsParameters(ExampleParameters):
+    """``data.parameters`` of ``texts``. If none of them names the content, its columns are found by usual names."""
+
+    text: ColumnName = None
+    """Name of the column with plain texts."""
+    prompt: ColumnName = None
+    """With `answer`: name of the column that a language model is given."""
+    answer: ColumnName = None
+    """Name of the column that it learns to write."""
+    messages: ColumnName = None
+    """Name of the column with chats: lists of objects with ``role`` and ``content``."""
+    max_characters: Annotated[int, Field(ge=1, le=10_000_000)] = 100_000
+    """Most characters of an example."""
+
+
 BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "FedAdagrad": (FedAdagradParameters, "fedjob_protocol.strategies.adaptive:FedAdagrad"),
     "FedAdam": (AdaptiveParameters, "fedjob_protocol.strategies.adaptive:FedAdam"),
@@ -338,11 +384,13 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "cifar10": (NoParameters, "fedjob_client.data.cifar10:cifar10"),
     "csv": (CsvParameters, "fedjob_client.data.csv_table:csv_table"),
     "digits": (NoParameters, "fedjob_client.data.digits:digits"),
+    "images": (ImagesParameters, "fedjob_client.data.images:images"),
     "mnist": (NoParameters, "fedjob_client.data.mnist:mnist"),
     "npz": (NpzParameters, "fedjob_client.data.npz:npz"),
     "synthetic-linear": (LinearDataParameters, "fedjob_client.data.synthetic:synthetic_linear"),
     "synthetic-logistic": (LogisticDataParameters, "fedjob_client.data.synthetic:synthetic_logistic"),
     "table": (TableParameters, "fedjob_client.data.table:table"),
+    "texts": (TextsParameters, "fedjob_client.data.texts:texts"),
 }
 """Parameters, and ``module:name`` of the implementation."""
 
@@ -359,7 +407,7 @@ def _parameters(package: str) -> Mapping[str, type[Message]]:
 STRATEGIES: Final = _parameters("fedjob_protocol.strategies")
 MODELS: Final = _parameters("fedjob_client.models")
 DATA_SETS: Final = _parameters("fedjob_client.data")
-DATA_SETS_WITH_PATH: Final = frozenset(["csv", "npz", "table"])
+DATA_SETS_WITH_PATH: Final = frozenset(["csv", "images", "npz", "table", "texts"])
 TRAITS: Final[Mapping[str, Traits]] = {
     "FedAdagrad": Traits(has_site_code=False),
     "FedAdam": Traits(has_site_code=False),

@@ -29,7 +29,7 @@ from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.privacy.settings import Privacy, secure_aggregation
-from fedjob_protocol.tables.summary import TABLE, Outcome
+from fedjob_protocol.tables.summary import SURVEYED, TABLE, Outcome
 from fedjob_protocol.wire import Message, Number
 
 
@@ -164,16 +164,29 @@ def built_in_model(spec: FederatedJobSpec) -> ModelTraits:
 
 def reads_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     """Return whether a group reads the data set ``table``. A custom trainer may mean its own data by that name."""
+    return built_in_data(spec, group) == TABLE
+
+
+def is_surveyed(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether a group without a custom trainer reads a table, pictures or texts."""
+    name = built_in_data(spec, group)
+    # A member may offer any file under the names images and texts; only a model that reads them makes them ours.
+    is_ours = group.external is None or getattr(built_in_model(spec), "data_set", None) == name
+    return name == TABLE or (name in SURVEYED and is_ours)
+
+
+def built_in_data(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
+    """Return the name of a group's data, unless it has a custom trainer."""
     name = (group.data.name if group.data else None) or (spec.data.name if spec.data else None)
-    return name == TABLE and group.trainer is None
+    return name if group.trainer is None else None
 
 
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
-    """Return who evaluates: the clients instead of an evaluator if only they have tables."""
+    """Return who evaluates: the clients instead of an evaluator if only they have tables, pictures or texts."""
     if built_in_model(spec).outcome is Outcome.NONE:
         return ()
     has_data = spec.evaluation.data is not None or (spec.data is not None and spec.data.path is not None)
-    if spec.evaluation.modes and not has_data and (not traits(spec).trains or reads_table(spec, spec.client_groups[0])):
+    if spec.evaluation.modes and not has_data and (not traits(spec).trains or is_surveyed(spec, spec.client_groups[0])):
         return (EvaluationMode.CLIENTS,)
     return spec.evaluation.modes
 

@@ -1,6 +1,6 @@
 """The configuration that client programs and the aggregator are started with."""
 
-from fedjob_operator.api.resolve import client_privacy, reads_table, runs_own_code, strategy_settings
+from fedjob_operator.api.resolve import client_privacy, is_surveyed, runs_own_code, strategy_settings
 from fedjob_operator.api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.names import SERVER_ROLE
@@ -48,7 +48,7 @@ def client_config(
     """
     is_evaluator, group, spec = role is PodRole.EVALUATOR, client_group(job, index), job.spec
     data = effective_data(spec.data, spec.evaluation.data if is_evaluator else group.data)
-    if reads_table(spec, group):
+    if is_surveyed(spec, group):
         data = _table_data(spec, data, spec.evaluation.data if is_evaluator else group.data)
     partition = None if is_evaluator or data.partition is None else _partition(job, data.partition, group, index)
     return ClientConfig(

@@ -9,7 +9,7 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
-from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, min_clients, reads_table, traits
+from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, is_surveyed, min_clients, traits
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
 from fedjob_operator.core._collector import Collected, Collector
@@ -52,7 +52,7 @@ def intended_survey(context: Context) -> SurveyStatus | None:
     clients, has_tables = pods.ready, any(_has_table(context, index) for index in pods.ready)
     if has_on_demand_pods(spec):  # only one has a pod yet
         clients = frozenset(pods.wanted) - pods.lost
-        has_tables |= any(reads_table(spec, group) for group in spec.client_groups if group.replicas)
+        has_tables |= any(is_surveyed(spec, group) for group in spec.client_groups if group.replicas)
     return SurveyStatus(clients=tuple(sorted(clients))) if has_tables else None
 
 

@@ -10,7 +10,7 @@ from hashlib import sha256
 from typing import Final
 
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables import _rules, _warnings
+from fedjob_protocol.tables import _examples, _rules, _warnings
 from fedjob_protocol.tables._events import MISCOUNTED, miscounted
 from fedjob_protocol.tables._keys import near_names
 from fedjob_protocol.tables._rules import CODINGS, PooledColumn, Sample
@@ -93,8 +93,12 @@ def _table_flags(own: SiteSummary, outcome: PooledColumn) -> Iterator[tuple[str,
     yield from ((flag, None) for flag, holds in facts.items() if holds)
     yield from ((f"negative/{_bucket(key)}", None) for key in negative)
     yield from ((f"unmatched/{_bucket(key)}", f"there is no column {key!r} to ignore") for key in own.unmatched or ())
-    for key in sorted(_rules.lacking(own, own.outcome, outcome.rows)):
-        yield f"absent/{key}", _warnings.absent(THIS_SITE, label, [key])
+    if own.design.data_set:
+        for key in sorted(_examples.lacking(own, outcome.rows.keys() & {*(own.design.classes or ())})):
+            yield f"absent/{key}", _examples.absent(THIS_SITE, own.design, [key])
+    else:
+        for key in sorted(_rules.lacking(own, own.outcome, outcome.rows)):
+            yield f"absent/{key}", _warnings.absent(THIS_SITE, label, [key])
     if own.repeated:
         yield "repeated", _warnings.repeated(THIS_SITE, [*map(repr, own.repeated)], own.design)
     if own.time and _rules.has_sign(own.time, Sign.MISSING_CODE):
@@ -164,7 +168,12 @@ def _label_findings(blank: SiteSummary, counts: Mapping[str, int]) -> Findings:
         elif any(0 < count <= counts["no_events"] for count in by_label):
             findings.warnings.append(_warnings.missed_events(SOME_SITE, label))
     if absent := [level.name for level in blank.outcome.levels if counts[f"absent/{level.key}"]]:
-        findings.warnings.append(_warnings.absent(SOME_SITE, label, absent))
+        design = blank.design
+        findings.warnings.append(
+            _examples.absent(SOME_SITE, design, absent)
+            if design.data_set
+            else _warnings.absent(SOME_SITE, label, absent)
+        )
     return findings
 
 

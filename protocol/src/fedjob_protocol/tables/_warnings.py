@@ -89,6 +89,9 @@ def per_unit(flags: Mapping[str, Collection[str]], design: Design) -> Iterator[s
 def repeated(sites: str, names: Sequence[str], design: Design) -> str:
     """Describe patients with several rows. Under masks, the names of their identifiers are not known."""
     column = f"column {shortened(names, 3)}" if names else "a column of identifiers"
+    if design.data_set:
+        found = f"{column} repeats, so a patient may be both trained on and held out, which makes metrics too good"
+        return f"{sites}: {found}; name it in data.parameters.group"
     formula = "add cluster() of that column to the formula" if design.has_formula else "use a formula with cluster()"
     found = f"{column} repeats, so patients seem to have several rows, which count as independent"
     return f"{sites}: {found}; for valid intervals, {formula}, or select one row of each with a subset"

@@ -12,7 +12,7 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables import _rules, _warnings
+from fedjob_protocol.tables import _examples, _rules, _warnings
 from fedjob_protocol.tables._events import event_doubts
 from fedjob_protocol.tables._keys import near_names
 from fedjob_protocol.tables._rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
@@ -37,6 +37,7 @@ FAR_SPREAD: Final = _rules.FAR_SPREAD
 OTHER_UNIT: Final = _rules.OTHER_UNIT
 _WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text", Kind.EMPTY: "no values"}
 _SETTINGS: Final = {
+    "data_set": "the data set",
     "drops_missing": "missing",
     "is_balanced": "classWeights",
     "outcome": "the kind of label",
@@ -60,7 +61,12 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
         return found
     design, labels = sites[0].summary.design, {site.name: site.summary.label for site in sites}
     are_apart = len(sites) > 1 and not all(site.summary.is_partition for site in sites)
-    if design.outcome is Outcome.NONE:
+    if design.data_set:
+        problem = _examples.label_problem(sites, are_apart=are_apart)
+        found.errors += [f"the classes are {_values(labels)}: {problem}"] if problem else []
+        found.warnings += _examples.warnings(sites, are_apart=are_apart)
+        found.notes += _examples.spellings(sites)
+    elif design.outcome is Outcome.NONE:
         if holding := shortened([site.name for site in sites if site.summary.held_out], 5):
             found.warnings.append(f"{holding}: the analysis lacks the rows that heldOut or testPath holds out")
         found.errors += _unmatched_positive(sites, design)
@@ -121,7 +127,8 @@ def _guesses(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     for site in sites:
         for count, why in ((site.summary.without_label, "without a label"), (site.summary.incomplete, "with gaps")):
             if count:
-                yield f"{site.name}: {count if count >= least else f'fewer than {least}'} rows {why} are left out"
+                told = count if count >= least else f"fewer than {least}"
+                yield f"{site.name}: {told} {_examples.noun(site.summary.design)} {why} are left out"
 
 
 def other_designs(sites: Sequence[SurveyedSite]) -> Iterator[str]:

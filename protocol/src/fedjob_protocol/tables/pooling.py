@@ -49,7 +49,7 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
     columns = [column for column in by_column(sites).values() if not is_left_out(column)]
     if not findings.errors and len(columns) <= MAX_COLUMNS:
         preparation = _preparation(sites, columns, model).model_copy(update={"width": sites[0].summary.width})
-        has_model = preparation.design.outcome is not Outcome.NONE
+        has_model = preparation.design.outcome is not Outcome.NONE and not preparation.design.data_set
         flat = [item.key for item in preparation.features if item.levels is not None and len(item.levels) < 2]
         if flat and has_model:
             findings.notes.append(f"left out, as they have one value or only rare ones: {shortened(flat, 20)}")

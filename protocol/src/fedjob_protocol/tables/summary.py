@@ -14,6 +14,10 @@ from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, Short
 
 TABLE: Final = "table"
 """Name of the data set."""
+IMAGES: Final = "images"
+TEXTS: Final = "texts"
+SURVEYED: Final = (TABLE, IMAGES, TEXTS)
+"""The data sets that have a survey. To it, pictures and texts are a table with a label and no inputs."""
 MIN_CELL: Final = 5
 """Rows that must have a value before it is told, unless a site's policy sets another number."""
 MAX_KEY: Final = 253
@@ -132,6 +136,8 @@ class Design(Answer):
     """Without a model: the columns that these parameters name. They are surveyed like all others, with their gaps."""
     has_formula: bool = Field(default=False, exclude_if=is_absent)
     """True in a study. The survey then has only the columns that it uses, and the complete rows of its subset."""
+    data_set: Name | None = Field(default=None, exclude_if=is_absent)
+    """`IMAGES` or `TEXTS`; ``None`` for a table. Texts without a label have the outcome `Outcome.NONE`."""
 
 
 class SiteSummary(Answer):
@@ -145,6 +151,8 @@ class SiteSummary(Answer):
     """Rows that are left out because the label or time is missing."""
     incomplete: Count = 0
     """Rows that are left out by ``missing: Drop``."""
+    unreadable: Count | None = Field(default=None, exclude_if=is_absent)
+    """Pictures that cannot be read, or examples without a text or an answer. They are left out."""
     min_cell: Count = MIN_CELL
     is_partition: bool = False
     """True if the site is a part of a file that all clients share."""

@@ -24,6 +24,8 @@ from fedjob_protocol.wire import MAX_MESSAGE
 
 ALL_SITES: Final = "all sites"
 COUNTS: Final = ("rows", "held_out", "without_label", "incomplete")
+UNREADABLE: Final = "unreadable"
+"""A further count, for pictures and texts."""
 SUMS: Final = ("missing", "counted", "total", "squares")
 FLAGS: Final = ("is_masked", "unlisted", "unlisted_rare", *Leak)
 """Numbers of sites: that mask a number; that have a common, or a rare value besides the declared ones; with a leak."""
@@ -42,7 +44,7 @@ def places(summary: SiteSummary) -> Iterator[tuple[str, ColumnSummary]]:
 
 def survey_layout(blank: SiteSummary) -> list[str]:
     """Return the entries of the vector in order."""
-    names: list[str] = list(COUNTS)
+    names: list[str] = [*COUNTS, *[UNREADABLE] * bool(blank.design.data_set)]
     for place, column in places(blank):
         names += [place + name for name in (*SUMS, *FLAGS)]
         names += [f"{place}{kind}/{level.key}" for level in column.levels for kind in ("rows", "rare")]
@@ -53,7 +55,8 @@ def total_summary(blank: SiteSummary, totals: Mapping[str, int]) -> SiteSummary:
     """Return the summary of all sites together. Pooling it gives what pooling their own summaries would."""
     label, outcome, *others = (_column(column, place, totals) for place, column in places(blank))
     time = None if blank.time is None else others.pop(0)
-    counts = {name: _count(totals[name]) for name in COUNTS}
+    counts: dict[str, int | None] = {name: _count(totals[name]) for name in COUNTS}
+    counts[UNREADABLE] = _count(totals.get(UNREADABLE, 0)) or None
     return blank.model_copy(
         update={**counts, "label": label, "outcome": outcome, "time": time, "columns": tuple(others)}
     )

@@ -34,11 +34,12 @@ from fedjob_client.local.training import announced_examples
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.site._job_policy import mandate_of
 from fedjob_client.site._mandate import state_name
+from fedjob_client.tables._example_trainer import ExampleTrainer
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer
 from fedjob_protocol._environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 
 Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
 """Runs the construction of a trainer; a host may take one from its cache instead."""
@@ -195,10 +196,14 @@ class TrainerLoader:
                     raise RefusedError(f"data: {name} needs a table; offer the file as one in the site's policy")
                 return trainer
         if context.disclosure is None:
+            what = f"the data set {config.data.name}" if config.data.name in (IMAGES, TEXTS) else "a table"
             raise RefusedError(
-                "statistics: a table needs a survey; allow it with `statistics: {}` in the site's policy"
+                f"statistics: {what} needs a survey; allow it with `statistics: {{}}` in the site's policy"
             )
-        return TableTrainer(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
+        stored = self._model.preparation if self._model and config.role is Role.SERVER else None
+        has_examples = stored.design.data_set if stored else config.data.name in (IMAGES, TEXTS)
+        kind = ExampleTrainer if has_examples else TableTrainer
+        return kind(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
 
     def _make_for(self, config: ClientConfig, store: Store, context: ClientContext) -> Trainer:
         trainer = make_trainer(self._factory, context)
@@ -206,7 +211,7 @@ class TrainerLoader:
             trainer = Personal(trainer, config.model.exclude, seed=config.seed, store=store)
         if config.role is Role.TRAINER:
             announced_examples(trainer)
-        elif config.role is Role.EVALUATOR and config.data.name == TABLE and context.dataset is None:
+        elif config.role is Role.EVALUATOR and config.data.name in SURVEYED and context.dataset is None:
             with suppress(TrainerError):
                 announced_examples(trainer)  # a TorchTrainer asks for its data only now
         return trainer

@@ -11,12 +11,14 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.partition import owners
 from fedjob_client.data.registry import load_labels
+from fedjob_client.data.shared import SharedData
 from fedjob_client.errors import ClientError
+from fedjob_client.tables._example_table import ExampleTable
 from fedjob_client.tables.site_table import SiteTable, coded
 from fedjob_client.tables.statistics import usable
 from fedjob_protocol.client_api import ClientShare, Survey, SurveyRequest
 from fedjob_protocol.tables.columns import in_order
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import SURVEYED, TABLE
 
 
 def survey(request: SurveyRequest) -> Survey:
@@ -27,7 +29,7 @@ def survey(request: SurveyRequest) -> Survey:
     shares: list[ClientShare] = []
     for client in request.clients:
         data = client.data
-        if data.name == TABLE:
+        if data.name in SURVEYED:
             labels, classes = tables[client.index]
         elif data.partition is None:
             labels, classes = load_labels(data, seed=request.seed, index=client.index)
@@ -45,7 +47,12 @@ def survey(request: SurveyRequest) -> Survey:
 
 def _table_labels(request: SurveyRequest) -> dict[int, tuple[Array, int | None]]:
     """Return the training labels of the clients with tables, as classes of all of them together."""
-    sites = {item.index: SiteTable(item.data, request.model) for item in request.clients if item.data.name == TABLE}
+    shared = SharedData()  # pictures are checked once for all parts
+    sites = {
+        item.index: SiteTable(item.data, request.model) if item.data.name == TABLE else ExampleTable(item.data, shared)
+        for item in request.clients
+        if item.data.name in SURVEYED
+    }
     levels, found = in_order({level for site in sites.values() for level in site.train.outcome.levels}), {}
     for index, site in sites.items():
         train, _ = site.used(column.key for column in usable(site))

@@ -53,6 +53,13 @@ def local_copy(location: str) -> str:
         raise DataError(f"{location}: cannot be copied: {error.strerror or error}; {remedy}") from None
 
 
+def copy_folder_of(file: Path) -> None:
+    """If a file is the copy of an object, also copy the objects beside and below it."""
+    for bucket, url in tuple(DOWNLOAD_ORIGINS.items()):
+        if file.is_relative_to(bucket):
+            local_copy("/".join([url, *file.parent.relative_to(bucket).parts]))
+
+
 def _mirror_catalog(location: str) -> None:
     """Copy the value labels of a SAS file. If there are none, the reader names the columns that lack them."""
     for url in catalog_locations(location):

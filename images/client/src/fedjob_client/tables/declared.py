@@ -16,7 +16,7 @@ from fedjob_client.trainer import Array
 from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.sums import power_sums
 from fedjob_protocol.tables.summary import NO, YES, ColumnSummary, Kind, Level, Outcome, SiteSummary
-from fedjob_protocol.tables.totals import COUNTS, SUMS, places
+from fedjob_protocol.tables.totals import COUNTS, SUMS, UNREADABLE, places
 
 
 def declared_kinds(columns: Sequence[DeclaredColumn] | None) -> Wanted:
@@ -66,6 +66,8 @@ def summary_figures(site: SiteTable, blank: SiteSummary, summary: SiteSummary) -
     train, _ = site.used(column.key for column in usable(site))
     sources = {"label/": train.label, "outcome/": train.outcome}
     figures = {name: getattr(summary, name) for name in COUNTS}
+    if blank.design.data_set:
+        figures[UNREADABLE] = summary.unreadable or 0
     for (place, declared), (_, told) in zip(places(blank), places(summary), strict=True):
         own = {name: getattr(told, name) for name in SUMS} | {"is_masked": int(told.is_masked)}
         own |= {told.leak.value: 1} if told.leak else {}
@@ -83,6 +85,8 @@ def manifest_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> Site
         if column.kind is Kind.CATEGORY:
             levels = tuple(level.model_copy(update={"rows": 1}) for level in column.levels)
             return column.model_copy(update={"levels": levels})
+        if not column.key and site.design.data_set:  # texts without a label
+            return column
         given = by_key.get(column.key)
         if given is None or given.mean is None or given.scale is None:
             raise ColumnError(f"privacy.columns needs mean and scale of {column.key!r}, since no site tells them")

@@ -75,6 +75,9 @@ class SiteTable:
         ClientError: A file cannot be read, or does not fit the settings.
     """
 
+    unreadable = 0
+    """Pictures that cannot be read, or empty texts."""
+
     def __init__(
         self, config: DataConfig, model: str | None, kinds: Wanted | None = None, shared: SharedData | None = None
     ) -> None:

@@ -72,6 +72,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure) -> SiteSu
         rows=len(train.numbers),
         held_out=len(test.numbers),
         without_label=site.without_label,
+        unreadable=site.unreadable or None,
         incomplete=len(site.train.numbers) + len(site.test.numbers) - len(train.numbers) - len(test.numbers),
         min_cell=cell,
         is_partition=site.config.partition is not None,

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from fedjob_client.data._offer import Offer, StrictTerms, offer_of
-from fedjob_client.data.dataset import Dataset
+from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.data.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.reader import load_libraries
@@ -53,7 +53,7 @@ from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.strategies.newton import as_vector
 from fedjob_protocol.tables.pooling import own_preparation
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import UNUSABLE, Outcome, Question, SiteSummary
+from fedjob_protocol.tables.summary import TABLE, UNUSABLE, Outcome, Question, SiteSummary
 
 _log = logging.getLogger(__name__)
 
@@ -200,13 +200,10 @@ class TableTrainer:
         if self._guard and isinstance(self.site, StudyTable):
             self._guard.check_levels(self.site.frame, preparation)
         has_classes = preparation.design.outcome is Outcome.CLASSES
-        dtype = np.float32 if has_classes and self.traits.trains else np.float64
         rows = cache(lambda: self._fitting(preparation).used(feature.key for feature in preparation.features))
         dataset = Dataset(
-            train=lambda: examples(rows()[0], preparation, dtype, may_be_sparse=not self.config.trainer),
-            test=lambda: examples(
-                rows()[self.site.holds_out], preparation, dtype, may_be_sparse=not self.config.trainer
-            ),
+            train=lambda: self._split(rows()[0], preparation),
+            test=lambda: self._split(rows()[self.site.holds_out], preparation),
             count_classes=lambda: len(preparation.classes) if has_classes else None,
         )
         if self.config.role is Role.TRAINER and self._study is None:
@@ -218,6 +215,10 @@ class TableTrainer:
         device = Device.CPU if not self.traits.trains else self._context.device
         self._trainer = self._make(replace(self._context, dataset=dataset, preparation=preparation, device=device))
         self.preparation, self.dataset, self._used_rows = preparation, dataset, rows
+
+    def _split(self, rows: Rows, preparation: Preparation) -> Split:
+        dtype = np.float32 if preparation.design.outcome is Outcome.CLASSES and self.traits.trains else np.float64
+        return examples(rows, preparation, dtype, may_be_sparse=not self.config.trainer)
 
     def prepared_rows(self) -> PreparedRows:
         """Return the training rows for an algorithm."""
@@ -264,6 +265,8 @@ class TableTrainer:
 
     def _fitting(self, preparation: Preparation) -> SiteTable:
         """Return the table, after the checks that a site which missed the survey still needs."""
+        if name := preparation.design.data_set:
+            raise ArchitectureError(f"the model was trained on the data set {name}, but this client has a table")
         columns = self.site.train.table.columns
         if self._study is None and any(
             item.key in columns and columns[item.key].kind in UNUSABLE for item in needed(preparation)
@@ -379,6 +382,8 @@ def prepare(trainer: Trainer, preparation: Preparation | None) -> None:
     if isinstance(trainer, TableTrainer) and preparation is not None:
         trainer.prepare(preparation)
     elif isinstance(trainer, TableTrainer):
-        raise ArchitectureError("the model was not trained on the data set table, so its columns are not known")
+        name, unknown = trainer.config.data.name, "columns" if trainer.config.data.name == TABLE else "classes"
+        raise ArchitectureError(f"the model was not trained on the data set {name}, so its {unknown} are not known")
     elif preparation is not None:
-        raise ArchitectureError("the model was trained on the data set table, but this client has another one")
+        name = preparation.design.data_set or TABLE
+        raise ArchitectureError(f"the model was trained on the data set {name}, but this client has another one")

@@ -56,7 +56,7 @@ def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes:
 
 def _read_file(source: Path | bytes, form: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
     path, content = (source, _content(source)) if isinstance(source, Path) else (None, source)
-    most = MAX_FILE_BYTES if path else min(MAX_FILE_BYTES, upload_limit(len(content)))
+    most = _most_bytes(source)
     if content.startswith(b"\x1f\x8b"):
         content = _gunzipped(content, most)
     for start, problem in _UNREADABLE.items():
@@ -71,6 +71,19 @@ def _read_file(source: Path | bytes, form: FileFormat, wanted: Wanted, notes: li
     if format_of(content):
         return read_labelled(content, path, most, form.encoding, notes)
     return read_delimited(content, form, wanted.expected, notes, allows_short_rows=wanted.allows_short_rows)
+
+
+def unpacked(source: Path | bytes) -> bytes:
+    """Return the content of a file, which may be packed with gzip; raise `DataError`."""
+    try:
+        content = _content(source) if isinstance(source, Path) else source
+    except OSError as error:
+        raise DataError(f"cannot be opened: {error.strerror}") from None
+    return _gunzipped(content, _most_bytes(source)) if content.startswith(b"\x1f\x8b") else content
+
+
+def _most_bytes(source: Path | bytes) -> int:
+    return MAX_FILE_BYTES if isinstance(source, Path) else min(MAX_FILE_BYTES, upload_limit(len(source)))
 
 
 def _gunzipped(content: bytes, most_bytes: int) -> bytes:

@@ -85,6 +85,8 @@ class Wanted:
     """Columns whose days are needed, if they have dates."""
     groups: frozenset[str] = frozenset()
     """Columns of any kind of which only equal cells matter. They need not be in `only`, but must not be ignored."""
+    nested: frozenset[str] = frozenset()
+    """Columns whose lists and objects are read as JSON."""
     released: frozenset[str | int] | None = None
     """If set, only columns with these keys or positions may be used although they seem to identify rows."""
     trusts_names: bool = True

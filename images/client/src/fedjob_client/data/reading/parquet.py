@@ -1,5 +1,6 @@
 """Read a parquet file."""
 
+import json
 from typing import Any, Final
 
 import numpy as np
@@ -100,6 +101,9 @@ def _cells(name: str, cells: Arrow, wanted: Wanted) -> Arrow:
         return cells
     if pa.types.is_duration(cells.type):
         return pc.divide(cells.cast(pa.int64()).cast(pa.float64(), safe=False), DAY_SECONDS * _TICKS[cells.type.unit])
+    if pa.types.is_nested(cells.type) and name_key(name) in wanted.nested:
+        values = ("" if at is None else json.dumps(at, ensure_ascii=False, default=repr) for at in cells.to_pylist())
+        return pa.array(values, pa.string())
     try:
         texts = cells.cast(pa.string())
     except pa.ArrowException:

@@ -32,7 +32,7 @@ def read_table(source: Path | bytes, format: FileFormat, wanted: Wanted, *, name
     name = name or (str(source) if isinstance(source, Path) else "the file")
     notes: list[str] = []
     with naming(name):
-        return _table(name, read_grid(source, format, wanted, notes), format, wanted, notes)
+        return interpreted(name, read_grid(source, format, wanted, notes), format, wanted, notes)
 
 
 def table_of(rows: Sequence[Mapping[str, object]], format: FileFormat, wanted: Wanted) -> Table:  # noqa: A002
@@ -40,7 +40,7 @@ def table_of(rows: Sequence[Mapping[str, object]], format: FileFormat, wanted: W
     from fedjob_client.data.reading.objects import read_objects  # noqa: PLC0415
 
     with naming("inputs"):
-        return _table("inputs", read_objects(rows, format), format, wanted, [])
+        return interpreted("inputs", read_objects(rows, format), format, wanted, [])
 
 
 @contextmanager
@@ -52,7 +52,8 @@ def naming(source: str) -> Iterator[None]:
         raise DataError(f"{source}: {error}") from None
 
 
-def _table(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
+def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
+    """Return the columns of some cells; raise `DataError` without the name of their source."""
     from fedjob_client.data.reading._identifying import refuse_identifying  # noqa: PLC0415
     from fedjob_client.data.reading._recoding import recoded  # noqa: PLC0415
     from fedjob_client.data.reading.columns import Columns  # noqa: PLC0415

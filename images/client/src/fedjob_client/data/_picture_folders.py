@@ -1,0 +1,139 @@
+"""Find the files in a folder with a folder for each class."""
+
+import logging
+import os
+import unicodedata
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from fedjob_client.data.picture_files import SUFFIXES
+from fedjob_client.data.reading.keys import value_key
+from fedjob_client.data.reading.limits import check_limit
+from fedjob_client.errors import ColumnError, DataError
+
+MAX_FILES: Final = 5_000_000
+_MAX_DEPTH: Final = 50
+_OF_SYSTEMS: Final = frozenset(
+    {"__macosx", "__pycache__", "@eadir", "$recycle.bin", "system volume information", "lost+found"}
+    | {"thumbs.db", "desktop.ini", "icon\r"}
+)
+_COMPANIONS: Final = frozenset(
+    {".txt", ".csv", ".tsv", ".json", ".jsonl", ".xml", ".xmp", ".aae", ".md", ".yaml", ".yml", ".xlsx", ".xls"}
+    | {".parquet", ".html", ".log", ".py", ".ipynb", ".db", ".ini", ".cache"}
+)
+"""Files that nobody takes for pictures. All others are tried, so that a format we lack is counted."""
+_TRAINING: Final = ("train", "training")
+_HELD_OUT: Final = ("val", "valid", "validation", "dev", "eval", "test", "testing")
+"""In the order of preference: a job looks at its held-out examples in every round."""
+
+_log = logging.getLogger(__name__)
+
+
+class Found(NamedTuple):
+    """A file in a folder."""
+
+    path: str
+    """From the folder, with slashes."""
+    label: str
+    """Empty beside the folders of the classes."""
+    is_held_out: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Folder:
+    """The files in an order that depends on neither the file system nor Unicode forms."""
+
+    files: list[Found]
+    is_split: bool
+    notes: list[str]
+
+
+def composed(name: str) -> str:
+    """Return a name in the Unicode form of most systems; macOS writes another."""
+    return unicodedata.normalize("NFC", name)
+
+
+def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> Folder:
+    """List a folder.
+
+    Args:
+        root: The folder.
+        only_held_out: Leave out ``train`` if there is a folder with held-out pictures beside it.
+        classes: Keys of the classes that the parameters name.
+
+    Raises:
+        DataError: It has no folders of classes, or two of them mean the same.
+    """
+    paths = list(islice(_walk(str(root), "", {os.path.realpath(root)}, 0), MAX_FILES + 1))
+    check_limit(len(paths), MAX_FILES, "files or more", "divide the folder")
+    kept = [path for path in paths if os.path.splitext(path)[1].lower() not in _COMPANIONS]  # noqa: PTH122
+    notes = ["files such as .txt and .json are not taken for pictures"] * (len(kept) < len(paths))
+    steps = [path.split("/") for path in sorted(kept, key=composed)]
+    parts = _parts(steps, notes, only_held_out=only_held_out)
+    if parts:
+        steps = [each for each in steps if each[0] in parts]
+    depth = int(bool(parts))
+    files = [
+        Found("/".join(each), composed(each[depth]) if len(each) > depth + 1 else "", parts.get(each[0], False))
+        for each in steps
+        if len(each) > depth + 1 or os.path.splitext(each[-1])[1].lower() in SUFFIXES  # noqa: PTH122
+    ]
+    _check_classes(root, files, depth, classes)
+    return Folder(files=files, is_split=len({*parts.values()}) == 2, notes=notes)
+
+
+def _walk(folder: str, prefix: str, above: set[str], depth: int) -> Iterator[str]:
+    """Yield the visible files. Links are followed, but not to a folder that contains them."""
+    check_limit(depth, _MAX_DEPTH, "levels of folders", "move the pictures up")
+    try:
+        with os.scandir(folder) as listed:
+            entries = [each for each in listed if each.name[0] != "." and each.name.lower() not in _OF_SYSTEMS]
+    except OSError as error:
+        _log.warning("%s: %s", folder, error.strerror)
+        raise DataError(f"has a folder that cannot be read: {error.strerror}; the site's log names it") from None
+    for entry in entries:
+        if not os.path.isdir(entry) if entry.is_symlink() else not entry.is_dir():  # noqa: PTH112 - it never raises
+            yield prefix + entry.name
+            continue
+        real = os.path.realpath(entry)
+        if not any(Path(parent).is_relative_to(real) for parent in above):
+            yield from _walk(entry.path, f"{prefix}{entry.name}/", {*above, real}, depth + 1)
+
+
+def _parts(steps: list[list[str]], notes: list[str], *, only_held_out: bool) -> dict[str, bool]:
+    """Return the folders such as ``train`` that are used, and whether each is held out. A class may be a train too."""
+    tops = {each[0] for each in steps if len(each) > 1}
+    with_classes = {each[0].lower(): each[0] for each in steps if len(each) > 2}
+    train = next((with_classes[name] for name in _TRAINING if name in with_classes), None)
+    held = next((with_classes[name] for name in _HELD_OUT if name in with_classes), None)
+    is_beside = len(tops) == 1 or any(top.lower() in _HELD_OUT for top in tops)
+    if train is None or not is_beside:
+        return {held: False} if held is not None and all(top.lower() in _HELD_OUT for top in tops) else {}
+    parts = {train: False} if held is None else {held: False} if only_held_out else {train: False, held: True}
+    if held is not None:
+        notes.append(f"the pictures in the folder {held.lower()} are held out (data.parameters.testPath)")
+    if tops - {train, held}:
+        notes.append(f"further folders beside {' and '.join(at.lower() for at in (train, held) if at)} are left out")
+    return parts
+
+
+def _check_classes(root: Path, files: list[Found], depth: int, classes: frozenset[str]) -> None:
+    labelled = [(file.path.split("/")[: depth + 3], file.label) for file in files if file.label]
+    if not labelled:
+        problem = "has no folders with pictures; give each class a folder, or name a table of files and labels"
+        raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
+    names: dict[tuple[str, ...], str] = {}
+    for parent, name in dict.fromkeys((tuple(steps[:depth]), label) for steps, label in labelled):
+        if (other := names.setdefault((*parent, value_key(name)), name)) != name:
+            _log.warning("%s: the folders %r and %r would be one class", root, other, name)
+            problem = "has two folders whose names mean the same class, such as Cat and cat, or 1 and 01; "
+            problem += "join them, or rename one; the site's log names them"
+            raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
+    keys = {value_key(label) for label in {label for _, label in labelled}}
+    if len(keys) == 1 and not keys & classes and all(len(steps) == depth + 3 for steps, _ in labelled):
+        problem = "has only one folder, with further folders in it; if those are the classes, name that folder in "
+        problem += "data.path; if it is a class, list all classes in data.parameters.classes"
+        raise ColumnError(f"{root}: {problem}", f"its folder {problem}")

@@ -1,0 +1,29 @@
+"""The data set ``images``: folders by class, or a table of files and labels. Its classes come from the survey."""
+
+from typing import Annotated
+
+from pydantic import Field
+
+from fedjob_client.data._example_parameters import ColumnName, ExampleParameters
+from fedjob_client.data.dataset import Source
+from fedjob_client.data.table import NotSurveyedError
+from fedjob_protocol.declaration import built_in
+
+
+class ImagesParameters(ExampleParameters):
+    """``data.parameters`` of ``images``."""
+
+    file: ColumnName = None
+    """In a table: name of the column with each picture's path; absent: the one that has such paths."""
+    group_pattern: Annotated[str, Field(min_length=1, max_length=253)] | None = None
+    """A regular expression that finds the patient in a picture's path: its first bracket, or all that it matches."""
+    max_pixels: Annotated[int, Field(ge=1, le=170_000_000)] = 64_000_000
+    """Most pixels of a picture."""
+
+
+@built_in("images", ImagesParameters, needs_path=True)
+def images(*_: object) -> Source:
+    """Refuse: no site can number its classes alone."""
+    raise NotSurveyedError(
+        "data images: call context.load_data() in the trainer's constructor, so that its classes are surveyed"
+    )

@@ -1,0 +1,187 @@
+"""A site's pictures or texts as the survey sees them: a table with a label and no inputs."""
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final, cast
+
+import numpy as np
+from typing_extensions import override
+
+from fedjob_client.data._listing import Listing
+from fedjob_client.data._offer import offer_of
+from fedjob_client.data._whole_groups import group_owners, held_out, single_groups
+from fedjob_client.data.dataset import Array, Split, path_of
+from fedjob_client.data.downloads import local_data
+from fedjob_client.data.examples import LazyExamples
+from fedjob_client.data.images import ImagesParameters
+from fedjob_client.data.parameters import read_parameters
+from fedjob_client.data.partition import Parts
+from fedjob_client.data.reading.table import Column, Table
+from fedjob_client.data.registry import limited
+from fedjob_client.data.shared import Results, SharedData
+from fedjob_client.data.table import TableParameters
+from fedjob_client.data.texts import TextsParameters
+from fedjob_client.errors import ColumnError, DataError, SettingsError
+from fedjob_client.tables.cells import gaps
+from fedjob_client.tables.preprocessing import examples
+from fedjob_client.tables.site_table import Rows, SiteTable, _blank_label, _design, coded
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
+from fedjob_protocol.tables.columns import in_order
+from fedjob_protocol.tables.preparation import Preparation
+from fedjob_protocol.tables.summary import IMAGES, Design, Outcome
+
+LABEL: Final = "label"
+"""The label's name in the survey, since one site may have folders and another a table."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExampleRows(Rows):
+    """Some rows of a listing."""
+
+    listing: Listing
+    groups: Array
+    """For every row of the listing."""
+
+    @override
+    def refuse(self, column: Column, is_wrong: Array, problem: str) -> None:
+        """Raise `ColumnError` for the first wrong label. A folder has no lines."""
+        if is_wrong.any():
+            row = int(self.numbers[is_wrong.argmax()])
+            where = f"line {line}: the label" if (line := self.table.line_of(row)) else "the folder"
+            found = f"{self.table.source}: {where} {column.spellings[column.values[row]][:40]!r}"
+            raise ColumnError(f"{found} {problem}", f"a label {problem}")
+
+
+class ExampleTable(SiteTable):
+    """Lists and checks a client's pictures or texts; with ``threads``, several pictures at a time.
+
+    Raises:
+        ClientError: They cannot be read, or do not fit the settings.
+    """
+
+    train: ExampleRows
+    test: ExampleRows
+
+    def __init__(self, config: DataConfig, shared: SharedData | None = None, threads: int = 1) -> None:
+        results = Results() if shared is None else shared.of(config).once("examples", Results)
+        self.config = config = local_data(config)
+        kind = ImagesParameters if config.name == IMAGES else TextsParameters
+        own = read_parameters(kind, config.parameters, where="data.parameters", error=DataError)
+        self._own, self._threads = cast("ImagesParameters | TextsParameters", own), threads
+        self.settings = TableParameters(classes=own.classes, held_out=own.held_out, test_path=own.test_path)
+        self._offer, self._model, self._traits, self.features = offer_of(config), None, model_traits(None), []
+        self.train, self.test, self.without_label, self.unreadable = results.once("rows", self._listed)
+        self.design = self._designed()
+        if self._offer is None:
+            self.check_classes(self.train, self.test)
+        if (scheme := config.partition) is not None:
+            train, test = results.once("parts", lambda: self._parts(scheme))
+            self.train = replace(self.train, numbers=self.train.numbers[train.of(scheme)])
+            self.test = replace(self.test, numbers=self.test.numbers[test.of(scheme)])
+            if scheme.index:
+                self.without_label = self.unreadable = 0  # the first client counts them
+
+    @property
+    @override
+    def holds_out(self) -> bool:
+        """False if metrics are those of the training examples."""
+        return super().holds_out or self.train.listing.is_held_out is not None
+
+    @property
+    def files(self) -> tuple[str, ...]:
+        """The pictures that tables name."""
+        return tuple(dict.fromkeys((*self.train.listing.files, *self.test.listing.files)))
+
+    def split(self, rows: Rows, preparation: Preparation) -> Split:
+        """Return some examples, with the model's numbers for their classes."""
+        assert isinstance(rows, ExampleRows)
+        x = cast("Array", LazyExamples(rows.listing.read, rows.numbers))
+        return Split(x=x, y=examples(rows, preparation, np.float32).y.astype(np.int64))
+
+    def _designed(self) -> Design:
+        if self.train.listing.label is not None:
+            design = _design(self.settings, self.train.label, has_classes=True)
+        elif self._own.classes is None:
+            design = Design(outcome=Outcome.NONE, label="")
+        else:
+            raise SettingsError("data.parameters.classes: needs a label; name its column in data.parameters.label")
+        return design.model_copy(update={"data_set": self.config.name})
+
+    def _list(self, path: Path, *, only_held_out: bool = False) -> ExampleRows:
+        # These import pyarrow, which has to wait until after a fork.
+        from fedjob_client.data._picture_listing import list_pictures  # noqa: PLC0415
+        from fedjob_client.data.text_files import list_texts  # noqa: PLC0415
+
+        if isinstance(self._own, ImagesParameters):
+            listing = list_pictures(path, self._own, self._offer, threads=self._threads, only_held_out=only_held_out)
+        else:
+            listing = list_texts(path, self._own, self._offer)
+        table = _for_survey(listing)
+        label = (
+            _blank_label(table) if listing.label is None else replace(listing.label, key=LABEL, name=LABEL, title="")
+        )
+        if not len(numbers := np.flatnonzero(listing.is_usable & ~gaps(label))):
+            what = "picture that can be read" if self.config.name == IMAGES else "example with a text or an answer"
+            problem = f"has no {what}{' and a label' * bool(label.key)}; the site's log says more"
+            raise ColumnError(f"{path}: {problem}", f"its data {problem.replace('has', 'have', 1)}")
+        groups = listing.groups
+        if groups is None:
+            names = np.array([*label.levels, ""], object)[label.values.astype(int)]
+            groups = single_groups(listing.keys, names)
+        return ExampleRows(table=table, label=label, outcome=label, numbers=numbers, listing=listing, groups=groups)
+
+    def _listed(self) -> tuple[ExampleRows, ExampleRows, int, int]:
+        """Return the training and held-out examples of all clients, and how many lack a label or cannot be read."""
+        path, test_path = path_of(self.config), self._own.test_path
+        whole = self._list(path)
+        files = [whole]
+        if test_path is None:
+            train, test = self._shares(whole)
+        elif Path(test_path).resolve() == path.resolve():  # as for an evaluator with its own data
+            train, test = (whole, whole) if whole.listing.is_held_out is None else self._shares(whole)
+        else:
+            files.append(test := self._list(Path(test_path), only_held_out=True))
+            train = whole if whole.listing.is_held_out is None else self._shares(whole)[0]
+        if train is not test and whole.listing.has_patients:
+            _refuse_parted_patients(train, test)
+        unreadable = sum(int(np.count_nonzero(~each.listing.is_usable)) for each in files)
+        without_label = sum(each.table.rows - len(each.numbers) for each in files) - unreadable
+        first = train.numbers[limited(len(train.numbers), self.config.max_train_samples)]
+        second = test.numbers[limited(len(test.numbers), self.config.max_test_samples)]
+        return replace(train, numbers=first), replace(test, numbers=second), without_label, unreadable
+
+    def _shares(self, whole: ExampleRows) -> tuple[ExampleRows, ExampleRows]:
+        if whole.listing.is_held_out is not None:
+            is_held_out = whole.listing.is_held_out[whole.numbers]
+            if is_held_out.all() or not is_held_out.any():
+                problem = "the folder train, or the one beside it, has no picture that can be read in a class"
+                raise ColumnError(f"{whole.table.source}: {problem}; the site's log says more", problem)
+        else:
+            is_held_out = held_out(whole.groups[whole.numbers], self._own.held_out)
+            if whole.listing.has_patients and self._own.held_out and not is_held_out.any():
+                problem = "all examples have the same patient, so none can be held out; correct data.parameters.group "
+                problem += "or groupPattern, or set heldOut to 0"
+                raise ColumnError(f"{whole.table.source}: {problem}", problem)
+        return replace(whole, numbers=whole.numbers[~is_held_out]), replace(whole, numbers=whole.numbers[is_held_out])
+
+    def _parts(self, scheme: PartitionConfig) -> tuple[Parts, Parts]:
+        if not self.train.label.key and scheme.scheme not in (PartitionScheme.IID, PartitionScheme.QUANTITY_SKEW):
+            raise SettingsError(f"data.partition: {scheme.scheme} needs labels; use IID or QuantitySkew")
+        levels = in_order({*self.train.label.levels, *self.test.label.levels})
+        train, test = ((at.groups[at.numbers], coded(at.label, levels, at.numbers)) for at in (self.train, self.test))
+        first, second = group_owners(train, test, scheme)
+        return Parts(first, scheme.count), Parts(second, scheme.count)
+
+
+def _for_survey(listing: Listing) -> Table:
+    """Return the table without columns. Patients that are kept together need no warning."""
+    identifiers = {} if listing.has_patients else listing.table.identifiers
+    return replace(listing.table, columns={}, has_header=True, identifiers=identifiers)
+
+
+def _refuse_parted_patients(train: ExampleRows, test: ExampleRows) -> None:
+    if np.isin(test.groups[test.numbers], train.groups[train.numbers]).any():
+        problem = "a patient has both training and held-out examples, which makes metrics too good; move them to one "
+        problem += "side, or remove data.parameters.group and groupPattern"
+        raise ColumnError(f"{test.table.source}: {problem}", problem)

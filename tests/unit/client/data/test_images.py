@@ -1,0 +1,220 @@
+import pickle
+import unicodedata
+
+import pytest
+
+from fedjob_client.checks._rehearsal import survey_here
+from fedjob_client.checks.shares import survey as count_shares
+from fedjob_client.data._offer import Offer, OfferedData
+from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsError, public_message
+from fedjob_client.tables._example_table import ExampleTable
+from fedjob_protocol.client_api import SurveyRequest
+from fedjob_protocol.config import DataConfig, ModelConfig, PartitionConfig, Role
+from tests.support.example_sites import COLOURS, alone, client, folders, picture, surveyed
+
+PATIENT = r"/(p\d+)_"
+
+
+def colours(split):
+    return {(int(label), item.getpixel((0, 0))) for item, label in zip(split.x, split.y, strict=True)}
+
+
+def names(split):
+    return {(item.getpixel((0, 0)), item.width) for item in split.x}
+
+
+def patients(split):
+    return {(item.width - 1) // 3 for item in split.x}
+
+
+def table_of(root, path, line=lambda file: f"{file.parent.name}/{file.name},{file.parent.name}", head="file,label"):
+    path.write_text("\n".join([head, *map(line, sorted(root.glob("*/*.png")))]), encoding="utf-8")
+    return path
+
+
+def test_a_site_without_a_class_has_the_numbers_of_all_and_is_named(tmp_path):
+    sites = [folders(tmp_path / "north"), folders(tmp_path / "south", ["green", "red"])]
+    survey, (north, south) = surveyed("images", sites)
+    assert colours(north.train) == set(enumerate(COLOURS.values()))
+    assert colours(south.train) == {(1, COLOURS["green"]), (2, COLOURS["red"])}
+    assert (south.num_classes, len(south.train), len(south.test), south.train.y.dtype) == (3, 24, 6, "int64")
+    assert [line.partition(";")[0] for line in survey.warnings] == ["south: few or no pictures have the class blue"]
+    assert names(south.train).isdisjoint(names(south.test))
+    assert pickle.loads(pickle.dumps(south.train.x))[0].size == south.train.x[0].size
+
+
+def test_a_rare_class_fails_the_survey_unless_it_is_listed(tmp_path):
+    picture(folders(tmp_path) / "zebra" / "one.png")
+    (error,) = surveyed("images", [tmp_path])[0].errors
+    assert "too rare to be named" in error
+    assert "zebra" not in error
+    survey, (data,) = surveyed("images", [tmp_path], classes=["zebra", *COLOURS], heldOut=0)
+    assert (0, (9, 9, 9)) in colours(data.train)
+    assert "few or no pictures have the class zebra" in survey.warnings[0]
+    with pytest.raises(DataError, match=r"the folder 'zebra' is not in data.parameters.classes"):
+        alone("images", tmp_path, classes=[*COLOURS])
+
+
+def test_folders_as_people_have_them(tmp_path, caplog):
+    root = folders(tmp_path / "north")
+    for name in ("red/A.PNG", "red/deep/er/b.JPG", "red/bare", "red/.c.png", "__MACOSX/red/c.png", ".git/a/c.png"):
+        picture(root / name, COLOURS["red"])
+    picture(root / "loose.png")
+    (root / "empty").mkdir()
+    (root / "red/loop").symlink_to(root)
+    (root / "red/up").symlink_to(tmp_path)
+    (root / "red/meier-link.png").symlink_to("meier-link.png")
+    (root / "red/meier-cut.png").write_bytes((root / "red/A.PNG").read_bytes()[:45])
+    for name in ("red/Thumbs.db", "red/notes.txt", "red/meier.heic", "LICENSE"):
+        (root / name).write_text("x")
+    survey, (data,) = surveyed("images", [root], heldOut=0)
+    assert (len(data.train), data.num_classes) == (48, 3)
+    assert survey.warnings == (
+        "north: 3 files cannot be read as pictures, and are left out; the site's log names which",
+    )
+    assert "north: fewer than 5 pictures without a label are left out" in survey.notes
+    assert "meier" not in survey.model_dump_json()
+    assert all(name in caplog.text for name in ("meier-cut.png", "meier-link.png", "meier.heic"))
+
+
+def test_names_are_united_across_case_and_unicode_forms_and_none_is_a_gap(tmp_path):
+    north = folders(tmp_path / "north", ["Ödem", "NA", "train"])
+    south = folders(tmp_path / "south", [unicodedata.normalize("NFD", "ödem"), "NA", "train"])
+    survey, sets = surveyed("images", [north, south])
+    assert [(data.num_classes, len(data.train)) for data in sets] == [(3, 36), (3, 36)]
+    assert not survey.warnings
+    assert survey.notes == ("these names count as one class: 'Ödem', 'ödem'",)
+
+
+def test_recode_renames_a_folder(tmp_path):
+    sites = [folders(tmp_path / "north", ["cat", "dog"]), folders(tmp_path / "south", ["Katze", "dog"])]
+    assert "one class under two names" in surveyed("images", sites)[0].errors[0]
+    survey, (_, south) = surveyed("images", sites, recode={"label": {"values": {"Katze": "cat"}}})
+    assert (survey.warnings, south.num_classes) == ((), 2)
+
+
+@pytest.mark.parametrize(
+    ("files", "parameters", "message"),
+    [
+        (["1/meier.png", "01/meier.png"], {}, "two folders whose names mean the same class"),
+        (["meier.png"], {}, "has no folders with pictures"),
+        (["all/a/meier.png", "all/b/meier.png"], {}, "has only one folder"),
+        (["a/meier.png", "b/meier.png"], {"maxPixels": 11}, "a picture has 12 pixels, the limit is 11"),
+        (["a/meier.png", "b/meier.png"], {"groupPattern": r"\d+"}, "finds no patient"),
+        (["a/meier.png", "b/meier.png"], {"groupPattern": "("}, "is no regular expression"),
+        (["a/meier.png", "b/meier.png"], {"groupPattern": "m.*r"}, "all examples have the same patient"),
+        (["a/meier.png", "b/meier.png"], {"group": "patient"}, "a folder has no column"),
+        (["train/a/meier.png", "test/a/meier.png"], {"groupPattern": "m.*r"}, "both training and held-out"),
+    ],
+)
+def test_a_refusal_names_no_file(tmp_path, files, parameters, message):
+    for name in files:
+        picture(tmp_path / name)
+    with pytest.raises(ClientError, match=message) as raised:
+        alone("images", tmp_path, **parameters)
+    assert "meier" not in f"{raised.value} {public_message(raised.value)}"
+
+
+def test_train_beside_test_says_what_is_held_out(tmp_path):
+    folders(tmp_path / "Train")
+    folders(tmp_path / "test", ["red"], 5)
+    data = alone("images", tmp_path, heldOut=0)
+    assert (len(data.train), len(data.test), colours(data.test)) == (45, 5, {(2, COLOURS["red"])})
+    folders(tmp_path / "val", ["green"], 6)
+    assert colours(alone("images", tmp_path).test) == {(1, COLOURS["green"])}
+
+
+def test_an_evaluator_holds_all_of_its_own_folder_out(tmp_path):
+    north = client(DataConfig(name="images", path=str(folders(tmp_path / "north"))))
+    own = str(folders(tmp_path / "own", ["red"]))
+    evaluator = client(DataConfig(name="images", path=own, parameters={"testPath": own}), role=Role.EVALUATOR)
+    evaluator.prepare(survey_here({"north": north})[1])
+    assert evaluator.dataset.test.y.tolist() == [2] * 15
+
+
+def test_the_held_out_share_survives_a_move_and_further_pictures(tmp_path):
+    before = names(alone("images", folders(tmp_path / "a", count=30)).test)
+    assert names(alone("images", (tmp_path / "a").rename(tmp_path / "b")).test) == before
+    picture(tmp_path / "b/blue/a-first.png")
+    assert len(before) == 18
+    assert len(before - names(alone("images", tmp_path / "b").test)) <= 1
+
+
+@pytest.mark.parametrize("scheme", ["IID", "Dirichlet", "QuantitySkew"])
+def test_a_patient_stays_on_one_side_and_with_one_client(tmp_path, scheme):
+    folders(tmp_path, count=45)
+    configs = [
+        DataConfig(
+            name="images",
+            path=str(tmp_path),
+            parameters={"groupPattern": PATIENT},
+            partition=PartitionConfig(scheme=scheme, index=index, count=3, seed=1),
+        )
+        for index in range(3)
+    ]
+    sites = {str(index): client(config) for index, config in enumerate(configs)}
+    survey_here(sites)
+    splits = [split for site in sites.values() for split in (site.dataset.train, site.dataset.test)]
+    assert sorted(patient for split in splits for patient in patients(split)) == list(range(15))
+    assert sum(map(len, splits)) == 135
+    clients = [{"index": at, "name": f"c{at}", "data": config} for at, config in enumerate(configs)]
+    shares = count_shares(SurveyRequest(seed=0, clients=clients)).clients
+    assert [share.examples for share in shares] == [len(split) for split in splits[::2]]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        lambda file: f"pictures/{file.parent.name}/{file.name},{file.parent.name}",
+        lambda file: f"{file},{file.parent.name}",
+        lambda file: f"{file.parent.name}\\{file.name.upper()},{file.parent.name}",
+        lambda file: f"{file.parent.name}/{file.stem},{file.parent.name}",
+    ],
+)
+def test_a_table_of_files_joins_a_site_with_folders(tmp_path, line):
+    root = folders(tmp_path / "pictures")
+    table = table_of(root, tmp_path / "south.csv", line, "Image,Finding")
+    (root / "red/p0_0.png").unlink()
+    survey, (_, south) = surveyed("images", [root, table])
+    assert colours(south.train) == set(enumerate(COLOURS.values()))
+    assert len(south.train) + len(south.test) == 44
+    assert [line.partition(",")[0] for line in survey.warnings] == ["south: 1 file cannot be read as a picture"]
+
+
+def test_a_column_of_patients_keeps_them_together_or_is_warned_of(tmp_path):
+    def line(file):
+        return f"{file.name.partition('_')[0]},{file.parent.name}/{file.name},{file.parent.name}"
+
+    table = table_of(folders(tmp_path), tmp_path / "north.csv", line, "patient_id,scan,label")
+    assert "name it in data.parameters.group" in surveyed("images", [table])[0].warnings[0]
+    survey, (data,) = surveyed("images", [table], group="patient_id")
+    assert (survey.warnings, len(data.test)) == ((), 9)
+    assert patients(data.train).isdisjoint(patients(data.test))
+
+
+def test_a_picture_that_goes_during_the_job_is_an_error_without_its_name(tmp_path):
+    data = alone("images", folders(tmp_path), heldOut=0)
+    (tmp_path / "blue/p0_0.png").unlink()
+    with pytest.raises(DataError, match=r"^data: a picture that was readable is missing") as raised:
+        list(data.train.x)
+    assert "p0" not in str(raised.value)
+
+
+def test_a_member_refuses_a_pattern_of_the_job_and_a_small_class(tmp_path):
+    def offered(chosen, **parameters):
+        terms = {"own": set(), "columns": set(), "label_place": None, "min_cell": 5, "has_custom_trainer": True}
+        return OfferedData(
+            name="images", path=str(tmp_path), parameters=parameters, offer=Offer(chosen=chosen, **terms)
+        )
+
+    picture(folders(tmp_path) / "zebra/one.png")
+    with pytest.raises(RefusedError, match="only the site's policy may set groupPattern"):
+        ExampleTable(offered({"groupPattern"}, groupPattern=PATIENT))
+    with pytest.raises(RefusedError, match=r"statistics.allowSmallGroups") as raised:
+        client(offered(set()))
+    assert "zebra" not in str(raised.value)
+
+
+def test_a_model_for_arrays_is_refused(tmp_path):
+    with pytest.raises(SettingsError, match="model mlp: cannot read the data set images; use image-classifier"):
+        client(DataConfig(name="images", path=str(folders(tmp_path))), trainer=None, model=ModelConfig(name="mlp"))
