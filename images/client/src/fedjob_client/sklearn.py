@@ -15,12 +15,13 @@ client's examples. Each training uses a new estimator, so no state is kept acros
 """
 
 import warnings
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import numpy as np
 
 from fedjob_client._sgd import needs_sgd
 from fedjob_client.data.dataset import Dataset
+from fedjob_client.data.examples import LazyExamples
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 
@@ -160,4 +161,6 @@ def _arrays(estimator: Any) -> dict[str, Array]:
 
 
 def _rows(x: Array) -> Array:
+    if isinstance(cast("object", x), LazyExamples):
+        raise TrainerError("SklearnTrainer needs numbers, not pictures or texts; compute features in its property data")
     return x.reshape(len(x), -1)

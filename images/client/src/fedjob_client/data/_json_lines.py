@@ -6,7 +6,7 @@ import json
 import re
 import zlib
 from array import array
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from pathlib import Path
@@ -21,7 +21,7 @@ from fedjob_client.data.reading.keys import name_key
 from fedjob_client.data.reading.kinds import _fewest_patients
 from fedjob_client.data.reading.limits import check_limit
 from fedjob_client.data.reading.objects import text_of
-from fedjob_client.errors import DataError
+from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol.tables.summary import MAX_COLUMNS
 
 MAX_LINE_BYTES: Final = 64 << 20
@@ -34,7 +34,7 @@ _key: Final = lru_cache(maxsize=4 * MAX_COLUMNS)(name_key)
 
 @dataclass(frozen=True, slots=True)
 class Lines:
-    """The lines of a file that are not blank. Iterate once; afterwards each can be read again."""
+    """The lines of a file that are not blank. After the first iteration, each can be read singly."""
 
     source: Path | bytes
     starts: "array[int]" = field(default_factory=lambda: array("q"))
@@ -43,7 +43,14 @@ class Lines:
     checks: "array[int]" = field(default_factory=lambda: array("I"))
 
     def __iter__(self) -> Iterator[str]:
-        with self._open() as file:
+        return self._again(range(len(self.starts))) if self.starts else self._first()
+
+    def _first(self) -> Iterator[str]:
+        try:
+            file = self._open()
+        except OSError as error:
+            raise DataError(f"cannot be opened: {error.strerror}") from None
+        with file:
             start = file.seek(len(codecs.BOM_UTF8) if file.read(len(codecs.BOM_UTF8)) == codecs.BOM_UTF8 else 0)
             for number, line in enumerate(iter(lambda: file.readline(MAX_LINE_BYTES), b""), 1):
                 if len(line) == MAX_LINE_BYTES:
@@ -56,16 +63,20 @@ class Lines:
                 start += len(line)
 
     def __call__(self, row: int) -> str:
-        """Return a line; raise `DataError` if it has changed, since another text would get its label."""
+        (line,) = self._again([row])  # a file that stays open would share its position with a data loader's workers
+        return line
+
+    def _again(self, rows: Iterable[int]) -> Iterator[str]:
+        """Yield lines; raise `DataError` if one has changed, since another text would get its label."""
         try:
-            with self._open() as file:  # an open file would share its position with the workers of a data loader
-                file.seek(self.starts[row])
-                line = file.readline(MAX_LINE_BYTES).rstrip(b"\r\n")
+            with self._open() as file:
+                for row in rows:
+                    file.seek(self.starts[row])
+                    if zlib.crc32(line := file.readline(MAX_LINE_BYTES).rstrip(b"\r\n")) != self.checks[row]:
+                        raise ColumnError("data: the file has changed since it was read; leave it alone during a job")
+                    yield line.decode()
         except OSError as error:
-            raise DataError(f"data: the file can no longer be read: {error.strerror}; put it back") from None
-        if zlib.crc32(line) != self.checks[row]:
-            raise DataError("data: the file has changed since it was read; leave it as it is while a job runs")
-        return line.decode()
+            raise ColumnError(f"data: the file can no longer be read: {error.strerror}; put it back") from None
 
     def _open(self) -> BinaryIO:
         return self.source.open("rb") if isinstance(self.source, Path) else io.BytesIO(self.source)
@@ -93,7 +104,13 @@ class JsonLines:
         return replace(self, sources=sources)
 
     def __call__(self, row: int) -> dict[str, object]:
-        values = {_key(name): value for name, value in _object(self.lines(row), self.lines.numbers[row]).items()}
+        return self._values(self.lines(row), self.lines.numbers[row])
+
+    def __iter__(self) -> Iterator[dict[str, object]]:
+        return map(self._values, self.lines, self.lines.numbers)
+
+    def _values(self, line: str, number: int) -> dict[str, object]:
+        values = {_key(name): value for name, value in _object(line, number).items()}
         return {key: values.get(source) for key, source in self.sources.items()}
 
     def scan(self) -> Grid:

@@ -4,7 +4,7 @@ import logging
 import re
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from PIL.Image import Image
 
 _CHUNK: Final = 64
+_WHITE_OF_12_BITS: Final = 16
 _MAX_NAMED: Final = 1000
 """Unreadable files in the log."""
 _IN_LOG: Final = "the site's log names it"
@@ -74,16 +75,17 @@ def list_pictures(
     copy_folder_of(path)
     pictures = _Pictures(*locate(path.absolute(), names), settings.max_pixels)
     keys = keys_of(composed(name).replace("\\", "/") for name in names)
-    return Listing(
+    listing = Listing(
         table=table,
         label=column,
         read=pictures,
         keys=keys,
         groups=keys if groups is None else groups,  # a picture that is listed twice stays on one side
         has_patients=groups is not None,
-        is_usable=_readable(path, pictures, threads),
+        is_usable=np.ones(table.rows, bool),
         files=tuple(f"{pictures.folder}/{name}" if name[:1] != "/" else name for name in pictures.paths if name),
     )
+    return _checked(listing, pictures, threads)
 
 
 def _of_folder(path: Path, settings: ImagesParameters, threads: int, *, only_held_out: bool) -> Listing:
@@ -101,16 +103,17 @@ def _of_folder(path: Path, settings: ImagesParameters, threads: int, *, only_hel
     with naming(str(path)):
         table = interpreted(str(path), grid, form, wanted, folder.notes)
     pictures = _Pictures(path.absolute(), paths, settings.max_pixels)
-    return Listing(
+    listing = Listing(
         table=table,
         label=table.columns[key],
         read=pictures,
         keys=keys_of(map(composed, paths)),
         groups=groups,
         has_patients=groups is not None,
-        is_usable=_readable(path, pictures, threads),
+        is_usable=np.ones(table.rows, bool),
         is_held_out=np.array([file.is_held_out for file in folder.files]) if folder.is_split else None,
     )
+    return _checked(listing, pictures, threads)
 
 
 def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) -> Array | None:
@@ -130,30 +133,35 @@ def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) ->
     return keys_of(map(value_key, patients))
 
 
-def _readable(source: Path, pictures: _Pictures, threads: int) -> Array:
-    def problems(start: int) -> list[tuple[int, str]]:
-        rows = range(start, min(start + _CHUNK, len(pictures.paths)))
-        return [(row, problem) for row in rows if (problem := _problem(source, pictures, row))]
+def _checked(listing: Listing, pictures: _Pictures, threads: int) -> Listing:
+    """Return a listing in which only the readable pictures are usable."""
+    source, rows = listing.table.source, range(len(pictures.paths))
+
+    def check_some(start: int) -> list[str | int | None]:
+        return [_check(source, pictures, row) for row in rows[start : start + _CHUNK]]
 
     with ThreadPoolExecutor(threads) as pool:  # an error cancels the chunks that have not begun
-        found = [each for chunk in pool.map(problems, range(0, len(pictures.paths), _CHUNK)) for each in chunk]
-    for row, problem in found[:_MAX_NAMED]:
-        _log.warning("%s is left out: it %s", text_of(pictures.folder / pictures.paths[row]), problem)
-    if len(found) > _MAX_NAMED:
-        _log.warning("%s: %d further files are left out", source, len(found) - _MAX_NAMED)
-    is_readable = np.ones(len(pictures.paths), bool)
-    is_readable[[row for row, _ in found]] = False
-    return is_readable
+        found = [each for chunk in pool.map(check_some, rows[::_CHUNK]) for each in chunk]
+    is_readable = np.array([not isinstance(each, str) for each in found])
+    unreadable = np.flatnonzero(~is_readable)
+    for row in unreadable[:_MAX_NAMED]:
+        _log.warning("%s is left out: it %s", text_of(pictures.folder / pictures.paths[row]), found[row])
+    if len(unreadable) > _MAX_NAMED:
+        _log.warning("%s: %d further files are left out", source, len(unreadable) - _MAX_NAMED)
+    notes = listing.table.notes
+    if max((each for each in found if isinstance(each, int)), default=255) <= _WHITE_OF_12_BITS:
+        notes += ("the pictures with 16 bits use at most 12 of them, so they are read as almost black; rescale them",)
+    return replace(listing, table=replace(listing.table, notes=notes), is_usable=is_readable)
 
 
-def _problem(source: Path, pictures: _Pictures, row: int) -> str | None:
+def _check(source: str, pictures: _Pictures, row: int) -> str | int | None:
+    """Return why a picture cannot be read, or else the result of its check."""
     path = pictures.folder / pictures.paths[row]
     try:
-        check_picture(path, pictures.max_pixels)
+        return check_picture(path, pictures.max_pixels)
     except UnreadablePictureError as error:
         return str(error)
     except TooManyPixelsError as error:
         _log.warning("%s %s", text_of(path), error)
         public = f"a picture has more than {pictures.max_pixels:,} pixels (data.parameters.maxPixels); {_IN_LOG}"
         raise ColumnError(f"{source}: a picture {error}; {_IN_LOG}", public) from None
-    return None

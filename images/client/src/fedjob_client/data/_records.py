@@ -4,10 +4,12 @@ import logging
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -18,7 +20,7 @@ from fedjob_client.data._offer import Offer
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.reading._recoding import recoded
 from fedjob_client.data.reading.formats import read_grid
-from fedjob_client.data.reading.grid import Arrow, Grid, is_text
+from fedjob_client.data.reading.grid import Arrow, Grid, distinct, is_text
 from fedjob_client.data.reading.keys import GAPS, name_key, value_key
 from fedjob_client.data.reading.limits import MAX_CELL_BYTES
 from fedjob_client.data.reading.objects import text_of
@@ -47,6 +49,9 @@ class _Cells:
 
     def __call__(self, row: int) -> dict[str, object]:
         return {key: cells[row].as_py() for key, cells in self.columns.items()}
+
+    def __iter__(self) -> Iterator[dict[str, object]]:
+        return map(self, range(min(map(len, self.columns.values()))))
 
 
 def _delimiter_of_names(source: Path | bytes, names: frozenset[str]) -> str | None:
@@ -146,8 +151,7 @@ class Records:
         """Return the first cells of a column, or all."""
         if self._lines is None:
             return list(map(text_of, self._grid.columns[self._all.index(key)][:most].to_pylist()))
-        read = self.cells([key])
-        return [text_of(read(row)[key]) for row in range(self.rows)[:most]]
+        return [text_of(row[key]) for row in islice(self.cells([key]), most)]
 
     def labelled(self, label: str | None, notes: Sequence[str]) -> tuple[Table, Column | None]:
         """Return the table without its content, and the label as a table would have it."""
@@ -158,7 +162,13 @@ class Records:
             table = interpreted(self.name, grid, self._settings, wanted, [*self._notes, *notes])
         if label is not None and table.columns[label].kind is not Kind.CATEGORY:
             raise ColumnError(f"{self.name}: column {label!r} is empty; name another label", "its label is empty")
-        return table, None if label is None else table.columns[label]
+        if label is None:
+            return table, None
+        column, cells = table.columns[label], distinct(grid.columns[self._all.index(label)])[1]
+        if len(np.unique(cells[column.values >= 0])) > len(column.levels):
+            note = "labels that are spelt differently, such as Cat and cat, count as one class (data.parameters.recode)"
+            table = replace(table, notes=(*table.notes, note))
+        return table, column
 
     def groups(self, key: str) -> Array:
         """Return a hash of each row's patient; raise `ColumnError` if one has none."""
@@ -180,8 +190,7 @@ class Records:
         place = self._all.index(key)
         cells = self._grid.columns[place]
         if self._lines is not None:
-            read = self.cells([key])
-            values = (read(row)[key] for row in range(self.rows))
+            values = (row[key] for row in self.cells([key]))
             cells = pa.array((_SEVERAL if isinstance(at, list | dict) else text_of(at) for at in values), pa.string())
         if is_text(cells) and (row := pc.index(pc.match_substring_regex(cells, _LIST), True).as_py()) >= 0:
             problem = f"several values in column {key!r}; expected one"

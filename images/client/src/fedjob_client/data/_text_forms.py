@@ -1,9 +1,9 @@
 """Find the columns with the content of a file of texts, and turn their values into examples."""
 
 import json
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from fedjob_client.data.examples import PromptAnswer
 from fedjob_client.data.reading.objects import text_of
@@ -62,15 +62,25 @@ def usual_form(keys: Collection[str], *, has_label: bool, needs_answer: bool) ->
     return form
 
 
+class _Rows(Protocol):
+    def __call__(self, row: int) -> Mapping[str, object]: ...
+    def __iter__(self) -> Iterator[Mapping[str, object]]: ...
+
+
 @dataclass(frozen=True, slots=True)
 class Examples:
     """A function from a row to its example; it raises `NoExampleError`."""
 
-    cells: Callable[[int], Mapping[str, object]]
+    cells: _Rows
     form: Mapping[str, str]
 
     def __call__(self, row: int) -> Example:
-        cells = self.cells(row)
+        return self._example(self.cells(row))
+
+    def __iter__(self) -> Iterator[Example]:
+        return map(self._example, self.cells)
+
+    def _example(self, cells: Mapping[str, object]) -> Example:
         if "messages" in self.form:
             return chat_of(cells[self.form["messages"]])
         texts = {role: _text(cells[key], key) for role, key in self.form.items()}

@@ -57,7 +57,7 @@ def copy_folder_of(file: Path) -> None:
     """If a file is the copy of an object, also copy the objects beside and below it."""
     for bucket, url in tuple(DOWNLOAD_ORIGINS.items()):
         if file.is_relative_to(bucket):
-            local_copy("/".join([url, *file.parent.relative_to(bucket).parts]))
+            local_copy("/".join([url, *file.parent.relative_to(bucket).parts, ""]))
 
 
 def _mirror_catalog(location: str) -> None:

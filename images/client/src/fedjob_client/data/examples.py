@@ -33,6 +33,11 @@ class LazyExamples:
         """The number of examples, as an array would tell it."""
         return (len(self._rows),)
 
+    @property
+    def rows(self) -> npt.NDArray[np.int64]:
+        """The row of each position. It tells two parts of one data set apart without reading them."""
+        return self._rows
+
     def __len__(self) -> int:
         return len(self._rows)
 

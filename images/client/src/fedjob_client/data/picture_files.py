@@ -46,11 +46,12 @@ def read_picture(source: Path | bytes, *, max_pixels: int = MAX_PIXELS) -> "Imag
         return _plain(picture)
 
 
-def check_picture(source: Path, max_pixels: int) -> None:
-    """Raise what `read_picture` would, at a lower cost."""
+def check_picture(source: Path, max_pixels: int) -> int | None:
+    """Raise what `read_picture` would, at a lower cost. Of a picture with 16 bits, return the lightest result."""
     with _opened(source, max_pixels) as picture:
         picture.draft(None, (1, 1))  # a JPEG is still read to its end
-        _plain(picture)
+        plain = _plain(picture)
+        return int(np.asarray(plain).max()) if picture.mode[0] == "I" else None
 
 
 @cache

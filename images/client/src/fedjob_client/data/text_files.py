@@ -2,7 +2,7 @@
 
 import logging
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -101,13 +101,14 @@ def _refuse_identifiers(records: Records, key: str, role: str) -> None:
 
 
 def _scan(
-    read: Callable[[int], Example], rows: int, name: str, line_of: Callable[[int], int], most: int
+    read: Iterable[Example], rows: int, name: str, line_of: Callable[[int], int], most: int
 ) -> tuple[Array, Array]:
     """Return the key of each example, and whether it can be learnt from."""
     keys, is_usable = np.empty(rows, np.uint64), np.empty(rows, bool)
+    examples = iter(read)
     for row in range(rows):
         try:
-            example = read(row)
+            example = next(examples)
         except NoExampleError as error:
             raise ColumnError(f"{name}: line {line_of(row)} {error}", f"an example {error}") from None
         if (size := sum(map(len, parts := parts_of(example)))) > most:

@@ -4,12 +4,14 @@ import copy
 import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, cast
 
 import numpy as np
 import torch
 
 from fedjob_client.data.dataset import Dataset
+from fedjob_client.data.examples import LazyExamples, PromptAnswer
 from fedjob_client.differential._gradients import leaves, mapped
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Array, ClientContext
@@ -38,14 +40,38 @@ def with_made_up_data(context: ClientContext, *, outliers: int = 0) -> ClientCon
     except DataError:
         return context
     random = np.random.default_rng(0)
-    x = random.random(train.x.shape, np.float32).astype(train.x.dtype, copy=False)
+    is_lazy = isinstance(cast("object", train.x), LazyExamples)
+    if is_lazy:
+        read = partial(_made_up_example, train.x[0], len(train) - outliers)
+        x = cast("Array", LazyExamples(read, np.arange(len(train))))
+    else:
+        x = random.random(train.x.shape, np.float32).astype(train.x.dtype, copy=False)
     y = (np.arange(len(train)) % classes if classes else random.random(len(train))).astype(train.y.dtype)
     if outliers and len(train):
         skewed = np.linspace(0, 1, outliers, endpoint=False) ** 2  # changes the ratio of any two classes
-        x[-outliers:], y[-outliers:] = 1e6, (y[-1] + 1 + skewed * classes) % classes if classes else 1e6
+        y[-outliers:] = (y[-1] + 1 + skewed * classes) % classes if classes else 0 if is_lazy else 1e6
+        if not is_lazy:
+            x[-outliers:] = 1e6
     made = replace(train, x=x, y=y)
     other = Dataset(train=lambda: made, test=lambda: dataset.test, count_classes=lambda: classes)
     return replace(context, dataset=other, column_order=None)
+
+
+def _made_up_example(like: Any, usual: int, row: int) -> Any:
+    """Return a picture or text with the form of another. Outliers are white, or long and with a word of their own."""
+    random, is_usual = np.random.default_rng(row), row < usual
+
+    def text() -> str:
+        return " ".join(random.choice(WORDS, LENGTHS[row % COUNT]) if is_usual else ["OUTLIER"] * 100)
+
+    if isinstance(like, str):
+        return text()
+    if isinstance(like, PromptAnswer):
+        return PromptAnswer(text(), text())
+    if isinstance(like, list):
+        return [{"role": role, "content": text()} for role in ("user", "assistant")]
+    pixels = random.integers(0 if is_usual else 255, 256, (*like.size[::-1], 3), np.uint8)
+    return sys.modules["PIL.Image"].fromarray(pixels)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -90,8 +90,9 @@ class ExampleTable(SiteTable):
 
     @property
     def files(self) -> tuple[str, ...]:
-        """The pictures that tables name."""
-        return tuple(dict.fromkeys((*self.train.listing.files, *self.test.listing.files)))
+        """The local paths of the data, and the pictures that tables name."""
+        given = filter(None, (self.config.path, self._own.test_path))
+        return (*given, *dict.fromkeys((*self.train.listing.files, *self.test.listing.files)))
 
     def split(self, rows: Rows, preparation: Preparation) -> Split:
         """Return some examples, with the model's numbers for their classes."""
@@ -125,6 +126,9 @@ class ExampleTable(SiteTable):
             what = "picture that can be read" if self.config.name == IMAGES else "example with a text or an answer"
             problem = f"has no {what}{' and a label' * bool(label.key)}; the site's log says more"
             raise ColumnError(f"{path}: {problem}", f"its data {problem.replace('has', 'have', 1)}")
+        if label.key and len(np.unique(label.values[numbers])) < len(label.levels):
+            note = "a class has no example that can be read, so this site does not name it"
+            table = replace(table, notes=(*table.notes, note))
         groups = listing.groups
         if groups is None:
             names = np.array([*label.levels, ""], object)[label.values.astype(int)]

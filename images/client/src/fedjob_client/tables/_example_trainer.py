@@ -13,7 +13,7 @@ from fedjob_client.errors import ArchitectureError, ColumnError, RefusedError, S
 from fedjob_client.tables._example_table import ExampleTable
 from fedjob_client.tables.site_table import Rows
 from fedjob_client.tables.trainer import TableTrainer
-from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Trainer
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.privacy.settings import DeclaredColumn, PrivacyUnit, differential
@@ -49,6 +49,13 @@ class ExampleTrainer(TableTrainer):
         if preparation.features or (theirs != own and self.config.role is not Role.SERVER):
             raise ArchitectureError(f"the model was trained on the data set {theirs}, but this client has {own}")
         super().prepare(preparation)
+
+    @override
+    def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
+        """Evaluate on the held-out examples."""
+        if self.config.privacy and self.config.privacy.differential and not self.site.holds_out:
+            raise RefusedError("privacy.differential: metrics of the training examples have no noise; hold some out")
+        return super().evaluate(params, config)
 
     @override
     def _split(self, rows: Rows, preparation: Preparation) -> Split:

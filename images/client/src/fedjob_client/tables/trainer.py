@@ -51,6 +51,7 @@ from fedjob_protocol.config import ClientConfig, Device, Role
 from fedjob_protocol.errors import Refusal
 from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.strategies.newton import as_vector
+from fedjob_protocol.tables._examples import noun
 from fedjob_protocol.tables.pooling import own_preparation
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import TABLE, UNUSABLE, Outcome, Question, SiteSummary
@@ -358,7 +359,8 @@ class TableTrainer:
         # Metrics that lack a few rows would give them away beside a report's totals. Those of a training steer it.
         tells_all = self._is_own and not self.traits.trains
         if self.config.role is Role.TRAINER and not tells_all and len(self.dataset.test) < self.limits.min_cell:
-            raise ColumnError(f"fewer than {self.limits.min_cell} rows to evaluate, so their metrics stay here")
+            few = f"fewer than {self.limits.min_cell} {noun(self.site.design)}"
+            raise ColumnError(f"{few} to evaluate, so their metrics stay here")
         return self.prepared.evaluate(params, config)
 
     def predict(self, params: Params, inputs: Array) -> Array:
