@@ -17,6 +17,7 @@ import xxhash
 from fedjob_client._lifecycle.attributes import Attributes
 from fedjob_client._watched import reads_of
 from fedjob_client.data.dataset import Dataset
+from fedjob_client.data.examples import LazyExamples
 from fedjob_client.trainer import ClientContext, TrainConfig
 from fedjob_protocol.config import DataConfig, PartitionConfig
 
@@ -112,6 +113,8 @@ class Snapshot:
         if is_array(item):
             gradient = item.grad if getattr(item, "is_leaf", False) else None
             return array_digest(item), array_digest(gradient) if is_array(gradient) else None
+        if isinstance(item, LazyExamples):
+            return array_digest(item)
         if isinstance(item, Dataset):
             was_unread = self._earlier is not None and self._earlier.leaves.get(id(item)) == "unread"
             train = None if was_unread else vars(item).get("train")
@@ -140,6 +143,8 @@ def without_callbacks(config: TrainConfig) -> dict[str, Any]:
 
 def array_digest(item: Any) -> tuple[object, ...]:
     """Return the type, shape and a hash of the values of an array or a tensor."""
+    if isinstance(item, LazyExamples):  # a trainer cannot change them
+        return "lazy", array_digest(item.rows)
     if isinstance(item, np.memmap) and item.mode in ("r", "r+"):  # its file keeps it, and may exceed the memory
         return str(item.filename), item.shape, item.strides
     if isinstance(item, np.ndarray):

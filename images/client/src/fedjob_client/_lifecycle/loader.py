@@ -203,7 +203,10 @@ class TrainerLoader:
         stored = self._model.preparation if self._model and config.role is Role.SERVER else None
         has_examples = stored.design.data_set if stored else config.data.name in (IMAGES, TEXTS)
         kind = ExampleTrainer if has_examples else TableTrainer
-        return kind(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
+        trainer = kind(config.model_copy(update={"data": context.data}), context, make_for, context.disclosure)
+        if isinstance(trainer, ExampleTrainer) and config.role is Role.TRAINER:
+            self._provenance.watch(trainer.site.files)
+        return trainer
 
     def _make_for(self, config: ClientConfig, store: Store, context: ClientContext) -> Trainer:
         trainer = make_trainer(self._factory, context)

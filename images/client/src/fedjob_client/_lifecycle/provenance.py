@@ -4,12 +4,13 @@ import hmac
 import logging
 import os
 import secrets
+from collections.abc import Sequence
 from hashlib import sha256
 from pathlib import Path
 from pprint import pformat
 from typing import Final
 
-from fedjob_client._lifecycle.data_files import DataFiles
+from fedjob_client._lifecycle.data_files import MAX_LISTED_FILES, DataFiles
 from fedjob_client._lifecycle.source_code import read_sources
 from fedjob_client.data._offer import offer_of
 from fedjob_client.data.reading.keys import name_key
@@ -55,6 +56,12 @@ class ProvenanceTracker:
         extend_path(config.trainer_path)
         self.told = Provenance(trainer_fingerprint=self._trainer(), algorithm_fingerprint=self._algorithm())
         """The fingerprints that may leave the client."""
+
+    def watch(self, paths: Sequence[str]) -> None:
+        """Replace the paths by those that were read: local copies, and some or all pictures that a table names."""
+        roots = [*map(Path, [*paths[:2], *paths[2 :: len(paths) // MAX_LISTED_FILES + 1]])]
+        if not self._is_settled and roots != self._roots:
+            self._roots, self._files = roots, None
 
     def settle(self) -> None:
         """Complete the fingerprints, once the first trainer exists."""
