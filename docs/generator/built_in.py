@@ -117,12 +117,12 @@ def _model_traits() -> Iterator[str]:
     """Yield an entry of a dict for each model."""
     for declaration, place in _declared(TABLES["MODELS"]):
         kind = resolve_name(place)
-        declared = getattr(
-            kind, "traits", ModelTraits(outcome=Outcome.CLASSES if kind.is_classifier else Outcome.VALUES)
+        declared = getattr(kind, "traits", None) or ModelTraits(
+            outcome=Outcome.CLASSES if kind.is_classifier else Outcome.VALUES
         )
         derived = {
             "is_regression": issubclass(kind, Family),
-            "takes_images": kind.takes_images,
+            "takes_images": not declared.data_set and kind.takes_images,
             "has_example_gradients": declaration.name in LAYERS,
         }
         fields = (

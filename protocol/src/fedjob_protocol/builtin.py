@@ -23,7 +23,7 @@ from fedjob_protocol.declaration import (
     either,
 )
 from fedjob_protocol.tables.summary import Outcome
-from fedjob_protocol.wire import Message, Number, Whole
+from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole
 
 MeanDecay = Annotated[Decay, Field(description="Decay of the mean of the updates (FedAdam, FedYogi, FedAdagrad).")]
 
@@ -109,6 +109,47 @@ class CnnParameters(Message):
         if value % 2 == 0:
             raise ValueError("expected an odd number, so that the kernel has a center")
         return value
+
+
+LayerName = Annotated[str, Field(pattern=r"^[\w.]{1,200}$")]
+
+
+class LoraParameters(Message):
+    """``model.parameters.lora``: Hu et al., "LoRA", arXiv:2106.09685."""
+
+    rank: Annotated[int, Whole(1, 1024)] = 8
+    """Rank of each adapter."""
+    alpha: Annotated[Number, Field(gt=0, le=1e4)] = 16.0
+    """An adapter's output is multiplied by alpha / rank."""
+    targets: Annotated[tuple[LayerName, ...], Field(min_length=1, max_length=64)] | None = None
+    """Ends of the names of the layers that get adapters, such as ``q_proj``. Default: all that can."""
+
+
+class PretrainedParameters(Message):
+    """``model.parameters`` of every pretrained model."""
+
+    base: Annotated[str, Field(min_length=1, max_length=1024)]
+    """Name of a model on the hub, or its folder."""
+    revision: Annotated[str, Field(pattern=r"^[0-9a-f]{40}$")] | None = None
+    """Commit of the base on the hub. Default: the newest."""
+    digest: Sha256Digest | None = None
+    """Of the base's weights, configuration and processor. Each client verifies it."""
+    lora: LoraParameters | None = None
+    """Train adapters and the head, and leave the base frozen. Default: train all weights."""
+
+
+class ImageModelParameters(PretrainedParameters):
+    """``model.parameters`` of ``image-classifier``."""
+
+    image_size: Annotated[int, Whole(8, 2048)] | None = None
+    """Height and width in pixels that pictures are scaled to. Default: those of the base."""
+
+
+class TextModelParameters(PretrainedParameters):
+    """``model.parameters`` of ``text-classifier`` and ``language-model``."""
+
+    max_length: Annotated[int, Whole(4, 131_072)] | None = None
+    """Tokens after which a text is cut. Default: the base's limit, but at most 1024."""
 
 
 class MlpParameters(Message):
@@ -375,12 +416,15 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "TrimmedMean": (TrimmedMeanParameters, "fedjob_protocol.strategies.trimmed_mean:TrimmedMean"),
     "cnn": (CnnParameters, "fedjob_client.models.cnn:Cnn"),
     "cox": (NoParameters, "fedjob_client.models.cox:CoxRegression"),
+    "image-classifier": (ImageModelParameters, "fedjob_client.models._pretrained:ImageClassifier"),
+    "language-model": (TextModelParameters, "fedjob_client.models._pretrained:LanguageModel"),
     "linear": (NoParameters, "fedjob_client.models.linear:LinearRegression"),
     "logistic": (NoParameters, "fedjob_client.models.logistic:LogisticRegression"),
     "mlp": (MlpParameters, "fedjob_client.models.mlp:Mlp"),
     "none": (NoParameters, "fedjob_client.models._none:NoModel"),
     "poisson": (NoParameters, "fedjob_client.models._poisson:PoissonRegression"),
     "softmax": (NoParameters, "fedjob_client.models.softmax:SoftmaxRegression"),
+    "text-classifier": (TextModelParameters, "fedjob_client.models._pretrained:TextClassifier"),
     "cifar10": (NoParameters, "fedjob_client.data.cifar10:cifar10"),
     "csv": (CsvParameters, "fedjob_client.data.csv_table:csv_table"),
     "digits": (NoParameters, "fedjob_client.data.digits:digits"),
@@ -435,6 +479,8 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
         "assumed, not tested.",
         is_regression=True,
     ),
+    "image-classifier": ModelTraits(title="Fine-tuned image classifier", data_set="images"),
+    "language-model": ModelTraits(title="Fine-tuned language model", data_set="texts", generates_text=True),
     "linear": ModelTraits(
         title="Linear regression",
         outcome=Outcome.VALUES,
@@ -464,4 +510,5 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
         is_regression=True,
     ),
     "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True),
+    "text-classifier": ModelTraits(title="Fine-tuned text classifier", data_set="texts"),
 }

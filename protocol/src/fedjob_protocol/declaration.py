@@ -72,6 +72,10 @@ class ModelTraits(Message):
     """A sentence for the methods of a report."""
     learning_rate: float = 0.1
     """For standardised inputs, in a drafted manifest."""
+    data_set: str | None = None
+    """The only data set that it takes: ``images`` or ``texts``. Such a model fine-tunes a pretrained base."""
+    generates_text: bool = False
+    """It continues texts, so its examples have no label."""
 
     # `make generate` reads the others from the code that implements them.
     is_regression: bool = False

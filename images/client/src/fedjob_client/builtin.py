@@ -50,6 +50,8 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
     """Create a built-in model from ``model.name`` and ``model.parameters``; raise `SettingsError` if one is unknown."""
     if name not in MODELS:
         raise SettingsError(f"model.name: {name!r} is not known; known: {', '.join(MODELS)}; or name a trainer")
+    if data_set := model_traits(name).data_set:
+        raise SettingsError(f"model.name: {name} is trained by PyTorch, and only in a job with the data set {data_set}")
     make, kind = implementation(name), MODELS[name]
     settings = read_parameters(kind, parameters, where="model.parameters", error=SettingsError)
     model: Model = make(settings) if kind.model_fields else make()

@@ -1,0 +1,43 @@
+"""The settings of a drafted job that fine-tunes a base."""
+
+from typing import Any, Final
+
+from fedjob_client._pretrained.bases import PinnedBase, check_fit
+from fedjob_client.models._pretrained import LoraParameters
+from fedjob_protocol._models import model_traits
+
+CONVOLUTIONAL: Final = ("resnet", "resnext", "regnet", "efficientnet", "mobilenet", "densenet")
+"""Networks with batch normalisation, which need larger steps than transformers."""
+
+
+def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # noqa: FBT001 - an option of the command
+    """Return the fields ``rounds``, ``model``, ``training`` and ``objective`` of a spec.
+
+    Raises:
+        SettingsError: The base does not take the model's kind of examples.
+    """
+    traits = model_traits(model)
+    check_fit(model, traits.data_set, pinned)
+    parameters: dict[str, Any] = {"base": pinned.base, "revision": pinned.revision, "digest": pinned.digest}
+    parameters["lora"] = LoraParameters().model_dump(exclude_none=True) if lora else None
+    return {
+        "rounds": 5 if traits.generates_text else 10,
+        "model": {"name": model, "parameters": {name: value for name, value in parameters.items() if value}},
+        "training": {
+            "epochs": 1,
+            "batchSize": 4 if traits.generates_text else 16 if traits.data_set == "texts" else 32,
+            "learningRate": _learning_rate(pinned, lora=lora),
+            "learningRateSchedule": {"name": "Cosine"},
+            "optimizer": {"name": "Adam"},
+        },
+        "objective": {"metric": "loss", "mode": "Min"}
+        if traits.generates_text
+        else {"metric": "accuracy", "mode": "Max"},
+    }
+
+
+def _learning_rate(pinned: PinnedBase, *, lora: bool) -> float:
+    architecture = str(pinned.config.get("architecture" if pinned.is_timm else "model_type"))
+    if any(name in architecture for name in CONVOLUTIONAL):
+        return 0.002 if lora else 0.001
+    return 0.0005 if lora else 0.00005

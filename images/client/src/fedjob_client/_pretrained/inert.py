@@ -1,0 +1,42 @@
+"""Find the settings with which a base would make its library run code, or read other files than the pinned ones."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+_CODE: Final = frozenset({"auto_map", "custom_pipelines", "trust_remote_code", "custom_generate"})
+_OTHER_FILES: Final = frozenset(
+    {"transformers_weights", "configuration_files", "fast_tokenizer_files", "use_pretrained_backbone", "gguf_file"}
+)
+_OTHER_WEIGHTS: Final = re.compile(r"pretrained|checkpoint|path|file|cache_dir")
+"""Arguments of ``timm.create_model`` that load weights, which may be pickles."""
+_OWN_KERNELS: Final = (None, "eager", "sdpa", "flash_attention_2", "flex_attention", "grouped_mm", "batched_mm")
+"""Any other implementation is the name of a repository with code."""
+_KERNEL_KEY: Final = re.compile(r"(attn|experts)_implementation(_internal)?$")
+
+
+def problems(settings: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the reasons to refuse the content of one of a base's files of settings."""
+    for key, value in _entries(settings):
+        if (key in _CODE and value) or (_KERNEL_KEY.search(key) and value not in _OWN_KERNELS):
+            yield f"asks for code of its own ({key}), which is never run"
+        elif key in _OTHER_FILES and value:
+            yield f"refers to other files ({key}), which cannot be pinned"
+        elif key == "quantization_config" and value:
+            yield "describes quantised weights, which cannot be trained"
+        elif key == "architecture" and isinstance(value, str) and not re.fullmatch(r"[\w.-]+", value):
+            yield "refers to another model (architecture), which cannot be pinned"
+        elif key == "model_args" and any(_OTHER_WEIGHTS.search(name) for name, _ in _entries(value)):
+            yield "refers to other weights (model_args), which cannot be pinned"
+
+
+def _entries(settings: object) -> Iterator[tuple[str, Any]]:
+    """Yield keys and values at any depth, except for the names of classes."""
+    waiting = [settings]
+    while waiting:
+        item = waiting.pop()
+        if isinstance(item, Mapping):
+            yield from item.items()
+            waiting += [value for key, value in item.items() if key != "label2id"]
+        elif isinstance(item, list):
+            waiting += item
