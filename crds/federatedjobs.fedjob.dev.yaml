@@ -389,6 +389,18 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                     default: {}
+                  mixedPrecision:
+                    description: 'With PyTorch: compute the forward passes of a training in BFloat16 or Float16. Default:
+                      in the model''s type.'
+                    type: string
+                    enum:
+                    - BFloat16
+                    - Float16
+                  gradientAccumulation:
+                    description: 'With PyTorch: batches whose gradients make one step. Default 1.'
+                    type: integer
+                    minimum: 1
+                    maximum: 100000
                   learningRateSchedule:
                     description: 'Schedule of the learning rate over the rounds. Default: constant.'
                     type: object
@@ -434,6 +446,16 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   fieldPath: .parameters
+                - rule: has(self.mixedPrecision) == has(oldSelf.mixedPrecision) && (!has(self.mixedPrecision) || self.mixedPrecision
+                    == oldSelf.mixedPrecision)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .mixedPrecision
+                - rule: has(self.gradientAccumulation) == has(oldSelf.gradientAccumulation) && (!has(self.gradientAccumulation)
+                    || self.gradientAccumulation == oldSelf.gradientAccumulation)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .gradientAccumulation
                 - rule: has(self.learningRateSchedule) == has(oldSelf.learningRateSchedule)
                   message: cannot be changed
                   reason: FieldValueForbidden

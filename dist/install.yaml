@@ -816,9 +816,9 @@ spec:
                     minimum: 1
                     type: integer
                   name:
-                    description: A built-in data set (cifar10, csv, digits, mnist,
-                      npz, synthetic-linear, synthetic-logistic, table), or any name
-                      if all groups have a custom trainer.
+                    description: A built-in data set (cifar10, csv, digits, images,
+                      mnist, npz, synthetic-linear, synthetic-logistic, table, texts),
+                      or any name if all groups have a custom trainer.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -1296,9 +1296,9 @@ spec:
                     minimum: 1
                     type: integer
                   name:
-                    description: A built-in model (cnn, cox, linear, logistic, mlp,
-                      none, poisson, softmax), or any name if all groups have a custom
-                      trainer.
+                    description: A built-in model (cnn, cox, image-classifier, language-model,
+                      linear, logistic, mlp, none, poisson, softmax, text-classifier),
+                      or any name if all groups have a custom trainer.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
@@ -2065,6 +2065,12 @@ spec:
                     maximum: 1000000
                     minimum: 1
                     type: integer
+                  gradientAccumulation:
+                    description: 'With PyTorch: batches whose gradients make one step.
+                      Default 1.'
+                    maximum: 100000
+                    minimum: 1
+                    type: integer
                   learningRate:
                     default: 0.1
                     description: Learning rate, more than 0. Default 0.1.
@@ -2103,6 +2109,13 @@ spec:
                       message: cannot be changed
                       reason: FieldValueForbidden
                       rule: self.parameters == oldSelf.parameters
+                  mixedPrecision:
+                    description: 'With PyTorch: compute the forward passes of a training
+                      in BFloat16 or Float16. Default: in the model''s type.'
+                    enum:
+                    - BFloat16
+                    - Float16
+                    type: string
                   optimizer:
                     default:
                       name: SGD
@@ -2159,6 +2172,17 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   rule: self.parameters == oldSelf.parameters
+                - fieldPath: .mixedPrecision
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.mixedPrecision) == has(oldSelf.mixedPrecision) &&
+                    (!has(self.mixedPrecision) || self.mixedPrecision == oldSelf.mixedPrecision)
+                - fieldPath: .gradientAccumulation
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.gradientAccumulation) == has(oldSelf.gradientAccumulation)
+                    && (!has(self.gradientAccumulation) || self.gradientAccumulation
+                    == oldSelf.gradientAccumulation)
                 - fieldPath: .learningRateSchedule
                   message: cannot be changed
                   reason: FieldValueForbidden

@@ -1,12 +1,13 @@
 """Settings of the local training, for the manifest, the programs and trainers."""
 
 from collections.abc import Mapping
+from enum import StrEnum
 from types import MappingProxyType
 from typing import Annotated, Final
 
 from pydantic import Field
 
-from fedjob_protocol.wire import FreeForm, Identifier, Message, Number, Whole
+from fedjob_protocol.wire import FreeForm, Identifier, Message, Number, Whole, is_absent
 
 
 class Optimizer(Message):
@@ -17,6 +18,13 @@ class Optimizer(Message):
     parameters: Mapping[str, Number] = Field(default={}, max_length=64)
     """Of SGD: momentum, weightDecay. Of Adam: beta1, beta2, epsilon, weightDecay. Default momentum 0, beta1 0.9, beta2
     0.999, epsilon 1e-8, weightDecay 0."""
+
+
+class Precision(StrEnum):
+    """Type in which mixed precision computes. Weights and updates keep their own."""
+
+    BFLOAT16 = "BFloat16"
+    FLOAT16 = "Float16"
 
 
 class TrainingSettings(Message):
@@ -32,6 +40,11 @@ class TrainingSettings(Message):
     """The optimizer. Default SGD."""
     parameters: FreeForm = Field(default={})
     """Parameters of your own trainer. Default: none."""
+    # An older client refuses a task with one of the following, instead of training without it.
+    mixed_precision: Precision | None = Field(default=None, exclude_if=is_absent)
+    """With PyTorch: compute the forward passes of a training in BFloat16 or Float16. Default: in the model's type."""
+    gradient_accumulation: Annotated[int, Whole(1, 100_000)] | None = Field(default=None, exclude_if=is_absent)
+    """With PyTorch: batches whose gradients make one step. Default 1."""
 
 
 class TrainingConfig(TrainingSettings):

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias
 from pydantic import BaseModel, ValidationError
 
 from fedjob_operator.api._federation_rules import federation_contradictions, unapprovable
+from fedjob_operator.api._torch_rules import torch_problems
 from fedjob_operator.api.privacy_rules import privacy_contradictions, privacy_problems
 from fedjob_operator.api.problems import UNKNOWN, Problem, field_names, not_built_in, path_of, problems_of, show
 from fedjob_operator.api.resolve import (
@@ -106,6 +107,7 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield from _named(path, own.name, own.parameters or {}, DATA_SETS)
         elif own is not None and own.parameters is not None and spec.data is not None and spec.data.name in DATA_SETS:
             yield from parameter_problems(f"{path}.parameters", own.parameters, DATA_SETS[spec.data.name])
+    yield from torch_problems(spec)
 
 
 # Contradictions in a spec

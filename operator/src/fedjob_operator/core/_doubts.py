@@ -20,6 +20,8 @@ SETTINGS: Final[Mapping[str, tuple[str, str]]] = {
     "batch_size": ("training.batchSize", "config.batch_size"),
     "learning_rate": ("training.learningRate", "config.learning_rate"),
     "optimizer": ("training.optimizer", "config.optimizer"),
+    "mixed_precision": ("training.mixedPrecision", "config.mixed_precision"),
+    "gradient_accumulation": ("training.gradientAccumulation", "config.gradient_accumulation"),
 }
 """For each name in `TrainingReport.unread`: the setting in a manifest, and how a trainer gets it."""
 SCHEDULE: Final = {"learning_rate": ("training.learningRateSchedule", "config.learning_rate in every round")}

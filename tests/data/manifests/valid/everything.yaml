@@ -25,6 +25,8 @@ spec:
     optimizer: {name: SGD, parameters: {momentum: 0.9}}
     learningRateSchedule: {name: Cosine, parameters: {minLearningRate: 0.001}}
     parameters: {labelSmoothing: 0.1}
+    mixedPrecision: BFloat16
+    gradientAccumulation: 2
   strategy: {name: FedAvg, weighting: Uniform, maxWeightRatio: 2.5, maxExamples: 5000, parameters: {}}
   roundPolicy:
     clientsPerRound: 50%

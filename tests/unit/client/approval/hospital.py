@@ -51,7 +51,8 @@ DIGEST = f"sha256:{'1' * 64}"
 OTHER_VALUES = {
     **dict.fromkeys(["code", "init_from", "model_digest"], DIGEST),
     **dict.fromkeys(["path", "trainer_path", "model_file"], "elsewhere"),
-    **dict.fromkeys(["max_train_samples", "max_test_samples", "epochs", "hosts"], 2),
+    **dict.fromkeys(["max_train_samples", "max_test_samples", "epochs", "hosts", "gradient_accumulation"], 2),
+    "mixed_precision": "BFloat16",
     "trainer": "own:Trainer",
     "model_url": "http://127.0.0.1/model",
     "partition": {"scheme": "IID", "index": 0, "count": 2},

@@ -19,6 +19,7 @@ from fedjob_client.randomness import seed_training
 from fedjob_client.torch import _single_rows, fates, state_dict
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
 from fedjob_client.torch._scratch import ScratchBuffers
+from fedjob_client.torch._stepper import Stepper
 from fedjob_client.torch.device import choose_device, devices_of_steps
 from fedjob_client.torch.proximal import check_term, each_step
 from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
@@ -26,6 +27,7 @@ from fedjob_client.torch.tensors import _set_modes, from_array, in_mode, stored_
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.training import Precision
 
 MODULE_BOOKKEEPING: Final = frozenset(vars(torch.nn.Module()))
 """PyTorch's own attributes of every module."""
@@ -236,10 +238,12 @@ class TorchTrainer:
             The number of training examples, which is the weight of the update, and metrics by name.
         """
         loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
-        loader, optimizer = in_whole_batches(loader), self._new_optimizer(config)
+        parameters = [item for item in self.model.parameters() if item.requires_grad]
+        loader = in_whole_batches(loader)
+        stepper = Stepper(self._new_optimizer(parameters, config), parameters, self.device, config)
         sums, skipped = Means(), 0
         for epoch in range(1, config.epochs + 1):
-            before, (sums, skipped) = sums.count, self._train_epoch(loader, optimizer)
+            before, (sums, skipped) = sums.count, self._train_epoch(loader, stepper)
             if before and not sums.count:
                 raise DataError(
                     f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
@@ -369,32 +373,32 @@ class TorchTrainer:
         kind = next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
         return x.to(kind) if x.is_floating_point() else x
 
-    def _new_optimizer(self, config: TrainConfig) -> Any:
-        parameters = [item for item in self.model.parameters() if item.requires_grad]
+    def _new_optimizer(self, parameters: Sequence[Any], config: TrainConfig) -> Any:
         is_own = getattr(self.make_optimizer, "__func__", None) is not TorchTrainer.make_optimizer
         is_plain = not is_own and config.optimizer.name == "SGD" and not config.optimizer.parameters
+        is_plain &= config.mixed_precision is not Precision.FLOAT16  # its scaler needs a real optimizer
         if is_plain and PlainSgd.fits(parameters):  # which it does not with the hook on gradients
             return PlainSgd(parameters, config.learning_rate, config.check_cancelled)
         return self.make_optimizer(parameters, config)
 
-    def _train_epoch(self, loader: Iterable[Any], optimizer: Any) -> tuple[Means, int]:
+    def _train_epoch(self, loader: Iterable[Any], stepper: Stepper) -> tuple[Means, int]:
         """Return the metrics of an epoch, and the number of rows that it has left out."""
         self.model.train()
         sums, skipped = Means(), 0
         for batch in loader:
-            optimizer.zero_grad()
             forward, rows = partial(self.forward, on_device(self.device, batch)), self.count(batch)
-            result = _single_rows.unless_refused(self.model, forward) if rows == 1 else forward()
+            with stepper.batch():
+                result = _single_rows.unless_refused(self.model, forward) if rows == 1 else forward()
+                loss: Any = None if result is None else self.loss(*result)
             if result is None:
                 if skipped:
                     raise TrainerError("BatchNorm cannot train on batches of one row; raise spec.training.batchSize")
                 skipped = 1
                 continue
             outputs, targets = result
-            loss = self.loss(outputs, targets)
-            loss.backward()
-            optimizer.step()
+            stepper.backward(loss, rows)
             sums.add({"loss": loss.detach(), **self.metrics(outputs.detach(), targets)}, rows)
+        stepper.step()
         return sums, skipped
 
     def load(self, params: Params) -> None:

@@ -144,7 +144,9 @@ def _training(analysis: Analysis) -> Iterator[str]:
         f"Passes over the rows in each round: {training.epochs}, in batches of {training.batch_size}, "
         f"with {training.optimizer.name} and a learning rate of {rate}"
     )
-    others = {"optimizer": training.optimizer.parameters, "mu": training.proximal_mu, "trainer": training.parameters}
+    others: dict[str, object] = {"optimizer": training.optimizer.parameters, "mu": training.proximal_mu}
+    others |= {"trainer": training.parameters}
+    others |= {"mixedPrecision": training.mixed_precision, "gradientAccumulation": training.gradient_accumulation}
     if given := {name: value for name, value in others.items() if value}:
         yield f"Further settings of the training: {_literal(given)}"
     weights = "equally" if analysis.weighting is Weighting.UNIFORM else "by their numbers of rows"

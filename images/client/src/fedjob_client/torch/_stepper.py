@@ -1,0 +1,72 @@
+"""From the losses of batches to the steps of an optimizer, with mixed precision and gradient accumulation."""
+
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any, Final
+
+import torch
+
+from fedjob_client.errors import SettingsError
+from fedjob_client.trainer import TrainConfig
+from fedjob_protocol.training import Precision
+
+FIRST_SCALE: Final = 1024.0
+"""Each round begins with it. PyTorch's default would skip the first steps of every round, until it has come down."""
+_TYPES: Final = {Precision.BFLOAT16: torch.bfloat16, Precision.FLOAT16: torch.float16}
+
+
+class Stepper:
+    """Steps an optimizer after every ``training.gradientAccumulation`` batches, as if they were one.
+
+    Raises:
+        SettingsError: The parameters or the device do not allow ``training.mixedPrecision``.
+    """
+
+    def __init__(self, optimizer: Any, parameters: Sequence[Any], device: Any, config: TrainConfig) -> None:
+        self._optimizer, self._parameters, self._device = optimizer, parameters, device
+        self._precision, self._batches = config.mixed_precision, config.gradient_accumulation or 1
+        self._sizes: list[int] = []
+        """Examples of each batch since the last step."""
+        self._scaler: Any = None
+        if self._precision is Precision.BFLOAT16 and device.type == "cuda" and not torch.cuda.is_bf16_supported():
+            raise SettingsError("training.mixedPrecision: this GPU has no BFloat16; use Float16")
+        if self._precision is Precision.FLOAT16:
+            if any(item.dtype in _TYPES.values() for item in parameters):
+                remedy = "keep them in float32, or use BFloat16"
+                raise SettingsError(f"training.mixedPrecision: Float16 cannot train parameters of 16 bits; {remedy}")
+            self._scaler = torch.amp.GradScaler(device.type, init_scale=FIRST_SCALE)
+
+    def batch(self) -> AbstractContextManager[Any]:
+        """Begin a batch, and return the context for its forward pass and its loss."""
+        if not self._sizes:
+            self._optimizer.zero_grad()
+        return torch.autocast(self._device.type, _TYPES[self._precision]) if self._precision else nullcontext()
+
+    def backward(self, loss: Any, examples: int) -> None:
+        """Add the gradient of a batch's mean loss, and step if it is the last of its group."""
+        self._sizes.append(max(examples, 1))
+        if self._batches > 1:
+            loss = loss * (self._sizes[-1] / self._expected)
+        (self._scaler.scale(loss) if self._scaler else loss).backward()
+        if len(self._sizes) == self._batches:
+            self.step()
+
+    def step(self) -> None:
+        """Step with the batches so far, if there are any."""
+        if not self._sizes:
+            return
+        if (factor := self._expected / sum(self._sizes)) != 1:
+            for item in self._parameters:
+                if item.grad is not None:
+                    item.grad.mul_(factor)
+        self._sizes.clear()
+        if self._scaler:
+            self._scaler.step(self._optimizer)
+            self._scaler.update()
+        else:
+            self._optimizer.step()
+
+    @property
+    def _expected(self) -> int:
+        """The examples of a step, if all its batches are like the first."""
+        return self._sizes[0] * self._batches

@@ -1,0 +1,91 @@
+"""Mixed precision and gradient accumulation in the default loop of `TorchTrainer`."""
+
+import numpy as np
+import pytest
+import torch
+from torch import nn
+from torch.utils.data import DataLoader, TensorDataset
+
+from fedjob_client._watched import WatchedConfig, unread_training
+from fedjob_client.errors import SettingsError
+from fedjob_client.torch import TorchTrainer
+from fedjob_client.trainer import TrainConfig
+from tests.unit.client.builders import a_context
+
+RANDOM = torch.Generator().manual_seed(3)
+X, Y = torch.randn(23, 5, generator=RANDOM), torch.randint(3, (23,), generator=RANDOM)
+
+
+class Net(TorchTrainer):
+    def make_model(self):
+        return nn.Sequential(nn.Linear(5, 8), nn.Tanh(), nn.Linear(8, 3))
+
+    def make_loader(self, split, batch_size, generator=None):
+        return DataLoader(TensorDataset(X, Y), batch_size)
+
+
+def trained(kind=Net, **settings):
+    trainer = kind(a_context())
+    return trainer.train(trainer.init(1), TrainConfig(round=1, epochs=2, **settings))
+
+
+def flat(update):
+    return np.concatenate([array.ravel() for array in update.delta.values()])
+
+
+@pytest.mark.parametrize("settings", [{}, {"proximal_mu": 0.5}, {"optimizer": {"name": "Adam"}}, {"correction": {}}])
+@pytest.mark.parametrize(("size", "batches"), [(3, 3), (4, 2), (5, 100)])
+def test_accumulated_batches_step_like_one_large_batch(size, batches, settings):
+    whole = trained(batch_size=size * batches, **settings)
+    parts = trained(batch_size=size, gradient_accumulation=batches, **settings)
+    np.testing.assert_allclose(flat(parts), flat(whole), atol=1e-5)
+    assert (parts.num_examples, parts.step_sizes) == (23, whole.step_sizes)
+    assert parts.metrics == pytest.approx(whole.metrics, abs=1e-5)
+
+
+@pytest.mark.parametrize(("precision", "dtype"), [("BFloat16", torch.bfloat16), ("Float16", torch.float16)])
+def test_mixed_precision_equals_the_loop_of_pytorch_s_recipe(precision, dtype):
+    trainer = Net(a_context())
+    params = trainer.init(1)
+    trainer.load(params)
+    optimizer = torch.optim.SGD(trainer.model.parameters(), 0.1)
+    scaler = torch.amp.GradScaler("cpu", init_scale=1024, enabled=dtype is torch.float16)
+    for x, y in 2 * list(trainer.make_loader("train", 4)):
+        optimizer.zero_grad()
+        with torch.autocast("cpu", dtype):
+            loss = nn.functional.cross_entropy(trainer.model(x), y)
+        scaler.scale(loss).backward()
+        scaler.step(optimizer)
+        scaler.update()
+    update = trained(batch_size=4, mixed_precision=precision)
+    for name, value in trainer.model.state_dict().items():
+        np.testing.assert_array_equal(update.delta[name], value.numpy() - params[name])
+    assert not np.array_equal(flat(update), flat(trained(batch_size=4)))
+
+
+def test_the_scaled_loss_leaves_the_proximal_term_as_it_is():
+    settings = {"batch_size": 4, "gradient_accumulation": 2, "proximal_mu": 3}
+    np.testing.assert_allclose(
+        flat(trained(mixed_precision="Float16", **settings)), flat(trained(**settings)), atol=2e-4
+    )
+
+
+def test_float16_refuses_parameters_that_it_cannot_scale():
+    class Half(Net):
+        def make_model(self):
+            return super().make_model().half()
+
+    with pytest.raises(SettingsError, match="keep them in float32"):
+        trained(Half, mixed_precision="Float16")
+
+
+def test_an_own_loop_that_ignores_the_settings_is_noticed():
+    class Own(Net):
+        def fit(self, config):
+            return 1, {}
+
+    config = TrainConfig(round=1, mixed_precision="BFloat16", gradient_accumulation=2)
+    for kind, expected in ((Net, []), (Own, ["mixed_precision", "gradient_accumulation"])):
+        trainer, reads = kind(a_context()), set()
+        trainer.train(trainer.init(1), WatchedConfig.of(config, reads))
+        assert unread_training(config, reads) == expected
