@@ -5,9 +5,11 @@ from pathlib import Path
 from typing import Final
 
 from fedjob_operator.adapters.local import trainer_libraries
+from fedjob_operator.api.resolve import built_in_model
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import needs_evaluator
 from fedjob_protocol.forkserver import ForkServer
+from fedjob_protocol.tables.summary import IMAGES
 
 GPU_DEVICES: Final = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 """Of NVIDIA's driver, of WSL, and of ROCm."""
@@ -15,7 +17,8 @@ GPU_DEVICES: Final = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 
 def libraries_of(job: FederatedJob, import_path: str) -> list[str]:
     """Return the large libraries of the trainers in some folders, which are given as in ``PYTHONPATH``."""
-    return sorted({name for folder in import_path.split(os.pathsep) for name in trainer_libraries(job, Path(folder))})
+    found = {name for folder in import_path.split(os.pathsep) for name in trainer_libraries(job, Path(folder))}
+    return sorted(found | ({"torch"} if built_in_model(job.spec).data_set else set()))
 
 
 def preload(forks: ForkServer, job: FederatedJob, import_path: str) -> None:
@@ -27,4 +30,13 @@ def preload(forks: ForkServer, job: FederatedJob, import_path: str) -> None:
     # driver for GPUs, no forked process can use them.
     if "torch" in libraries and not any(Path(device).exists() for device in GPU_DEVICES):
         libraries.append("torch._dynamo")
+        libraries += _of_pretrained_model(job)  # they import it too
     forks.load_later(libraries, after_starts=job.spec.aggregator.replicas)
+
+
+def _of_pretrained_model(job: FederatedJob) -> list[str]:
+    data_set = built_in_model(job.spec).data_set
+    if data_set is None:
+        return []
+    has_lora = job.spec.model.parameters.get("lora") is not None
+    return ["transformers.modeling_utils", *["timm"] * (data_set == IMAGES), *["peft"] * has_lora]

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client._pretrained.factory import pretrained_factory
 from fedjob_client._sgd import StepSize, needs_sgd
 from fedjob_client.cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
 from fedjob_client.data._sparse import is_sparse
@@ -23,11 +24,11 @@ from fedjob_client.models.model import Gradient, GradientDescent, Model, Shapes,
 from fedjob_client.models.ranking import class_metrics, class_sums, concordance_sums
 from fedjob_client.models.softmax import known_classes
 from fedjob_client.models.weighted import weighted_gradient
-from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
+from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, TrainerFactory, Update
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.aggregator_api import MAX_LABELS
 from fedjob_protocol.builtin import MODELS, implementation
-from fedjob_protocol.config import Device, Role
+from fedjob_protocol.config import ClientConfig, Device, Role
 from fedjob_protocol.errors import shortened
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import Outcome
@@ -56,6 +57,11 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
     settings = read_parameters(kind, parameters, where="model.parameters", error=SettingsError)
     model: Model = make(settings) if kind.model_fields else make()
     return model
+
+
+def built_in_factory(config: ClientConfig) -> TrainerFactory:
+    """Return the factory of the trainer of a built-in model; raise `ClientError` if a pretrained one cannot be used."""
+    return pretrained_factory(config) if model_traits(config.model.name).data_set else BuiltinTrainer.from_context
 
 
 class BuiltinTrainer:

@@ -7,6 +7,7 @@ from fedjob_client.cuda.choice import expected_problem, simple_problem
 from fedjob_client.local.training import trainer_backend
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import ClientConfig, Device, Role
 
 Placement: TypeAlias = tuple[Literal["cpu", "gpu"], str | None]
@@ -26,7 +27,7 @@ def job_placement(config: ClientConfig, trainer: Trainer) -> Placement:
         return trainer_backend(trainer), None
     if not config.traits.trains:
         return "cpu", f"the strategy {config.site_algorithm.name} runs on the CPU only"
-    if config.trainer is None and config.role is not Role.TRAINER:
+    if _uses_numpy(config) and config.role is not Role.TRAINER:
         return "cpu", "built-in models evaluate and predict on the CPU only"
     if isinstance(trainer, TableTrainer) and trainer.preparation is None:
         return _placed(_before_survey(config, trainer))
@@ -35,8 +36,12 @@ def job_placement(config: ClientConfig, trainer: Trainer) -> Placement:
     return "cpu", str(getattr(trainer, "device_problem", None) or UNTOLD)
 
 
+def _uses_numpy(config: ClientConfig) -> bool:
+    return config.trainer is None and not model_traits(config.model.name).data_set
+
+
 def _before_survey(config: ClientConfig, trainer: TableTrainer) -> str | None:
-    if config.trainer is not None:
+    if not _uses_numpy(config):
         return expected_problem(None)
     if trainer.site.design.class_weights or trainer.site.design.is_balanced:
         return WEIGHTS_NEED_CPU

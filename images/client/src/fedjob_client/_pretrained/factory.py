@@ -1,0 +1,33 @@
+"""Choose the trainer of a pretrained model, and fetch its base once for a process."""
+
+from functools import partial
+from pkgutil import resolve_name
+
+from fedjob_client._pretrained import bases, libraries
+from fedjob_client.data.parameters import read_parameters
+from fedjob_client.errors import SettingsError
+from fedjob_client.trainer import TrainerFactory
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.builtin import MODELS, implementation
+from fedjob_protocol.config import ClientConfig, Role
+from fedjob_protocol.privacy.settings import PrivacyUnit, differential
+
+
+def pretrained_factory(config: ClientConfig) -> TrainerFactory:
+    """Return the factory of a job's trainer. Download and imports take their time now, and not in a round.
+
+    Raises:
+        ClientError: The job cannot work, a library is missing, or the base cannot be used.
+    """
+    name, data_set = config.model.name, model_traits(config.model.name).data_set
+    if config.role is not Role.SERVER and config.data.name != data_set:
+        raise SettingsError(f"model {name}: needs the data set {data_set}, not {config.data.name}; use another model")
+    if not config.traits.trains:
+        raise SettingsError(f"model {name}: {config.site_algorithm.name} does not train it; use FedAvg")
+    if differential(config.privacy, PrivacyUnit.RECORD):
+        raise SettingsError(f"model {name}: has no differential privacy for records; use unit Client, or secure sums")
+    settings = read_parameters(MODELS[name], config.model.parameters, where="model.parameters", error=SettingsError)
+    libraries.require(libraries.TRAINING, f"model {name}")
+    base = bases.verified(settings)
+    bases.check_fit(name, data_set, base)
+    return partial(resolve_name(implementation(name).trainer), base=base, settings=settings)

@@ -1,0 +1,168 @@
+"""The part that the trainers of all pretrained models share."""
+
+import copy
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, ClassVar, Final, Literal
+
+import torch
+import transformers
+from typing_extensions import override
+
+from fedjob_client._pretrained.bases import PinnedBase
+from fedjob_client._pretrained.lora import with_adapters
+from fedjob_client.errors import ClientError, SettingsError, one_line
+from fedjob_client.models._pretrained import PretrainedParameters
+from fedjob_client.torch.trainer import TorchTrainer
+from fedjob_client.trainer import ClientContext, Params
+from fedjob_protocol.errors import shortened
+
+SplitName = Literal["train", "test"]
+INERT: Final = {"trust_remote_code": False, "local_files_only": True}
+"""Arguments of every ``from_pretrained``."""
+
+
+class PretrainedTrainer(TorchTrainer, ABC):
+    """Fine-tunes a model of transformers. A batch is a dict of the module's arguments, and ``labels``.
+
+    Raises:
+        ClientError: The base cannot be loaded, or does not fit the model or the data.
+    """
+
+    auto_class: ClassVar[str]
+    """The class of transformers that finds the module for a base."""
+    evaluation_rows: ClassVar[int] = 32
+    """Examples in a batch that is not trained on. The usual number is too large for these models."""
+
+    def __init__(self, context: ClientContext, base: PinnedBase, settings: PretrainedParameters) -> None:
+        self.data = context.load_data()
+        self.context, self.base, self.base_digest, self._lora = context, base, base.digest, settings.lora
+        self._check_data()
+        os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # its threads would ignore the client's share
+        with self._reading() as folder:
+            self.processor = self._load_processor(folder, self._load_config(folder))
+        if self._lora:
+            vars(self)["shared"] = "trainable"
+        super().__init__(context)
+        with torch.no_grad():
+            context.once("the base computes", self._try_out)
+        self.model.train()
+
+    @abstractmethod
+    def _check_data(self) -> None:
+        """Raise `ClientError` if the data are of another kind than the model learns from."""
+
+    @abstractmethod
+    def _load_processor(self, folder: Path, config: Any) -> Any:
+        """Return the tokenizer or image processor."""
+
+    @abstractmethod
+    def _try_out(self) -> None:
+        """Raise `SettingsError` unless the module, which is in evaluation mode, computes as the trainer expects."""
+
+    @abstractmethod
+    def _batch(self, items: Sequence[Any]) -> dict[str, Any]:
+        """Return the tensors for some examples. Training, evaluation and prediction all use it."""
+
+    def _load_config(self, folder: Path) -> Any:
+        return transformers.AutoConfig.from_pretrained(folder, **INERT)
+
+    def _renew_head(self, model: Any, absent: set[str]) -> list[str]:  # noqa: ARG002 - for classifiers
+        """Initialise the layers that are specific to the job's classes, and return the names of all new layers."""
+        return []
+
+    def _rows(self, split: SplitName) -> Sequence[int]:
+        """Return the positions of the examples that can be used."""
+        return range(len(getattr(self.data, split)))
+
+    @contextmanager
+    def _reading(self) -> Iterator[Path]:
+        """Give the folder of the base, and explain the errors of reading it."""
+        try:
+            with _quiet(), self.base.isolated() as folder:
+                yield folder
+        except (ClientError, MemoryError):
+            raise
+        except Exception as error:  # transformers raises errors of many types
+            raise SettingsError(
+                f"base {self.base.base}: transformers cannot load it as {self.context.model.name} "
+                f"({one_line(error)[:300]}); choose another base"
+            ) from error
+
+    @override
+    def make_model(self) -> Any:
+        with self._reading() as folder:
+            model, found = getattr(transformers, self.auto_class).from_pretrained(
+                folder,
+                config=self._load_config(folder),
+                dtype=torch.float32,  # small steps would vanish in the 16 bits that many bases are stored in
+                use_safetensors=True,
+                ignore_mismatched_sizes=True,
+                output_loading_info=True,
+                **INERT,
+            )
+        model.name_or_path = model.config.name_or_path = self.base.base
+        absent = {*found["missing_keys"], *(key for key, *_ in found["mismatched_keys"])}
+        absent &= dict(model.named_parameters(remove_duplicate=False)).keys()
+        new = self._renew_head(model, absent)
+        if random := sorted(key for key in absent if not key.startswith(tuple(f"{name}." for name in new))):
+            raise SettingsError(
+                f"base {self.base.base}: has no weights for {shortened(random, 3)}, which would be random; choose a "
+                f"base that was trained for {self.context.model.name}"
+            )
+        return (with_adapters(model, self._lora, new) if self._lora else model).eval()
+
+    @override
+    def make_loader(self, split: SplitName, batch_size: int, generator: Any = None) -> Iterable[Any]:
+        examples = getattr(self.data, split)
+
+        def collate(rows: list[int]) -> dict[str, Any]:
+            return {"labels": torch.from_numpy(examples.y[rows])} | self._batch([examples.x[row] for row in rows])
+
+        size, is_training = batch_size if split == "train" else self.evaluation_rows, split == "train"
+        loader: Iterable[Any] = torch.utils.data.DataLoader(
+            self._rows(split), size, shuffle=is_training, generator=generator, collate_fn=collate
+        )
+        return loader
+
+    def save_pretrained(self, params: Params, folder: Path, class_names: Sequence[str] | None = None) -> None:
+        """Write a folder that ``transformers.pipeline`` loads: weights with merged adapters, labels and processor."""
+        self.load(params)
+        model = copy.deepcopy(self.model).merge_and_unload() if self._lora else self.model
+        if class_names is not None and self.data.num_classes is not None:
+            name_classes(model.config, class_names)
+        with self._reading() as source:  # some tokenizers copy a file of the base
+            processor = self._load_processor(source, model.config)
+            with _unexplained():
+                model.save_pretrained(folder)
+                processor.save_pretrained(folder)
+
+
+def name_classes(config: Any, names: Sequence[str]) -> None:
+    """Replace the classes of a configuration."""
+    config.id2label, config.label2id = dict(enumerate(names)), {name: at for at, name in enumerate(names)}
+
+
+@contextmanager
+def _unexplained() -> Iterator[None]:
+    """Keep a failure to write from being blamed on the base."""
+    try:
+        yield
+    except Exception as error:  # safetensors has its own errors for a full disk
+        raise ClientError(f"the model cannot be written: {one_line(error)}") from error
+
+
+@contextmanager
+def _quiet() -> Iterator[None]:
+    """Hide progress bars, and the report about the new head, which `make_model` checks itself."""
+    logs = transformers.utils.logging
+    level = logs.get_verbosity()
+    logs.disable_progress_bar()
+    logs.set_verbosity_error()
+    try:
+        yield
+    finally:
+        logs.set_verbosity(level)

@@ -1,0 +1,193 @@
+"""The trainers of the pretrained models, compared with what transformers computes from the folder that they save."""
+
+from functools import cache
+
+import numpy as np
+import pytest
+import torch
+import transformers
+
+from fedjob_client._pretrained.tokens import tokens_of
+from fedjob_client.builtin import built_in_factory
+from fedjob_client.data.dataset import Dataset, Split
+from fedjob_client.data.examples import LazyExamples, PromptAnswer
+from fedjob_client.errors import DataError, SettingsError
+from fedjob_client.trainer import ClientContext, EvalConfig, TrainConfig, make_trainer
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.config import ClientConfig, Device, Role
+from tests.adapters import tiny_bases
+
+IMAGE, TEXT, LANGUAGE = "image-classifier", "text-classifier", "language-model"
+NAMES = ["red", "green", "blue"]
+EVALUATION = EvalConfig(round=1)
+CHAT = [
+    {"role": role, "content": content}
+    for role, content in [("system", "be"), ("user", "hi"), ("assistant", "yo"), ("user", "yo"), ("assistant", "ok")]
+]
+
+
+@pytest.fixture(scope="module")
+def base(tmp_path_factory):
+    return cache(lambda kind: str(tiny_bases.write_base(kind, tmp_path_factory.mktemp(kind))))
+
+
+def dataset(items, labels=None):
+    y = np.array(labels or [0] * len(items), dtype=np.int64)
+    split = Split(x=LazyExamples(items.__getitem__, np.arange(len(items))), y=y)
+    return Dataset.of(split, split, num_classes=labels and max(labels) + 1)
+
+
+def trainer_of(name, data, *, seed=0, role=Role.TRAINER, **parameters):
+    model, source = {"name": name, "parameters": parameters}, {"name": model_traits(name).data_set, "path": "unread"}
+    config = ClientConfig(job_uid="u", job_name="job", name="north", model=model, data=source, role=role)
+    identity = {"index": 0, "name": "north", "group": "clients", "role": role, "device": Device.CPU}
+    context = ClientContext(seed=seed, model=config.model, data=config.data, dataset=data, **identity)
+    return make_trainer(built_in_factory(config), context)
+
+
+def trained(trainer, epochs=6):
+    params = trainer.init(trainer.context.seed)
+    config = TrainConfig(round=1, epochs=epochs, batch_size=6, learning_rate=0.01, optimizer={"name": "Adam"})
+    update = trainer.train(params, config)
+    return {name: params[name] + update.delta[name] for name in params}, update
+
+
+@pytest.mark.parametrize("lora", [None, {"rank": 2}], ids=["whole", "lora"])
+@pytest.mark.parametrize(
+    ("name", "kind", "parameters"),
+    [
+        (IMAGE, "timm", {"imageSize": 40}),
+        (IMAGE, "resnet", {"imageSize": 16}),
+        (IMAGE, "vit", {}),
+        (TEXT, "bert", {"maxLength": 12}),
+        (TEXT, "gpt2", {}),
+    ],
+)
+def test_a_classifier_learns_and_a_pipeline_gives_its_loss(base, tmp_path, name, kind, parameters, lora):
+    items, labels = (tiny_bases.pictures if name == IMAGE else tiny_bases.texts)(36)
+    trainer = trainer_of(name, dataset(items, labels), base=base(kind), lora=lora, **parameters)
+    params, _ = trained(trainer)
+    metrics = trainer.evaluate(params, EVALUATION)
+    assert metrics["loss"] < 0.8 * trainer.evaluate(trainer.init(0), EVALUATION)["loss"]
+
+    def unread():
+        raise AssertionError("a server has no data")
+
+    no_data = Dataset(train=unread, test=unread, count_classes=lambda: 3)
+    server = trainer_of(name, no_data, role=Role.SERVER, base=base(kind), lora=lora, **parameters)
+    server.save_pretrained(params, tmp_path, NAMES)
+    task, options = ("image-classification", {}) if name == IMAGE else ("text-classification", {"truncation": True})
+    answers = transformers.pipeline(task, str(tmp_path), device="cpu")(items, top_k=3, **options)
+    scores = np.array([[{at["label"]: at["score"] for at in answer}[each] for each in NAMES] for answer in answers])
+    assert -np.log(scores[np.arange(36), labels]).mean() == pytest.approx(metrics["loss"], abs=1e-4)
+    np.testing.assert_allclose(server.predict(params, items), scores, atol=1e-4)
+    if "imageSize" in parameters:
+        assert next(iter(trainer.make_loader("test", 1)))["pixel_values"].shape[2:] == (parameters["imageSize"],) * 2
+
+
+@pytest.mark.parametrize("lora", [None, {"rank": 4}], ids=["whole", "lora"])
+@pytest.mark.parametrize("kind", ["gpt2", "llama"])
+def test_a_language_model_has_the_loss_of_transformers_over_the_tokens_of_answers(base, tmp_path, kind, lora):
+    items = [PromptAnswer(text, NAMES[label] * (1 + label)) for text, label in zip(*tiny_bases.texts(18), strict=True)]
+    trainer = trainer_of(LANGUAGE, dataset(items), base=base(kind), lora=lora)
+    params, update = trained(trainer)
+    loss = trainer.evaluate(params, EVALUATION)["loss"]
+    assert loss < 0.9 * trainer.evaluate(trainer.init(0), EVALUATION)["loss"]
+    assert (update.num_examples, trainer.num_test_examples) == (18, 18)
+
+    trainer.save_pretrained(params, tmp_path, None)
+    loaded, losses, counts = transformers.pipeline("text-generation", str(tmp_path), device="cpu"), [], []
+    for prompt, answer in items:
+        parts = (f"u:{prompt}<end>;a:", f"{answer}<end>;") if kind == "llama" else (prompt, f"{answer}<end>")
+        first, second = loaded.tokenizer(list(parts))["input_ids"]
+        found = loaded.model(torch.tensor([first + second]), labels=torch.tensor([[-100] * len(first) + second]))
+        losses.append(found.loss.item())
+        counts.append(len(second))
+    assert np.average(losses, weights=counts) == pytest.approx(loss, abs=1e-4)
+    asked = [{"role": "user", "content": items[0].prompt}] if kind == "llama" else items[0].prompt
+    (told,) = trainer.predict(params, items[:1])
+    (answer,) = loaded(asked, do_sample=False, max_new_tokens=8, return_full_text=False)
+    assert told.startswith(answer["generated_text"])
+
+
+@pytest.mark.parametrize(
+    ("template", "expected"),
+    [
+        (tiny_bases.TEMPLATE, "yo<end>;ok<end>;"),
+        (
+            tiny_bases.TEMPLATE.replace(":{{", ":{{ 'think ' if loop.last and m.role == 'assistant' }}{{"),
+            "yo<end>think ok<end>;",
+        ),
+    ],
+    ids=["usual", "with thoughts in the last turn"],
+)
+def test_only_the_turns_of_the_assistant_are_learned(template, expected):
+    tokenizer = tiny_bases.tokenizer(template=template)
+    tokens = tokens_of(tokenizer, CHAT)
+    assert tokenizer.decode(np.array(tokens.ids)[tokens.is_learned]) == expected
+
+
+def test_a_template_sees_neither_python_nor_the_date():
+    with pytest.raises(DataError, match="SecurityError"):
+        tokens_of(tiny_bases.tokenizer(template="{{ messages.__class__.__name__ }}"), CHAT)
+    tokenizer = tiny_bases.tokenizer(template="{{ strftime_now('%Y') }}" + tiny_bases.TEMPLATE)
+    assert tokenizer.decode(tokens_of(tokenizer, CHAT).ids).startswith("2025s:be")
+
+
+def test_cut_texts_are_counted_and_those_without_an_answer_left_out(base, caplog):
+    items = [PromptAnswer("a", "b"), PromptAnswer("a", "b" * 20), PromptAnswer("a" * 20, "b"), PromptAnswer("c", "d")]
+    _, update = trained(trainer_of(LANGUAGE, dataset(items), base=base("gpt2"), maxLength=8), epochs=1)
+    assert (update.num_examples, update.metrics["truncated"]) == (3, 0.5)
+    assert "cutting 2 of 4 training texts after 8 tokens" in caplog.text
+    assert "leaving out 1 training examples" in caplog.text
+    with pytest.raises(DataError, match=r"none of the training examples .* raise model\.parameters\.maxLength"):
+        trained(trainer_of(LANGUAGE, dataset(items[2:3]), base=base("gpt2"), maxLength=8))
+
+
+@pytest.mark.parametrize("lora", [None, {}], ids=["whole", "lora"])
+def test_the_head_follows_from_the_seed_even_if_the_base_has_as_many_classes(base, lora):
+    data = dataset(*tiny_bases.pictures(6))
+    first, again, other = (
+        trainer_of(IMAGE, data, seed=seed, base=base("timm"), lora=lora, imageSize=32).init(seed) for seed in (1, 1, 2)
+    )
+    np.testing.assert_equal(first, again)
+    differing = {name for name in first if (first[name] != other[name]).any() and "lora_A" not in name}
+    assert [name.partition("timm_model.")[2] for name in differing] == ["fc.weight"]
+    assert any(name.endswith("conv2.weight") for name in first) == (lora is None)
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "parameters", "message"),
+    [
+        (LANGUAGE, "bert", {}, "sees the tokens that it is to predict"),
+        (LANGUAGE, "gpt2", {"maxLength": 65}, "65 is more than the 64 tokens"),
+        (LANGUAGE, "llama", {"lora": {"targets": ["query"]}}, "has no layer query; use some of .*q_proj"),
+        (LANGUAGE, "vit", {}, "has no tokenizer"),
+        (IMAGE, "bert", {}, "has no image processor"),
+        (IMAGE, "vit", {"imageSize": 32}, "remove model.parameters.imageSize"),
+    ],
+)
+def test_a_base_that_does_not_fit_is_refused_at_once(base, name, kind, parameters, message):
+    data = dataset(*tiny_bases.pictures(3)) if name == IMAGE else dataset(["abc"])
+    with pytest.raises(SettingsError, match=message):
+        trainer_of(name, data, base=base(kind), **parameters)
+
+
+def test_a_base_that_lacks_weights_is_refused(tmp_path):
+    folder = tiny_bases.write_base("bert", tmp_path)
+    transformers.AutoConfig.from_pretrained(folder, num_hidden_layers=2).save_pretrained(folder)
+    with pytest.raises(SettingsError, match=r"has no weights for bert\.encoder\.layer\.1\."):
+        trainer_of(TEXT, dataset(*tiny_bases.texts(3)), base=str(folder))
+
+
+@pytest.mark.parametrize(
+    ("name", "data", "message"),
+    [
+        (LANGUAGE, dataset([CHAT]), "the base has no chat template"),
+        (LANGUAGE, dataset(["a", "b"], [0, 1]), "remove data.parameters.label"),
+        (TEXT, dataset(["a"]), "set data.parameters.label"),
+    ],
+)
+def test_examples_of_another_kind_are_refused_at_once(base, name, data, message):
+    with pytest.raises(DataError, match=message):
+        trainer_of(name, data, base=base("gpt2"))
