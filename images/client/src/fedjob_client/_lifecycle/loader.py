@@ -20,7 +20,7 @@ from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step
 from fedjob_client._watched import watched_data
-from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.builtin import built_in_factory
 from fedjob_client.data.csv_order import column_order
 from fedjob_client.data.disclosure import OWN_CLIENT
 from fedjob_client.data.downloads import local_data
@@ -81,7 +81,7 @@ class TrainerLoader:
         self._data = _data_of(config, is_member=bool(settings.server_urls))
         self._provenance = ProvenanceTracker(config, self._data, settings)
         self._data_reads: set[str] = set()
-        self._factory = self._import(config.trainer, config) if config.trainer else BuiltinTrainer.from_context
+        self._factory = self._import(config.trainer, config) if config.trainer else built_in_factory(config)
         if shared_data is not None:
             self._factory = self.bases.wrap(self._factory)
         import_algorithm(config, is_member=bool(settings.server_urls))  # last: it may be in the trainer's module
