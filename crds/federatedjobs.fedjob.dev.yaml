@@ -3038,6 +3038,17 @@ spec:
                       type: string
                       maxLength: 1024
                     x-kubernetes-list-type: atomic
+                  dataSet:
+                    description: '`images` or `texts`; unset for tables.'
+                    type: string
+                    maxLength: 1024
+                  classNames:
+                    description: 'For pictures and texts: the sites'' spelling of each class that differs from its key, for
+                      the model servers.'
+                    type: object
+                    additionalProperties:
+                      type: string
+                      maxLength: 1024
               columns:
                 description: The columns of the data set `csv`; unset for other data.
                 type: object

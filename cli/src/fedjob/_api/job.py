@@ -3,6 +3,7 @@
 import copy
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self, Unpack, cast
@@ -26,12 +27,13 @@ from fedjob._federation.submission import submit_job
 from fedjob._local.code import Code
 from fedjob._local.locations import local_path, location
 from fedjob._manifest.checks import check_here, home_of, own_modules
+from fedjob._manifest.examples import ExamplesRequest, draft_examples
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.privacy_warnings import privacy_warnings
 from fedjob._manifest.reading import check_document, job_document, read_document
 from fedjob._manifest.rehearsal import rehearse
-from fedjob._manifest.tables import Request, draft
+from fedjob._manifest.tables import Draft, Request, draft
 from fedjob._manifest.traits import probed, with_traits
 from fedjob._manifest.trial import run_trial, validated
 from fedjob._manifest.writing import manifest_text
@@ -48,7 +50,7 @@ from fedjob_protocol._study.parameters import StudyParameters
 from fedjob_protocol.algorithms._references import traits_line
 from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.client_api import Survey
-from fedjob_protocol.tables.summary import TABLE, TableSurvey
+from fedjob_protocol.tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
 
 _REPLICAS: Final = "spec.clientGroups[0].replicas"
 
@@ -73,11 +75,29 @@ def _table_parameters(given: Mapping[str, Any]) -> dict[str, Any]:
 
 def split_parameters(given: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the parameters of the tables, and those of the study."""
-    if fields := sorted(given.keys() & FederatedJobSpec.model_fields.keys()):
-        raise UsageError(f"{fields[0]} is a field of the job, not of its tables; add .replace({fields[0]}=…)")
+    _refuse_fields(given, "tables")
     data, of_study = _table_parameters(given), {*field_names(StudyParameters)} - {"positive"}
     study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
     return data, study
+
+
+def _refuse_fields(parameters: Mapping[str, Any], data: str) -> None:
+    if fields := sorted(parameters.keys() & FederatedJobSpec.model_fields.keys()):
+        raise UsageError(f"{fields[0]} is a field of the job, not of its {data}; add .replace({fields[0]}=…)")
+
+
+def _examples_request(data: str, paths: Any, base: StrPath, parameters: Mapping[str, Any]) -> ExamplesRequest:
+    _refuse_fields(parameters, data)
+    listed = [paths] if isinstance(paths, str | os.PathLike | Mapping) or hasattr(paths, "to_csv") else list(paths)
+    if not all(isinstance(path, str | os.PathLike) for path in listed):
+        raise UsageError(f"{data} is a list of paths, one for each site, since each client reads its own")
+    return ExamplesRequest(
+        data=data,
+        paths=[*map(location, listed)],
+        base=base if isinstance(base, str) else str(local_path(base).absolute()),
+        folder=Path.cwd(),
+        parameters=merged({}, parameters, DATA_SETS[data]),
+    )
 
 
 class Job:
@@ -97,7 +117,7 @@ class Job:
     folder: Path
     """Start of relative data paths."""
     notes: tuple[str, ...]
-    """The guesses and choices that `from_tables` or `Federation.job` made, and its warnings."""
+    """The guesses and choices that `from_tables` or another draft made, and its warnings."""
 
     def __init__(
         self,
@@ -184,7 +204,63 @@ class Job:
             study=study,
             sites={site: _table_parameters(own) for site, own in (sites or {}).items()},
         )
-        found = draft(request)
+        return cls._drafted(draft(request), name)
+
+    @classmethod
+    def from_images(
+        cls,
+        images: StrPath | Iterable[StrPath],
+        *,
+        base: StrPath,
+        lora: bool = False,
+        name: str = "job",
+        clients: int | None = None,
+        privacy: Mapping[str, Any] | None = None,
+        **parameters: Any,
+    ) -> Self:
+        """Draft a job that [fine-tunes](../fine-tuning.md) a classifier of pictures, as `fedjob init --images` does.
+
+        Args:
+            images: For each site, a folder with a folder for each class, or a table of files and labels.
+            base: The pretrained model: its folder, or its name on the hub, which may end in `@REVISION`.
+            lora: Train small adapters instead of all weights.
+            name: Name of the job.
+            clients: Divide the examples of one path among this many clients.
+            privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
+            **parameters: `label`, `group` and the other [parameters of the data set](../data.md), also in snake_case.
+        """
+        request = _examples_request(IMAGES, images, base, parameters)
+        return cls._drafted(draft_examples(replace(request, lora=lora, clients=clients, privacy=privacy)), name)
+
+    @classmethod
+    def from_texts(
+        cls,
+        texts: StrPath | Iterable[StrPath],
+        *,
+        base: StrPath,
+        lora: bool = False,
+        name: str = "job",
+        clients: int | None = None,
+        privacy: Mapping[str, Any] | None = None,
+        **parameters: Any,
+    ) -> Self:
+        """Draft a job that fine-tunes a classifier of texts or a language model, as `fedjob init --texts` does.
+
+        Args:
+            texts: For each site, a file of JSONL or a table.
+            base: As for `from_images`.
+            lora: Train small adapters instead of all weights.
+            name: Name of the job.
+            clients: Divide the examples of one file among this many clients.
+            privacy: The field of the spec, such as `{"secure_aggregation": {}}`.
+            **parameters: `text`, `label`, `group` and the other [parameters of the data set](../data.md), also in
+                snake_case. Without `label`, the job tunes a language model.
+        """
+        request = _examples_request(TEXTS, texts, base, parameters)
+        return cls._drafted(draft_examples(replace(request, lora=lora, clients=clients, privacy=privacy)), name)
+
+    @classmethod
+    def _drafted(cls, found: Draft, name: str) -> Self:
         job, survey = cls.from_dict(found.document).replace(name=name), found.rehearsal.survey
         job.notes = (*findings(survey), *(f"note: {choice}" for choice in found.choices))
         for line in (*survey.warnings, *(f"the job would fail: {error}" for error in survey.errors)):

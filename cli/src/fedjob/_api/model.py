@@ -1,6 +1,7 @@
 """A committed model."""
 
 import json
+import os
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from pathlib import Path
@@ -13,11 +14,13 @@ from typing_extensions import override
 from fedjob._api.arguments import StrPath
 from fedjob._api.display import heading, table
 from fedjob._errors import UsageError
-from fedjob._local.locations import location, written
+from fedjob._local.locations import local_path, location, written
 from fedjob._observer import option
 from fedjob._results.card import card_inputs, model_card
 from fedjob._results.models import as_tensors, check_has_model, choose_round, read_model, restored, write_model
+from fedjob._results.pretrained import PRETRAINED, write_pretrained
 from fedjob._results.source import Source
+from fedjob_operator.api._examples import pretrained_settings
 from fedjob_protocol.tensors import decode, sha256_of
 
 FORMATS: Final = {".safetensors": "safetensors", ".npz": "npz", ".pt": "pt", ".pth": "pt"}
@@ -69,19 +72,40 @@ class Model(Mapping[str, NDArray[Any]]):
 
         Args:
             file: A path, or the URL of an [object](../object-stores.md). Default: `JOB-round-N.FORMAT`.
-            format: `safetensors` (the checkpoint itself), `npz` or `pt`. Default: by the ending, or safetensors.
+            format: `safetensors` (the checkpoint itself), `npz`, `pt`, or `pretrained` as for `save_pretrained`.
+                Default: by the ending, or safetensors.
             force: Replace an existing file.
         """
         kind = format or FORMATS.get(Path(file or "").suffix.lower(), "safetensors")
+        if kind == PRETRAINED:
+            return self.save_pretrained(file, force=force)
         if kind not in FORMATS.values():
-            raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt")
+            raise UsageError(f"there is no format {kind!r}; use safetensors, npz or pt, or pretrained for a folder")
         path = location(file or f"{self._job.metadata.name}-round-{self.round}.{kind}")
+        is_tuned = pretrained_settings(self._job) is not None
+        if isinstance(path, Path) and (path.is_dir() or (is_tuned and os.fspath(file or "").endswith("/"))):
+            other = f", or use {option('--format', 'pretrained')}" * is_tuned
+            raise UsageError(f"{path} is a folder; name a file{other}")
         refusal = UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
         arrays = self._as(kind)
         with written(path, if_exists=None if force else refusal) as model:
             write_model(model, kind, self._data, arrays)
         with written(location(f"{path}.json")) as card:
             card.write_text(json.dumps(self._card(arrays), indent=1) + "\n", encoding="utf-8")
+        return str(path)
+
+    def save_pretrained(self, folder: StrPath | None = None, *, force: bool = False) -> str:
+        """Write a [fine-tuned model](../fine-tuning.md) as a folder that transformers loads; return the folder.
+
+        It has weights, configuration, class names and processor, and the card as `fedjob.json`.
+
+        Args:
+            folder: A new or empty folder on this machine. Default: `JOB-round-N`.
+            force: Replace a folder that this method has written, if it has no other files.
+        """
+        path = local_path(folder or f"{self._job.metadata.name}-round-{self.round}")
+        card = self._card(self._as("safetensors"))
+        write_pretrained(self._job, self._data, self.digest, card, path, force=force)
         return str(path)
 
     @override

@@ -66,6 +66,7 @@ def prediction_rows(found: Mapping[str, Any], names: Mapping[str, str]) -> Itera
     columns = [f"p({spelt(name)})" for name in classes]
     for number, output in enumerate(found["outputs"]):
         row = {"prediction": spelt(output)} | ({} if labels is None else {"label": spelt(labels[number])})
+        row = ({"input": found["inputs"][number]} if "inputs" in found else {}) | row
         yield row | (dict(zip(columns, chances[number], strict=True)) if chances else {})
 
 

@@ -151,7 +151,8 @@ class Run:
         self,
         inputs: Any = None,
         *,
-        images: Iterable[StrPath] = (),
+        images: StrPath | Iterable[StrPath] = (),
+        texts: str | Iterable[str] = (),
         image_size: str | None = None,
         invert: bool = False,
         samples: int = 8,
@@ -162,18 +163,21 @@ class Run:
 
         Args:
             inputs: A file as for `fedjob predict`, a DataFrame, a list of mappings, or an array.
-            images: PNG or JPEG files instead.
+            images: Files of pictures instead, or folders with them.
+            texts: Texts to classify or to continue instead.
             image_size: Input size of the model, such as `28x28`.
             invert: Invert the images.
-            samples: Without inputs and images: number of held-out examples of a local run.
+            samples: Without other inputs: number of held-out examples of a local run.
             checkpoint: As for `model`. Default: that of the job's model servers, or else the final one.
             trainer_path: Folder of your trainer, for a run from `open`. Its code is executed on this machine.
         """
         code = self._code if trainer_path is None else Code(local_path(trainer_path).resolve())
         pictures = tuple(map(location, [images] if isinstance(images, str | os.PathLike) else images))
-        status = self.status
+        status, given = self.status, (texts,) if isinstance(texts, str) else tuple(texts)
         with input_file(inputs, by_name=bool(status.survey or (status.columns and status.columns.model.names))) as file:
-            wanted = Inputs(inputs=file, images=pictures, image_size=image_size, is_inverted=invert, samples=samples)
+            wanted = Inputs(
+                inputs=file, images=pictures, image_size=image_size, is_inverted=invert, samples=samples, texts=given
+            )
             which = None if checkpoint is None else str(checkpoint)
             found, names = prediction(self._source, wanted, which=which, code=code)
         index = getattr(inputs, "index", None) if hasattr(inputs, "columns") else None

@@ -42,15 +42,7 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
     Raises:
         FedjobError: If the file exists, or the tables cannot be used. Nothing is written then.
     """
-    if file.exists():
-        is_manifest = file.suffix.lower() in (".yaml", ".yml", ".json")
-        advice = "name a new one, as in `fedjob init other.yaml …`, or remove it"
-        raise UsageError(
-            f"{file} already exists; {advice if is_manifest else 'if it is a table, put --table before it'}"
-        )
-    if not (folder := file.parent.resolve()).is_dir():
-        raise UsageError(f"there is no folder {file.parent}; create it first")
-    request = _request(options, folder)
+    request = _request(options, check_new_manifest(file, "if it is a table, put --table before it"))
     if options.get("federation") is not None:
         _from_catalogue(file, request, options, cluster)
         return
@@ -77,10 +69,26 @@ def init_tables(file: Path, options: Mapping[str, Any], cluster: Cluster | None 
     )
 
 
+def check_new_manifest(file: Path, advice_for_data: str) -> Path:
+    """Return the absolute folder of a manifest to write; raise `UsageError` if there is none, or the file exists."""
+    if file.exists():
+        is_manifest = file.suffix.lower() in (".yaml", ".yml", ".json")
+        advice = "name a new one, as in `fedjob init other.yaml …`, or remove it"
+        raise UsageError(f"{file} already exists; {advice if is_manifest else advice_for_data}")
+    if not (folder := file.parent.resolve()).is_dir():
+        raise UsageError(f"there is no folder {file.parent}; create it first")
+    return folder
+
+
+def job_name(file: Path) -> str | None:
+    """Return the name that a manifest's file gives its job, if it makes a valid one."""
+    name = re.sub(r"[ _.]+", "-", file.stem.lower())
+    return name if _JOB_NAME.fullmatch(name) else None
+
+
 def _from_catalogue(file: Path, request: Request, options: Mapping[str, Any], cluster: Cluster | None) -> None:
     name = options["federation"]
-    job = re.sub(r"[ _.]+", "-", file.stem.lower())
-    if job != "job" and _JOB_NAME.fullmatch(job):  # the sites tell jobs apart by their names
+    if (job := job_name(file)) not in (None, "job"):  # the sites tell jobs apart by their names
         request = replace(request, overrides=(f'metadata.name="{job}"', *request.overrides))
     offers = running_hub(name, cluster, request.folder).offers()
     with _explained(file):
@@ -117,7 +125,7 @@ def _request(options: Mapping[str, Any], folder: Path) -> Request:
     study = {to_camel(name): options[name] for name in _OF_STUDY if options[name] is not None}
     study |= {"describe": _listed(options["describe"])} if options["describe"] else {}
     data: dict[str, Any] = {
-        name: _cell(value) if isinstance(value, str) else [*map(_cell, _listed(value))]
+        name: cell(value) if isinstance(value, str) else [*map(cell, _listed(value))]
         for name, value in options.items()
         if value and name in _OF_DATA
     }
@@ -147,7 +155,8 @@ def _recoding(text: str) -> tuple[str | None, str, Any]:
         raise UsageError(f"--recode {text!r}: {error}; {example}") from None
 
 
-def _cell(text: str) -> int | str:
+def cell(text: str) -> int | str:
+    """Return a column or a value as YAML would read it."""
     return int(text) if re.fullmatch(r"0|-?[1-9][0-9]{0,8}", text) else text
 
 

@@ -6,6 +6,7 @@ from fedjob._api.run import Run
 from fedjob._cli.output import answer, wants_json
 from fedjob._local.locations import Location
 from fedjob._results.models import check_has_model, choose_round, read_model
+from fedjob._results.pretrained import CARD, PRETRAINED
 from fedjob._results.source import Source
 from fedjob._results.verification import verification
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
@@ -41,11 +42,12 @@ def pull(source: Source, *, which: str, kind: str, file: Location | None, force:
     """Write a model and its card; see `Model.save`."""
     model = Run(source).model(which)
     path, number = model.save(file, format=kind, force=force), model.round
+    card = str(Path(path, CARD)) if kind == PRETRAINED else f"{path}.json"
     answer(
-        {"round": number, "digest": model.digest, "path": path, "card": f"{path}.json"},
+        {"round": number, "digest": model.digest, "path": path, "card": card},
         f"model: {path} (round {number}{': the initial model, not trained yet' if number == 0 else ''}, {kind})",
         f"digest: {model.digest}",
-        f"card: {path}.json",
+        f"card: {card}",
     )
 
 

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Mapping
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
@@ -15,6 +15,8 @@ from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import prediction
 from fedjob._results.source import results_of
 from fedjob_protocol.wire import printable
+
+TITLE_LENGTH: Final = 80
 
 
 def predict(path: Path, inputs: Inputs, *, which: str, trainer_path: Path | None) -> None:
@@ -48,16 +50,29 @@ def _show(found: dict[str, Any], names: Mapping[str, str]) -> None:
     has_names = bool(names) or "classes" in found
     if has_names and chances:
         found["classNames"] = list(map(text, found.get("classes") or range(len(chances[0]))))
-    lines = [f"model of round {found.get('round')}"]
+    lines, inputs = [f"model of round {found.get('round')}"], found.get("inputs")
     for number, output in enumerate(outputs):
         chance = f"  (probability {max(chances[number]):.3f})" if chances and (has_names or "notes" in found) else ""
         label = "" if labels is None else f"  (true: {text(labels[number])})"
-        lines.append(f"  {number}: {text(output)}{chance}{label}")
-    if labels is not None and all(isinstance(value, int | str) for value in [*outputs, *labels]):
+        lines.append(f"  {_title(inputs[number]) if inputs else number}: {text(output)}{chance}{label}")
+    is_continued = inputs is not None and not has_names
+    if labels is not None and not is_continued and all(isinstance(value, int | str) for value in [*outputs, *labels]):
         right = sum(output == label for output, label in zip(outputs, labels, strict=True))
         lines.append(f"{right} of {len(labels)} right")
     answer(found, *lines)
 
 
+def _title(entry: Any) -> str:
+    """Return the name of a picture, or the ends of a text or of a chat's last message."""
+    if isinstance(entry, list):
+        return _title(entry[-1].get("content"))
+    if isinstance(entry, dict):
+        return _title(next(iter(entry.values())))
+    line = printable(" ".join(str(entry).split()))
+    return line if len(line) <= TITLE_LENGTH else f"{line[: TITLE_LENGTH // 2]}…{line[1 - TITLE_LENGTH // 2 :]}"
+
+
 def _text(value: object) -> str:
+    if isinstance(value, str):
+        return printable(json.dumps(value, ensure_ascii=False))
     return f"{value:.4f}" if isinstance(value, float) else json.dumps(value)

@@ -12,7 +12,7 @@ from fedjob._errors import EXIT_FAILED, FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob._local.locations import Location
 from fedjob._results.source import results_of
-from fedjob._results.survey import contents, findings
+from fedjob._results.survey import contents, data_set_of, findings
 
 
 def show_survey(file: Path, overrides: tuple[str, ...]) -> int:
@@ -23,7 +23,9 @@ def show_survey(file: Path, overrides: tuple[str, ...]) -> int:
     except FedjobError as error:
         answer({"sites": [], "notes": [], "warnings": [], "errors": [error.message]})
         raise
-    verdict = "the job would fail before round 1" if survey.errors else "the tables can be used"
+    verdict = (
+        "the job would fail before round 1" if survey.errors else f"the {data_set_of(survey) or 'tables'} can be used"
+    )
     answer(survey, *contents(survey), *findings(survey), verdict)
     return EXIT_FAILED if survey.errors else 0
 

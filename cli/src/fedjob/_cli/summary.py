@@ -16,6 +16,7 @@ from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_operator._report.results import estimate_lines, result_lines
 from fedjob_operator.adapters.local import leader_folder, trainer_libraries
+from fedjob_operator.api._examples import job_traits
 from fedjob_operator.api.resolve import has_formula
 from fedjob_operator.api.types import Phase
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -70,6 +71,10 @@ def _next_steps(job: FederatedJob, folder: RunFolder, *, has_results: bool) -> l
     has_torch = is_module or (trainer is not None and "torch" in trainer_libraries(job, home))
     has_data = needs_evaluator(job) or job.spec.client_groups[0].external is None
     if not _has_model(job):
+        commands.remove(["model", "show"])
+    elif job_traits(job).data_set and not job.spec.model.exclude:
+        name = f"{folder.path.resolve().name}-{job.metadata.uid[:8]}/" if Path("tuned").exists() else "tuned/"
+        commands += [*[["predict"]] * has_data, ["model", "pull", "--format", "pretrained", "--file", name]]
         commands.remove(["model", "show"])
     elif trainer is None and has_data:
         commands.append(["predict"])

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from itertools import count
+from pathlib import Path
 from typing import Final
 
 from fedjob._cluster.client import WITHOUT_FEDERATIONS, Cluster
@@ -19,6 +20,7 @@ from fedjob._manifest.reading import check_document
 from fedjob._manifest.traits import probed
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator.adapters.kube.documents import JOBS
+from fedjob_operator.api._examples import job_traits
 from fedjob_operator.api.privacy_rules import LAST_APPLIED_ANNOTATION
 from fedjob_operator.api.resolve import federation_of, has_formula
 from fedjob_operator.api.rules import unsupported_on_cluster
@@ -68,6 +70,7 @@ def create_job(
         warn(f"warning: metadata.namespace is ignored: {found}; choose it with {option('--namespace')}")
     if code:
         _warn_of_local_data(job)
+        _warn_of_local_base(job, code.folder)
     document = _new_document(job, options)
     if archive := _archive(cluster, job, code, options):
         archive.name_in(document)
@@ -128,6 +131,14 @@ def _warn_of_local_data(job: FederatedJob) -> None:
         ):
             remedy = "put it on a volume or in an object store"
             warn(f"warning: group {group.name} reads {path}, but data are not sent to the cluster; {remedy}")
+
+
+def _warn_of_local_base(job: FederatedJob, home: Path) -> None:
+    base = str(job.spec.model.parameters.get("base")) if job_traits(job).data_set else None
+    is_folder = base is not None and (base.startswith((".", "~", "/")) or (home / base).is_dir())
+    if is_folder and any(not (group.external or group.image or group.template) for group in job.spec.client_groups):
+        remedy = "put it on a volume or into the clients' image, or name a base on the hub"
+        warn(f"warning: the base {base} is a folder, which is not sent to the cluster; {remedy}")
 
 
 def _with_image(job: FederatedJob, image: str) -> FederatedJob:

@@ -20,6 +20,8 @@ from fedjob_protocol.system import DETACHED, IS_UNIX, UTF8_STREAMS
 HOST = "127.0.0.1"
 STOP_SECONDS = 3.0
 TASK_SECONDS = 600.0
+BASE_SECONDS = 6 * 3600.0
+"""Time limit of a task that may download a pretrained base."""
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
@@ -29,7 +31,7 @@ def module_command(module: str, *arguments: str) -> list[str]:
 
 
 def run_module(
-    module: str, *arguments: str, folder: Path, task: str, text: str = ""
+    module: str, *arguments: str, folder: Path, task: str, text: str = "", seconds: float | None = None
 ) -> subprocess.CompletedProcess[str]:
     """Run a module of the client program to its end.
 
@@ -39,14 +41,15 @@ def run_module(
         folder: Its working directory.
         task: What it does, for error messages, such as ``reading the data``.
         text: Its standard input.
+        seconds: Its time limit; by default `TASK_SECONDS`.
 
     Returns:
         Exit code and output. ``stderr`` is only the last line, which has the error.
 
     Raises:
-        FedjobError: If it takes longer than `TASK_SECONDS`.
+        FedjobError: If it takes longer.
     """
-    command = module_command(module, *arguments)
+    command, seconds = module_command(module, *arguments), seconds or TASK_SECONDS
     try:
         with observer().waiting(task):
             done = subprocess.run(  # noqa: S603 - our own program
@@ -57,11 +60,11 @@ def run_module(
                 env={**FIXED_HASH_SEED, **os.environ, **UTF8_STREAMS},
                 encoding="utf-8",
                 errors="replace",
-                timeout=TASK_SECONDS,
+                timeout=seconds,
                 check=False,
             )
     except subprocess.TimeoutExpired:
-        raise ProgramError(f"{task} took longer than {TASK_SECONDS:g} s") from None
+        raise ProgramError(f"{task} took longer than {seconds:g} s") from None
     done.stderr = (done.stderr.strip().splitlines() or [f"{task} ended with exit code {done.returncode}"])[-1]
     return done
 

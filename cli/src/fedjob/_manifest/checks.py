@@ -9,6 +9,7 @@ from pydantic.alias_generators import to_camel
 from fedjob._errors import EXIT_USAGE, ManifestError, StorageError
 from fedjob._local.locations import remote
 from fedjob._manifest.flower import FLOWER_TRAINER
+from fedjob_operator.api._examples import job_traits
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.rules import local_problems
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -81,6 +82,10 @@ def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
     needs_path = any(own is None or (own.name is None and own.path is None) for own in readers)
     if spec.data and spec.data.path is None and spec.data.name in DATA_SETS_WITH_PATH and needs_path:
         problems.append(Problem("spec.data.path", f"missing; {spec.data.name} needs the path of a file or folder"))
+    base = str(spec.model.parameters.get("base")) if job_traits(job).data_set else ""
+    is_read_here = any(group.external is None for group in spec.client_groups)
+    if is_read_here and base.startswith((".", "/")) and not (folder / base).is_dir():
+        problems.append(Problem("spec.model.parameters.base", f"there is no folder {folder / base}"))
     return problems
 
 

@@ -34,6 +34,15 @@ def declare(spec: dict[str, Any], found: Rehearsal) -> list[str]:
     return [_LISTED, *notes]
 
 
+def declare_classes(spec: dict[str, Any], found: Rehearsal) -> list[str]:
+    """Add the classes of pictures or texts to a spec with secure sums, and return the notes for its author."""
+    labels = {site.name: site.summary.label for site in found.survey.sites}
+    if not (found.preparation and found.preparation.classes) or found.preparation.design.classes:
+        return []
+    spec["data"].setdefault("parameters", {})["classes"] = _values(labels)
+    return ["data.parameters.classes lists the classes of these examples, since no site will tell its own"]
+
+
 def declare_for_formula(spec: dict[str, Any], found: Rehearsal) -> list[str]:
     """Add each column that a study uses with all its values, and return the notes for its author."""
     notes, declared = [_LISTED], list[dict[str, Any]]()

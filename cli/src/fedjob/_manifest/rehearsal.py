@@ -6,7 +6,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedjob._errors import DataError, UsageError
-from fedjob._local.processes import run_module
+from fedjob._local.processes import BASE_SECONDS, run_module
 from fedjob._manifest.reading import with_layout
 from fedjob_operator.api.resolve import client_privacy
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -17,7 +17,7 @@ from fedjob_protocol._study.result import StudyResult
 from fedjob_protocol.privacy.settings import secure_aggregation
 from fedjob_protocol.tables.fit import Fit
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import TABLE, TableSurvey
+from fedjob_protocol.tables.summary import SURVEYED, TABLE, TableSurvey
 from fedjob_protocol.tables.totals import without_figures
 from fedjob_protocol.wire import Answer
 
@@ -47,18 +47,20 @@ def rehearse(job: FederatedJob, folder: Path, *, fits: bool = False, import_path
         client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path or str(folder))
         for index in client_indices(job.status.layout)
     ]
-    if not configs or any(config.data.name != TABLE for config in configs):
-        message = f"a survey needs clients that all have the data set {TABLE}; for others, use `fedjob partition`"
-        raise UsageError(f"{job.metadata.name}: {message}")
+    if not configs or any(config.data.name not in SURVEYED for config in configs):
+        message = f"a survey needs clients that all have the data set {TABLE}, or images or texts"
+        raise UsageError(f"{job.metadata.name}: {message}; for others, use `fedjob partition`")
     clients = [config.model_dump(mode="json", by_alias=True, exclude_none=True) for config in configs]
     text = json.dumps({"clients": clients, "fits": fits})
-    done = run_module("fedjob_client.checks._rehearsal", folder=folder, task="reading the tables", text=text)
+    name = configs[0].data.name
+    task, seconds = ("reading the tables", None) if name == TABLE else (f"reading the {name}", BASE_SECONDS)
+    done = run_module("fedjob_client.checks._rehearsal", folder=folder, task=task, text=text, seconds=seconds)
     if done.returncode != 0:
         raise DataError(done.stderr)
     try:
         found = Rehearsal.model_validate_json(done.stdout)
     except ValidationError as error:
-        raise DataError(f"unexpected output while reading the tables: {done.stdout[:200]!r}") from error
+        raise DataError(f"unexpected output while {task}: {done.stdout[:200]!r}") from error
     return with_parties(job, found.model_copy(update={"survey": _as_in_job(job, found.survey)}))
 
 

@@ -126,10 +126,10 @@ def _for_formula(request: Request) -> Draft:
     document, choices, study = formula_document(request, len(request.tables))
     job = check_document(document)
     privacy = client_privacy(job.spec)
-    rehearsal = rehearse(job if privacy and privacy.columns else _without_privacy(job), request.folder)
+    rehearsal = rehearse(job if privacy and privacy.columns else without_privacy(job), request.folder)
     if privacy and not rehearsal.survey.errors:
         choices += [] if privacy.columns else declare_for_formula(document["spec"], rehearsal)
-        _check_privacy(document)
+        check_privacy(document)
         rehearsal = with_parties(job, rehearsal)
     return Draft(document, rehearsal, (*census_notes(study, rehearsal), *choices), is_private=privacy is not None)
 
@@ -150,19 +150,20 @@ def _for_label(request: Request) -> Draft:
     if privacy and not found.survey.errors:
         if not privacy.columns and not privacy.differential:  # figures from the data would escape its accounting
             choices += declare(document["spec"], found)
-        _check_privacy(document)
+        check_privacy(document)
     choices.append(
         f"this job builds a model to predict; {option('--formula')} estimates effects from all complete rows"
     )
     return Draft(document, found, tuple(choices), is_private=privacy is not None)
 
 
-def _check_privacy(document: dict[str, Any]) -> None:
+def check_privacy(document: dict[str, Any]) -> None:
+    """Raise `ManifestError` if a drafted job cannot have its privacy."""
     if problems := list(privacy_problems(check_document(document).spec, is_packed_later=True)):
         raise ManifestError(problems)
 
 
-def _without_privacy(job: FederatedJob) -> FederatedJob:
+def without_privacy(job: FederatedJob) -> FederatedJob:
     """Let a rehearsal find the columns, since all files are here."""
     return job.model_copy(update={"spec": job.spec.model_copy(update={"privacy": None})})
 
@@ -249,7 +250,7 @@ def _chosen(request: Request) -> tuple[str, str, Rehearsal]:
 
     def tried(model: str) -> Rehearsal:
         job = check_document(label_document(request, model))
-        return rehearse(_without_privacy(job), request.folder, fits=job.spec.strategy.name == NEWTON)
+        return rehearse(without_privacy(job), request.folder, fits=job.spec.strategy.name == NEWTON)
 
     if stated := stated_model(request):
         return *stated, tried(stated[0])
@@ -284,21 +285,28 @@ def _strategy(request: Request, model: str) -> dict[str, Any]:
     return {"name": NEWTON if model_traits(model).is_regression else "FedAvg"}
 
 
-def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[str, Any]:
+def data_and_groups(
+    data_set: str, files: Sequence[Location], folder: Path, clients: int | None
+) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """Return ``data`` and ``clientGroups`` of a manifest in ``folder``: a site for each file, or parts of one."""
     paths = [
-        path if isinstance(path, str) else os.path.relpath(path.parent.resolve() / path.name, request.folder)
-        for path in request.tables
+        path if isinstance(path, str) else os.path.relpath(path.parent.resolve() / path.name, folder) for path in files
     ]
-    data: dict[str, Any] = {"name": request.data}
+    data: dict[str, Any] = {"name": data_set}
     groups: list[dict[str, Any]] = [
         {"name": name, "replicas": 1, "data": {"path": path}}
-        for name, path in zip(group_names([*map(Path, request.tables)]), paths, strict=True)
+        for name, path in zip(group_names([*map(Path, files)]), paths, strict=True)
     ]
+    if clients:
+        data |= {"path": paths[0], "partition": {"scheme": "IID"}}
+        groups = [{"name": groups[0]["name"], "replicas": clients}]
+    return data, groups
+
+
+def _document(request: Request, model: str, strategy: dict[str, Any]) -> dict[str, Any]:
+    data, groups = data_and_groups(request.data, request.tables, request.folder, request.clients)
     if request.external:
         groups = [{"name": "sites", "external": dict(request.external)}]
-    if request.clients:
-        data |= {"path": paths[0], "partition": {"scheme": "IID"}}
-        groups = [{"name": groups[0]["name"], "replicas": request.clients}]
     for group in groups:
         if own := request.sites.get(group["name"]):
             group.setdefault("data", {})["parameters"] = dict(own)

@@ -17,6 +17,7 @@ from fedjob._results.progress import index_ranges, rounded, seconds_left, slow_r
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob_operator._report.privacy import privacy_line
+from fedjob_operator.api._examples import job_traits
 from fedjob_operator.api.resolve import group_size, has_formula, rounds_text
 from fedjob_operator.api.status import Summary
 from fedjob_operator.api.types import ConditionStatus, ConditionType, Document, Phase
@@ -99,7 +100,10 @@ def description(
         cause = f"{cause}; {slow}"
         remedy = remedy or _slow_remedy(job, target, now)
     elif not remedy and not (status.phase is Phase.COMPLETE and has_formula(job.spec)):
-        remedy = _NEXT.get(status.phase, "").replace("NAME", target)
+        remedy = _NEXT.get(status.phase, "")
+        if job_traits(job).data_set and not job.spec.model.exclude:
+            remedy = remedy.replace("model pull NAME", "model pull NAME --format pretrained")
+        remedy = remedy.replace("NAME", target)
     if status.survey and status.phase is Phase.COMPLETE and "fedjob report" not in remedy:
         remedy = f"Write the report: `fedjob report {target}`. {remedy}".strip()
     if continuation and (state == "Interrupted" or status.phase is Phase.FAILED):

@@ -5,7 +5,7 @@ import json
 import sys
 import tempfile
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -16,9 +16,14 @@ import numpy as np
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._local.locations import Location, remote
 from fedjob._local.processes import run_module
+from fedjob._observer import option
 from fedjob_protocol.routes import MAX_TABLE_BYTES, PREDICT_PATH
 
 MAX_INPUT_BYTES: Final = 64 << 20
+PICTURE_ENDINGS: Final = frozenset(
+    {".png", ".jpg", ".jpeg", ".jpe", ".jfif", ".bmp", ".gif", ".tif", ".tiff", ".webp", ".jp2", ".avif"}
+    | {".ppm", ".pgm", ".pbm", ".pnm"}
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,7 +36,13 @@ class Inputs:
     image_size: str | None
     is_inverted: bool
     samples: int
-    """Number of held-out examples if there is neither a file nor an image."""
+    """Number of held-out examples if there is no other input."""
+    texts: tuple[str, ...] = ()
+
+    @property
+    def are_samples(self) -> bool:
+        """True if there is no input but held-out examples."""
+        return self.inputs is None and not self.images and not self.texts
 
     def content(self, *, takes_files: bool = False) -> dict[str, Any]:
         """Return the ``body`` or ``files`` of a `request` to ``/predict``.
@@ -43,11 +54,13 @@ class Inputs:
         """
         if self.inputs is not None and self.images:
             raise UsageError("use --inputs or --image, not both")
+        if self.texts:
+            raise UsageError(f"this job has no model of texts; use {option('--inputs')} or {option('--image')}")
         if self.images:
-            return {"files": {str(path): _read(path) for path in self.images}}
+            return {"files": {str(path): read_input(path) for path in picture_files(self.images)}}
         if self.inputs is None:
             return {"body": {"samples": self.samples}}
-        raw = _read(self.inputs, MAX_TABLE_BYTES if takes_files else MAX_INPUT_BYTES)
+        raw = read_input(self.inputs, MAX_TABLE_BYTES if takes_files else MAX_INPUT_BYTES)
         if takes_files and _parser(self.inputs, raw) is _parse_table:
             return {"files": {Path(self.inputs).name: raw}}
         return {"body": {"inputs": _rows(self.inputs, raw)}}
@@ -70,7 +83,7 @@ def read_inputs(path: Location) -> list[Any]:
     Raises:
         FedjobError: If it cannot be read, has another format, or has values that are not finite.
     """
-    return _rows(path, _read(path))
+    return _rows(path, read_input(path))
 
 
 def _parser(path: Location, raw: bytes) -> Callable[[Location, bytes], list[Any]]:
@@ -90,7 +103,31 @@ def _rows(path: Location, raw: bytes) -> list[Any]:
     return rows
 
 
-def _read(path: Location, most: int = MAX_INPUT_BYTES) -> bytes:
+def picture_files(paths: Iterable[Location]) -> Iterator[Location]:
+    """Yield each file, and the pictures below each folder in the order of their paths, without hidden ones."""
+    for path in paths:
+        if isinstance(path, str) or not path.is_dir():
+            yield path
+            continue
+        with file_errors(path, exit_code=EXIT_USAGE):
+            found = sorted(_pictures_below(path, {path.resolve()}))
+        if not found:
+            raise _unusable(path, "has no pictures, such as PNG or JPEG files; name another folder, or each file")
+        yield from found
+
+
+def _pictures_below(folder: Path, above: set[Path]) -> Iterator[Path]:
+    for path in folder.iterdir():
+        if path.name.startswith((".", "__MACOSX")):
+            continue
+        if not path.is_dir():
+            yield from [path] * (path.suffix.lower() in PICTURE_ENDINGS)
+        elif (real := path.resolve()) not in above:  # a link may lead back
+            yield from _pictures_below(path, {*above, real})
+
+
+def read_input(path: Location, most: int = MAX_INPUT_BYTES) -> bytes:
+    """Return the content of a file, an object, or standard input; raise `FedjobError` beyond ``most`` bytes."""
     if isinstance(path, str):
         raw = _read_object(path, most)
     else:

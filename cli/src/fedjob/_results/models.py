@@ -7,6 +7,7 @@ from typing import Any
 import numpy as np
 
 from fedjob._errors import ResultError, UsageError
+from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION
 from fedjob._observer import option
 from fedjob._results.source import Source
 from fedjob_operator.api.resolve import has_formula
@@ -24,6 +25,12 @@ def check_has_model(source: Source, job: FederatedJob) -> None:
             f"job {job.metadata.name} estimates a formula, and has no model to save or apply; its coefficients are in "
             f"`fedjob report {source.target} -o json`. To predict, draft a job with {option('--label')}"
         )
+
+
+def manifest_folder(job: FederatedJob) -> Path:
+    """Return the folder at which a job's relative paths start. A run may come from another machine."""
+    home = Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, "."))
+    return home if home.is_dir() else Path()
 
 
 def choose_round(job: FederatedJob, which: str) -> int:

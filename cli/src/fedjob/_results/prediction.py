@@ -1,28 +1,34 @@
 """Predict with a committed model."""
 
 import json
+import os
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ClusterError, FedjobError, ResultError, UsageError, file_errors
 from fedjob._local.code import MODULES_FOLDER, Code
-from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
+from fedjob._local.folder import RunFolder
 from fedjob._local.http import call
 from fedjob._local.processes import start_predictor
 from fedjob._observer import observer, option, warn
 from fedjob._results.inputs import Inputs
-from fedjob._results.models import check_has_model, choose_round
+from fedjob._results.models import check_has_model, choose_round, manifest_folder
+from fedjob._results.requests import example_requests, json_requests, picture_requests
 from fedjob._results.source import Source
+from fedjob_operator.api._examples import class_names, examples_kind
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.build.config import server_config
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.config import Device
 from fedjob_protocol.routes import CLIENT_PORT, MAX_JSON_BODY_BYTES
+from fedjob_protocol.tables.summary import TEXTS
 
+Send: TypeAlias = Callable[[dict[str, Any]], bytes]
 Predicted: TypeAlias = tuple[dict[str, Any], dict[str, str]]
 """The answer of ``/predict``, and the classes as the sites spell them."""
 
@@ -39,8 +45,9 @@ def prediction(source: Source, inputs: Inputs, *, which: str | None, code: Code 
     job = source.load()
     check_has_model(source, job)
     if isinstance(source, ClusterJob):
-        if inputs.inputs is None and not inputs.images:
-            raise UsageError(f"use {option('--inputs')} or {option('--image')}; only local runs have held-out examples")
+        if inputs.are_samples:
+            other = option("--text" if examples_kind(job) == TEXTS else "--image")
+            raise UsageError(f"use {option('--inputs')} or {other}; only local runs have held-out examples")
         if job.spec.serve.replicas and which is None:
             return _served(ClusterJob(source.cluster, source.name), job, inputs)
     return _here(source, job, inputs, choose_round(job, which or "final"), code)
@@ -57,7 +64,7 @@ def _here(source: Source, job: FederatedJob, inputs: Inputs, number: int, code: 
         if exclude := job.spec.model.exclude:
             message = f"{', '.join(exclude)} were kept on the clients and are untrained here"
             warn(f"note: spec.model.exclude: {message}; /predict of a client has its own")
-        content, records = inputs.content(takes_files=_takes_files(job)), source.rounds(job)
+        ask, records = _question(job, inputs), source.rounds(job)
         digest = next((record.digest for record in records if record.round == number), None)
         if digest is None:
             raise ResultError(f"the round log of {source.target} has no round {number}")
@@ -72,12 +79,12 @@ def _here(source: Source, job: FederatedJob, inputs: Inputs, number: int, code: 
             )
         if isinstance(source, ClusterJob):  # this machine may lack the cluster's GPUs
             config = config.model_copy(update={"device": Device.AUTO})
-        home = Path(job.metadata.annotations.get(MANIFEST_FOLDER_ANNOTATION, "."))
-        home = home if home.is_dir() else Path()  # the run may come from another machine
-        client = stack.enter_context(closing(start_predictor(config, log=scratch / "client.log", folder=home)))
+        client = stack.enter_context(
+            closing(start_predictor(config, log=scratch / "client.log", folder=manifest_folder(job)))
+        )
         with observer().waiting("loading the model"):
             url = client.url() + inputs.path
-            return _ask(lambda part: call(url, "the client", **part), content), _class_names(job, records)
+            return ask(lambda part: call(url, "the client", **part)), _class_names(job, records)
 
 
 def _served(source: ClusterJob, job: FederatedJob, inputs: Inputs) -> Predicted:
@@ -85,8 +92,7 @@ def _served(source: ClusterJob, job: FederatedJob, inputs: Inputs) -> Predicted:
     if not servers:
         hint = "wait for it, or download the model with `fedjob model pull`"
         raise ClusterError(f"job {source.name} has no server that is ready; {hint}")
-    content = inputs.content(takes_files=_takes_files(job))
-    found = _ask(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part), content)
+    found = _question(job, inputs)(lambda part: source.call(servers[0], CLIENT_PORT, inputs.path, **part))
     records: list[RoundRecord] = []
     if job.status.survey is not None:
         with suppress(FedjobError):  # the aggregator of a finished job may be gone; then labels show as keys
@@ -98,27 +104,31 @@ def _takes_files(job: FederatedJob) -> bool:
     return job.status.survey is not None or job.status.columns is not None
 
 
-def _ask(send: Callable[[dict[str, Any]], bytes], content: dict[str, Any]) -> dict[str, Any]:
-    """Return the answer of ``/predict``, from several requests if the inputs are too many for one."""
+def _question(job: FederatedJob, inputs: Inputs) -> Callable[[Send], dict[str, Any]]:
+    """Check the inputs, and return a function that gets their answer, in several requests if they are many."""
+    if examples_kind(job):
+        parts, shown = example_requests(job, inputs)
+        return lambda send: _ask(send, parts) | ({"inputs": shown} if shown else {})
+    content = inputs.content(takes_files=_takes_files(job))
     rows = content.get("body", {}).get("inputs")
-    parts = ({"body": {"inputs": batch}} for batch in _batches(rows)) if rows else iter([content])
+    if inputs.images:
+        pictures = picture_requests(content["files"].items(), MAX_JSON_BODY_BYTES // 2)
+        names = {"inputs": [*content["files"]]} if any(map(os.path.isdir, inputs.images)) else {}
+        return lambda send: _ask(send, pictures) | names
+    return partial(_ask, parts=json_requests(rows) if rows else iter([content]))
+
+
+def _ask(send: Send, parts: Iterator[dict[str, Any]]) -> dict[str, Any]:
     found = _parsed(send(next(parts)))
     for part in parts:
         more = _parsed(send(part))
-        for name in more.keys() & {"outputs", "probabilities", "notes"}:
+        if not more.get("outputs"):  # there are no further held-out examples
+            break
+        if "files" in part and more.get("notes") == found.get("notes"):
+            more.pop("notes", None)
+        for name in more.keys() & {"outputs", "probabilities", "notes", "labels", "inputs"}:
             found.setdefault(name, []).extend(more[name])
     return found
-
-
-def _batches(rows: list[Any]) -> Iterator[list[Any]]:
-    start = size = 0
-    for number, row in enumerate(rows):
-        length = len(json.dumps(row)) + len(", ")
-        if size and size + length > MAX_JSON_BODY_BYTES - len('{"inputs": }'):
-            yield rows[start:number]
-            start, size = number, 0
-        size += length
-    yield rows[start:]
 
 
 def _parsed(raw: bytes) -> dict[str, Any]:
@@ -131,7 +141,7 @@ def _parsed(raw: bytes) -> dict[str, Any]:
 def _class_names(job: FederatedJob, records: list[RoundRecord]) -> dict[str, str]:
     """Return the classes as the sites spell them, by the model's output."""
     if survey := next((record.survey for record in records if record.survey), None):
-        return {level.key: level.name for site in reversed(survey.sites) for level in site.summary.outcome.levels}
+        return class_names(survey.sites)
     classes = job.spec.data.parameters.get("classes") if job.spec.data and job.status.columns else None
     names = enumerate(classes if isinstance(classes, list) else ())
     return {str(number): ("no", "yes")[name] if isinstance(name, bool) else str(name) for number, name in names}

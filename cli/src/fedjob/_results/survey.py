@@ -18,16 +18,34 @@ def findings(survey: TableSurvey) -> list[str]:
     return [f"{kind}: {line}" for kind, lines in kinds.items() for line in lines]
 
 
+def data_set_of(survey: TableSurvey) -> str | None:
+    """Return ``images`` or ``texts``; ``None`` for tables."""
+    return survey.sites[0].summary.design.data_set if survey.sites else None
+
+
 def contents(survey: TableSurvey) -> Iterator[str]:
     """Yield a line for each site and column."""
     if survey.basis is Basis.MANIFEST:
         yield from (f"site {site.name}: {site.summary.rows} training rows" for site in survey.sites)
+        return
+    if data_set_of(survey):
+        yield from _example_contents(survey)
         return
     for site in survey.sites:
         use = "analysed rows" if site.summary.design.has_formula else f"training rows, {site.summary.held_out} held out"
         yield f"site {site.name}: {site.summary.rows} {use}"
     yield from (f"label {_column(label)}" for label in _labels(survey))
     yield from (f"column {_column(column)}" for column in by_column(survey.sites).values() if not is_left_out(column))
+
+
+def _example_contents(survey: TableSurvey) -> Iterator[str]:
+    """Yield a line for each site with pictures or texts, with the training examples of its classes."""
+    for site in survey.sites:
+        summary, label = site.summary, site.summary.label
+        levels = {level.key: f"{level.name} {level.rows}" for level in label.levels}
+        classes = [*(levels[key] for key in in_order(levels)), *["rare classes"] * label.has_rare]
+        listed = f" ({shortened(classes, 20)})" if classes and summary.design.outcome is Outcome.CLASSES else ""
+        yield f"site {site.name}: {summary.rows} training examples{listed}, {summary.held_out} held out"
 
 
 def survey_rows(survey: TableSurvey) -> list[dict[str, Any]]:

@@ -283,6 +283,7 @@ def _run(settings: Settings) -> NoReturn:
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client.app import serve  # noqa: PLC0415
     from fedjob_client.cuda.choice import simple_backend  # noqa: PLC0415
+    from fedjob_client.program._examples import prepare_server  # noqa: PLC0415
     from fedjob_client.program._hosted import LoadedHost  # noqa: PLC0415
     from fedjob_client.program.service import load_job  # noqa: PLC0415
     from fedjob_client.secure.job import check_own_key  # noqa: PLC0415
@@ -303,6 +304,7 @@ def _run(settings: Settings) -> NoReturn:
             check_privacy = partial(admit, may_create_ledger=os.environ.get(NEW_LEDGER_VARIABLE) == "1")
             if not isinstance(loaded, LoadedHost):
                 check_privacy(loaded)
+                prepare_server(loaded)
             elif config.privacy and config.privacy.differential:
                 loaded.clients.call(config.index, check_privacy)
     except ClientError as error:

@@ -14,6 +14,7 @@ from fedjob_operator._report.characteristics import (
 )
 from fedjob_operator._report.coefficients import coefficients
 from fedjob_operator._report.document import Coefficient, Metrics, Report, Row, Variable
+from fedjob_operator._report.fine_tuning import example_tables, fine_tuning, history
 from fedjob_operator._report.methods import caveats, methods, title
 from fedjob_operator._report.paper.assembly import with_result
 from fedjob_operator._report.performance import auc_interval, curves, overall_figures, site_metrics
@@ -78,6 +79,9 @@ def report_of(study: Study) -> Report:
         site_count=study.site_count,
         privacy=privacy_document(study.job),
         omissions=tuple(omissions(study)) or None,
+        history=history(study, overall) if study.has_examples else None,
+        fine_tuning=fine_tuning(study),
+        unit=study.unit,
     )
     result = next((each for each in final.results or () if isinstance(each, StudyResult)), None)
     settings = study_of(study.job.spec.strategy.name, study.job.spec.strategy.parameters)
@@ -91,7 +95,8 @@ def _description(study: Study) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:
         return (), ()
     rows = row_counts(sites, study.final.evaluation_examples)
     table1 = table_one(sites, is_evaluated=study.is_apparent)
-    return (rows, table1) if basis is None else only_totals(rows, table1, sites[0].summary)
+    found = (rows, table1) if basis is None else only_totals(rows, table1, sites[0].summary)
+    return example_tables(study, *found) if study.has_examples else found
 
 
 def _titles(study: Study) -> dict[str, str]:
@@ -113,7 +118,8 @@ def _warnings(study: Study) -> Iterator[str]:
         yield f"this report describes the model of round {final.round}; the objective was best in round {best.round}"
     yield from (message for record in study.records for _, message in regression_warnings(record))
     if final.evaluation_problem:
-        yield f"the evaluation is incomplete: {_FEW_ROWS.sub('too few rows to evaluate', final.evaluation_problem)}"
+        problem = _FEW_ROWS.sub(f"too few {study.unit} to evaluate", final.evaluation_problem)
+        yield f"the evaluation is incomplete: {problem}"
     yield from (each.message for each in study.job.status.warnings or () if each.reason in set(Discrepancy))
     trained = {item.client for record in study.records[1:] for item in record.contributors}
     if trained and (absent := [name for name, index in site_indices(study.job).items() if index not in trained]):
@@ -137,6 +143,10 @@ def _private_warnings(study: Study) -> Iterator[str]:
     trained = {item.client: item.examples for record in study.records[1:] for item in record.contributors}
     total, used = sum(site.summary.rows for site in study.survey.sites), sum(trained.values())
     if study.survey.basis is Basis.TOTALS and total != used:
-        yield f"Table 1 describes {total} rows, but the sites that trained have {used}"
-    if study.survey.basis is Basis.TOTALS and Comparison.purpose not in (study.survey.checks or ()):
+        yield f"Table 1 describes {total} {study.unit}, but the sites that trained have {used}"
+    if (
+        study.survey.basis is Basis.TOTALS
+        and not study.has_examples
+        and Comparison.purpose not in (study.survey.checks or ())
+    ):
         yield f"an older version of fedjob has surveyed the tables, so {Comparison.omission}"

@@ -19,7 +19,10 @@ from fedjob_protocol.tables.totals import ALL_SITES
 _ANSWERS: Final = {NO: "0 (no)", YES: "1 (yes)"}
 """A summary does not say which of the two spellings a column of numbers had."""
 _HELD_OUT: Final = "Held out"
-_ROW_NOTES: Final = (" rows without a label are left out", " rows with gaps are left out")
+_ROW_NOTES: Final = (
+    *(f" {unit} without a label are left out" for unit in ("rows", "pictures", "texts")),
+    " rows with gaps are left out",
+)
 
 
 def min_cell(sites: Sequence[SurveyedSite]) -> int:

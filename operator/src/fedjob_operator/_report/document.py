@@ -202,6 +202,22 @@ class SiteEffects(Answer):
     tau_squared: float | None
 
 
+class FineTuning(Answer):
+    """The base of a fine-tuned model, and how it was trained."""
+
+    base: str
+    revision: str | None
+    digest: str | None
+    settings: dict[str, bool | int | float | str]
+
+
+class RoundMetrics(Answer):
+    """The overall metrics of one round."""
+
+    round: int
+    metrics: dict[str, float]
+
+
 class Report(Answer):
     """The results of a complete job. Parts that do not apply are empty."""
 
@@ -244,6 +260,11 @@ class Report(Answer):
     site_effects: tuple[SiteEffects, ...] | None = Field(default=None, exclude_if=is_absent)
     titles: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
     """The labels or units that the files give their columns."""
+    history: tuple[RoundMetrics, ...] | None = Field(default=None, exclude_if=is_absent)
+    """Only for pictures and texts."""
+    fine_tuning: FineTuning | None = Field(default=None, exclude_if=is_absent)
+    unit: str = Field(default="rows", exclude=True)
+    """The word for the examples."""
     time: str = Field(default="", exclude=True)
     """The name of the survival time."""
     predictor: str = Field(default="", exclude=True)

@@ -43,9 +43,21 @@ def _drawn(report: Report, draw: Any) -> Iterator[tuple[str, str]]:
             yield f"sites-{number}", forest("Site", [*sites, *means], len(means))
     if report.roc:
         yield from (("roc", draw.roc()), ("calibration", draw.calibration()))
+    for name in ("accuracy", "loss"):
+        if (
+            len(points := [(each.round, each.metrics[name]) for each in report.history or () if name in each.metrics])
+            > 1
+        ):
+            label = name.capitalize()
+            line = Curve(title=f"{label} by round", x_label="Round", y_label=label, lines={"All sites": points})
+            yield f"rounds-{name}", draw.curve(line, _whole(scale_of(line, 0)), scale_of(line, 1))
     for number, result in enumerate(report.results or (), 1):
         if isinstance(result, Curve):
             yield f"result-{number}", draw.curve(result, scale_of(result, 0), scale_of(result, 1))
+
+
+def _whole(scale: Scale) -> Scale:
+    return Scale(tuple(round(tick) for tick in scale.ticks if abs(tick - round(tick)) < 1e-6))
 
 
 def _plotted(coefficients: Sequence[Coefficient]) -> list[Coefficient]:

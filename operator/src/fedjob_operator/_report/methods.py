@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from fedjob_operator._report.characteristics import name_of, row_counts, spelling
+from fedjob_operator._report.fine_tuning import example_methods
 from fedjob_operator._report.performance import auc_interval, overall_figures
 from fedjob_operator._report.protection import protection
 from fedjob_operator._report.study import Study
@@ -23,11 +24,14 @@ def title(study: Study) -> str:
     """Return the model with its outcome."""
     if study.is_analysis:
         return f"Analysis with {study.job.spec.strategy.name}"
-    return f"{_model(study)} of {_outcome(study)}" if study.survey.sites else _model(study)
+    return f"{_model(study)} of {_outcome(study)}" if study.survey.sites and not study.has_examples else _model(study)
 
 
 def methods(study: Study, metrics: Mapping[str, float]) -> str:
     """Return the methods paragraph; ``metrics`` are those that the report shows."""
+    if study.has_examples:
+        examples = example_methods(study, _tool(study))
+        return " ".join([*examples, *_training(study), *protection(study), *_evaluation(study, metrics)])
     if study.model.outcome is Outcome.NONE and study.preparation:
         return " ".join(
             [*_data(study), *_whole_tables(study, study.preparation), *_training(study), *protection(study)]
@@ -130,9 +134,12 @@ def _outcome(study: Study) -> str:
     return f"{_label(study)} = {values}" if values else _label(study)
 
 
+def _tool(study: Study) -> str:
+    return f"fedjob {study.final.fingerprint.get('aggregator', '')}".rstrip()
+
+
 def _data(study: Study) -> Iterator[str]:
-    sites, outcome = study.survey.sites, _outcome(study)
-    tool = f"fedjob {study.final.fingerprint.get('aggregator', '')}".rstrip()
+    sites, outcome, tool = study.survey.sites, _outcome(study), _tool(study)
     if all(site.summary.is_partition for site in sites):
         yield f"The rows were divided among {_several(study.site_count, 'simulated site')} and analysed with {tool}."
     else:
@@ -202,7 +209,7 @@ def _training(study: Study) -> Iterator[str]:
         counts = sorted({len(record.contributors) for record in study.records[1:]}) or [0]
         clients = f"{counts[0]} to " * (len(counts) > 1) + _several(counts[-1], "client")
         yield (
-            f"{_model(study)} was trained with {algorithm} for "
+            f"{'The model' if study.has_examples else _model(study)} was trained with {algorithm} for "
             f"{_several(final.round, 'round')}, each with the updates of {clients} (seed {spec.seed})."
         )
     else:
@@ -227,9 +234,9 @@ def _evaluation(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
         return
     yield f"The final model was evaluated on the {study.measured_on}."
     if "training" in study.measured_on:
-        yield "Metrics on training rows are optimistic."
+        yield f"Metrics on training {study.unit} are optimistic."
     if study.is_combined and study.preparation and not study.final.sums:
-        yield "The overall metrics are combined from those of the sites, not computed over all rows."
+        yield f"The overall metrics are combined from those of the sites, not computed over all {study.unit}."
     if not study.is_built_in:
         return
     if "sensitivity" in metrics and study.is_binary:

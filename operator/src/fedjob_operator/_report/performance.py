@@ -30,7 +30,7 @@ def overall_figures(study: Study) -> tuple[dict[str, float], Mapping[str, int]]:
         lacking = sum(site.summary.rows for site in sites) - (final.evaluation_examples or 0)
         has_secret = any(row.overall.count is None for row in outcome_of(sites, is_evaluated=True).levels)
         if has_secret or 0 < lacking < least or (lacking and _hidden_outcomes(sites)):
-            return {name: _rounded(value) for name, value in metrics.items() if name in _WITHOUT_COUNTS}, {}
+            return {name: rounded(value) for name, value in metrics.items() if name in _WITHOUT_COUNTS}, {}
     return metrics, final.sums or {}
 
 
@@ -59,7 +59,7 @@ def site_metrics(
     hidden = rare | (_hidden_outcomes(sites) & told.keys())
     hidden = with_cover(rare, sizes) if hidden == rare else hidden
     return {
-        site: {name: _rounded(value) for name, value in item.metrics.items() if site not in hidden}
+        site: {name: rounded(value) for name, value in item.metrics.items() if site not in hidden}
         for site, item in evaluations.items()
     }
 
@@ -73,7 +73,7 @@ def _hidden_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
     return {site for site, cell in cells if cell.count is None and cell.mean is None}
 
 
-def _rounded(value: float) -> float:
+def rounded(value: float) -> float:
     """Round a metric, as a fraction tells its denominator."""
     return round(value, 3) if abs(value) >= 0.1 else float(f"{value:.3g}")
 

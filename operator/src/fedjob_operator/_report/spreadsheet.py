@@ -56,12 +56,21 @@ def _figures(report: Report) -> Iterator[Line]:
         yield from _cells("missing", variable.name, "", variable.missing)
     for row in report.rows:
         yield from _cells("rows", row.name, "", row)
+    yield from _training(report)
     for name, value in (report.privacy or {}).items():
         if value is not None:
             yield "privacy", report.job, "", "", name, value
     for section, points in (("roc", report.roc), ("calibration", report.calibration)):
         for number, point in enumerate(points, 1):
             yield from ((section, str(number), "", "", *figure) for figure in point.model_dump().items())
+
+
+def _training(report: Report) -> Iterator[Line]:
+    for each in report.history or ():
+        yield from (("history", str(each.round), "", "", *metric) for metric in each.metrics.items())
+    if tuning := report.fine_tuning:
+        yield from _fields(tuning, "fineTuning", report.job)
+        yield from (("settings", report.job, "", "", *setting) for setting in tuning.settings.items())
 
 
 def _fields(item: Answer, section: str, name: str, level: str = "", site: str = "") -> Iterator[Line]:

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
+from fedjob_operator.api._examples import examples_kind
 from fedjob_operator.api.resolve import client_privacy, evaluation_modes, traits
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -14,7 +15,7 @@ from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.privacy.settings import DeclaredColumn
 from fedjob_protocol.tables.preparation import Preparation, preparation_of
-from fedjob_protocol.tables.summary import Basis, ColumnSummary, Kind, Level, TableSurvey
+from fedjob_protocol.tables.summary import IMAGES, Basis, ColumnSummary, Kind, Level, TableSurvey
 from fedjob_protocol.tensors import decode
 
 
@@ -67,6 +68,17 @@ class Study:
     def survey(self) -> TableSurvey:
         """The survey; empty without tables."""
         return named_survey(self.job, self.records[0].survey or TableSurvey(sites=()))
+
+    @property
+    def has_examples(self) -> bool:
+        """True for pictures and texts."""
+        return examples_kind(self.job) is not None
+
+    @property
+    def unit(self) -> str:
+        """The word for the examples."""
+        kind = examples_kind(self.job)
+        return "pictures" if kind == IMAGES else kind or "rows"
 
     @property
     def is_private(self) -> bool:
@@ -126,9 +138,9 @@ class Study:
         """The data behind the metrics, in words."""
         if not self.survey.sites:
             return "evaluation data"
-        rows = "held-out rows"
+        rows = f"held-out {self.unit}"
         if self.is_apparent:
-            rows = "held-out and training rows" if any(self._held_out) else "training rows"
+            rows = f"held-out and training {self.unit}" if any(self._held_out) else f"training {self.unit}"
         if self.job.spec.evaluation.data is None or not needs_evaluator(self.job):
             return rows
         has_sites = self._held_out and not self.is_private

@@ -352,6 +352,10 @@ class SurveyStatus(Answer):
     """Guesses about the files, and what is left out."""
     warnings: tuple[Text, ...] = Field(default=(), max_length=40)
     """Differences between the sites that may be mistakes."""
+    data_set: Text | None = None
+    """`images` or `texts`; unset for tables."""
+    class_names: dict[str, Text] | None = None
+    """For pictures and texts: the sites' spelling of each class that differs from its key, for the model servers."""
 
 
 class SealedSum(Answer):

@@ -22,6 +22,8 @@ from fedjob._cli.output import answer
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
 
+_OF_FINE_TUNING = ("images", "texts", "base", "lora", "text", "group")
+
 
 @cli.command("validate")
 @MANIFEST
@@ -70,7 +72,7 @@ def partition_command(file: Path, overrides: tuple[str, ...], plot: Path | None)
 @MANIFEST
 @OVERRIDES
 def survey_command(file: Path, overrides: tuple[str, ...]) -> None:
-    """Compare the tables of the job in FILE, without training.
+    """Compare the tables, pictures or texts of the job in FILE, without training.
 
     Exit codes: 0 they can be used, 1 the job would fail, 2 wrong manifest.
     """
@@ -111,6 +113,22 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     type=PathType(exists=True, objects=True),
     help="Table of one site: a file, a parquet folder or an object URL. Can be repeated.",
 )
+@click.option(
+    "--images",
+    multiple=True,
+    type=PathType(exists=True, objects=True),
+    help="Pictures of one site: a folder with a folder for each class, or a table of files. Can be repeated.",
+)
+@click.option(
+    "--texts",
+    multiple=True,
+    type=PathType(exists=True, objects=True),
+    help="Texts of one site: JSONL or a table. Can be repeated.",
+)
+@click.option("--base", metavar="NAME[@REVISION]|DIR", help="Pretrained model to fine-tune on pictures or texts.")
+@click.option("--lora", is_flag=True, default=None, help="Train small adapters instead of all weights of the base.")
+@click.option("--text", metavar="COLUMN", help="With --texts: column of the texts.  [default: found by its name]")
+@click.option("--group", metavar="COLUMN", help="Column of the patient, whose pictures or texts are held out together.")
 @click.option("--federation", metavar="NAME", help="Instead of --table: use the catalogue of this federation.")
 @click.option("--data", metavar="NAME", help="With --federation: the data set of the sites.  [default: the only one]")
 @click.option("--formula", metavar="FORMULA", help="Model to estimate, as in R: 'outcome ~ arm + age + .site'.")
@@ -143,7 +161,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
     default=None,
     help="Use secure sums, which reveal only totals.  [default: in a federation of three or more sites]",
 )
-@click.option("--clients", type=click.IntRange(1, 10_000), help="Divide one table among this many clients.")
+@click.option("--clients", type=click.IntRange(1, 10_000), help="Divide the data of one site among this many clients.")
 @OVERRIDES
 @ON_CLUSTER
 def init_command(
@@ -153,9 +171,14 @@ def init_command(
 
     With --table, read the tables, choose a model for them, and write what was found as comments. --formula
     estimates effects from all complete rows; --label builds a model to predict. With --federation, no file is read.
+
+    With --images or --texts, compare the classes of the sites, pin --base, and write settings that fine-tune it.
+    Texts are classified with --label; without it, they tune a language model.
     """
     if extra := click.get_current_context().args:
-        raise click.UsageError(f"unexpected argument {extra[0]!r}; put --table before each table, and quote a formula")
+        paths = next((f"--{name} before each path" for name in ("images", "texts") if study[name]), None)
+        advice = paths or "--table before each table, and quote a formula"
+        raise click.UsageError(f"unexpected argument {extra[0]!r}; put {advice}")
     if substitute and flower is None:
         raise click.UsageError("--replace-aggregation needs --flower")
     if study["federation"] is None and (study["data"] or (cluster and (cluster.namespace or cluster.context))):
@@ -165,9 +188,13 @@ def init_command(
         from fedjob._cli.init import init
 
         init(file, flower, overrides, substitute=substitute)
+    elif flower is None and any(study[name] not in (None, ()) for name in _OF_FINE_TUNING):
+        from fedjob._cli.init_examples import init_examples
+
+        init_examples(file or Path("job.yaml"), study)
     elif flower is None:
         from fedjob._cli.init_tables import init_tables
 
         init_tables(file or Path("job.yaml"), study, cluster)
     else:
-        raise click.UsageError("--flower cannot be combined with the options for tables")
+        raise click.UsageError("--flower cannot be combined with the options for tables, pictures and texts")

@@ -13,6 +13,7 @@ from fedjob._cli.commands.options import (
     ON_CLUSTER,
     TARGET,
     TENSORBOARD,
+    PathType,
 )
 from fedjob._cli.commands.root import cli
 
@@ -83,19 +84,23 @@ def model_show_command(target: str, cluster: "Cluster | None") -> None:
 @click.option(
     "--format",
     "kind",
-    type=click.Choice(["safetensors", "npz", "pt"]),
+    type=click.Choice(["safetensors", "npz", "pt", "pretrained"]),
     default="safetensors",
-    help="File format. pt requires PyTorch.",
+    help="File format. pt requires PyTorch. pretrained writes a fine-tuned model as a folder for transformers.",
 )
 @click.option(
-    "--file", type=FILE_OR_URL, metavar="FILE", help="File or object URL to write.  [default: JOB-round-N.FORMAT]"
+    "--file",
+    type=PathType(objects=True),
+    metavar="FILE",
+    help="File or object URL to write; for pretrained, a folder.  [default: JOB-round-N.FORMAT]",
 )
-@click.option("--force", is_flag=True, help="Replace an existing file.")
+@click.option("--force", is_flag=True, help="Replace an existing file, or a folder that was pulled before.")
 @ON_CLUSTER
 def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
     """Download a model of a run or job, and write a model card to FILE.json.
 
-    The card has the job, seed, rounds, metrics, tensors, and the chain of digests that leads to the model.
+    The card has the job, seed, rounds, metrics, tensors, and the chain of digests that leads to the model. A folder
+    has it as fedjob.json.
     """
     from fedjob._cli.models import pull
     from fedjob._results.source import results_of
@@ -109,16 +114,17 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
     "--inputs",
     type=FILE_OR_URL,
     metavar="FILE",
-    help="JSON with a list (- for standard input), npz with array x, or a table.",
+    help="JSON with a list (- for standard input), npz with array x, a table, or JSONL with texts.",
 )
 @click.option(
     "--image",
     "images",
     multiple=True,
-    type=FILE_OR_URL,
-    metavar="FILE",
-    help="PNG or JPEG, resized for the model. Can be repeated.",
+    type=PathType(objects=True),
+    metavar="PATH",
+    help="Picture, or folder of pictures; resized for the model. Can be repeated.",
 )
+@click.option("--text", "texts", multiple=True, metavar="TEXT", help="Text to classify or continue. Can be repeated.")
 @click.option(
     "--image-size",
     metavar="HxW[xC]",
@@ -131,7 +137,7 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
     "--samples",
     default=8,
     type=click.IntRange(1, 1000),
-    help="Without --inputs and --image: number of held-out examples of the run to predict.",
+    help="Without other inputs: number of held-out examples of the run to predict.",
 )
 @click.option(
     "--trainer-path", type=EXISTING_FOLDER, metavar="DIR", help="Folder of your trainer, whose code is executed."

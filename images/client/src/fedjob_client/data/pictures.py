@@ -19,10 +19,15 @@ IMAGE_SIZES: Final[Mapping[str, tuple[int, int, int]]] = MappingProxyType(
 
 def uploaded_files(content_type: str, body: bytes) -> dict[str, bytes]:
     """Return the files of a form, by name."""
+    return dict(listed_files(content_type, body))
+
+
+def listed_files(content_type: str, body: bytes) -> list[tuple[str, bytes]]:
+    """Return name and content of each file of a form. Files from different folders may have the same name."""
     head = f"Content-Type: {content_type}\r\n\r\n".encode("latin-1")
     parts = email.message_from_bytes(head + body, policy=HTTP).walk()
     found = ((part.get_filename(), part.get_payload(decode=True)) for part in parts)
-    return {name: content for name, content in found if name and isinstance(content, bytes)}
+    return [(name, content) for name, content in found if name and isinstance(content, bytes)]
 
 
 WRITING: Final[Mapping[str, float]] = MappingProxyType({"digits": 0.94, "mnist": 0.71})
@@ -95,7 +100,8 @@ def parse_size(text: str | None, data_name: str | None) -> tuple[int, int, int]:
     if text is None:
         if (known := IMAGE_SIZES.get(data_name or "")) is not None:
             return known
-        raise ValueError(f"the size of the pictures of {data_name or 'this trainer'} is not known")
+        remedy = "give height, width and channels, as in ?size=224x224x3 or --image-size 224x224x3"
+        raise ValueError(f"the size of the pictures of {data_name or 'this trainer'} is not known; {remedy}")
     parts = text.lower().split("x")
     numbers = [int(part) for part in parts if part.isascii() and part.isdigit() and 0 < len(part) < 6]
     if len(numbers) != len(parts) or len(parts) not in (2, 3) or 0 in numbers or numbers[2:] not in ([], [1], [3]):

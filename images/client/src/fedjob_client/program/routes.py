@@ -2,8 +2,8 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
-from typing import Any, Final, Literal
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, Literal, TypeAlias
 
 import numpy as np
 from fastapi import APIRouter
@@ -15,19 +15,21 @@ from starlette.responses import JSONResponse, Response
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.data.parameters import first_error
-from fedjob_client.data.pictures import WRITING, parse_size, read_pictures, uploaded_files
-from fedjob_client.errors import ClientError, one_line
+from fedjob_client.data.pictures import WRITING, listed_files, parse_size, read_pictures, uploaded_files
+from fedjob_client.errors import ClientError, DataError, one_line
 from fedjob_client.gpu import cuda_available
 from fedjob_client.local.model_files import LoadedModel
+from fedjob_client.program import _examples
 from fedjob_client.program._data_info import data_info
 from fedjob_client.program._released_routes import released_router
 from fedjob_client.program.backend import Placement, job_placement, lab_placement
 from fedjob_client.program.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
 from fedjob_client.program.service import Service
+from fedjob_client.tables._example_trainer import ExampleTrainer
 from fedjob_client.tables.prediction import predict_held_out, predict_rows, read_rows
 from fedjob_client.tables.trainer import TableTrainer, prepare
 from fedjob_client.tasks.trainer_thread import Result
-from fedjob_client.trainer import Array
+from fedjob_client.trainer import Array, Params, Trainer
 from fedjob_protocol import routes
 from fedjob_protocol._step_api import StepTask, StepView
 from fedjob_protocol.client_api import (
@@ -54,6 +56,7 @@ from fedjob_protocol.privacy.party_api import PartyView, RevealTask, RosterTask
 from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.process import EXIT_FATAL, exit_now
 from fedjob_protocol.reasons import Reason
+from fedjob_protocol.tables.summary import IMAGES
 from fedjob_protocol.wire import MAX_MESSAGE, Message
 
 job_router = APIRouter(tags=["job"], routes=[*released_router.routes])
@@ -178,6 +181,9 @@ FORM_MARGIN: Final = 4096
 PREDICT_SECONDS: Final = 60.0
 """Longest time that a prediction waits for a running training."""
 
+Size: TypeAlias = tuple[int, int, int]
+"""Height, width and channels of a picture."""
+
 probe_router = APIRouter(tags=["simple"])
 
 
@@ -187,16 +193,19 @@ class PredictRequest(Message):
     model_config = ConfigDict(json_schema_extra={"example": {"inputs": [1.0, 2.0]}})
 
     inputs: Any = None
-    """One entry per prediction: a number, or a list of features; for tables, an object with a row's cells."""
+    """One entry per prediction: a number, or a list of features; for tables, an object with a row's cells; for
+    texts, a text, or an object with ``text``, ``prompt`` or ``messages``."""
     samples: int | None = Field(default=None, ge=1, le=MAX_PREDICTED_SAMPLES)
     """Predict this many held-out examples, and return their ``labels``. Requires the client's token, if it has one."""
+    start: int = Field(default=0, ge=0, le=MAX_PREDICTED_SAMPLES)
+    """For pictures and texts: leave out this many ``samples``, which earlier requests have predicted."""
 
 
 class PredictAnswer(BaseModel):
     """Answer of ``POST /predict``."""
 
     outputs: list[Any]
-    """Values, or classes."""
+    """Values, classes, or the continuations of a language model."""
     round: int | None
     """The round that committed the model; ``null`` if unknown, and without a job."""
     probabilities: list[list[float]] | None = None
@@ -204,7 +213,9 @@ class PredictAnswer(BaseModel):
     labels: list[Any] | None = None
     """True outputs of ``samples``."""
     classes: list[Any] | None = None
-    """For tables: the labels, in the order of the probabilities."""
+    """For tables, pictures and texts: the labels, in the order of the probabilities."""
+    inputs: list[Any] | None = None
+    """For ``samples`` of a language model: the parts that it has continued."""
     notes: list[str] | None = None
     """For tables: guesses about the file, and cells that were replaced."""
 
@@ -263,7 +274,8 @@ async def predict(request: Request) -> Response:
     Pictures can be sent as a form: ``curl -F file=@seven.png``. For custom trainers, add their size: ``?size=28x28``.
     ``?invert=1`` swaps black and white; for digits, this is automatic if most of a picture is light.
 
-    A model of tables takes a file as it is, in the same way.
+    A model of tables takes a file as it is, in the same way. So does a job with the data set ``images`` or ``texts``,
+    which needs no size.
 
     Other inputs are divided by ``data.parameters.scale`` of the job, as the features of its files are.
     """
@@ -271,14 +283,21 @@ async def predict(request: Request) -> Response:
     content_type = request.headers.get("Content-Type", "")
     is_form = content_type.startswith("multipart/form-data")
     body = await read_body(request, _form_limit(service.loaded) if is_form else routes.MAX_JSON_BODY_BYTES)
+    kind = _examples_kind(service)
+    if is_form and kind:
+        return await _predict_for_examples(service, request, PredictRequest(), listed_files(content_type, body))
     if is_form and service.loaded and service.loaded.context.column_order and "size" not in request.query_params:
         return await _predict_for_csv(service, service.loaded, uploaded_files(content_type, body))
     if is_form and service.loaded and isinstance(service.loaded.trainer, TableTrainer):
         return await _predict_for_table(service, service.loaded, PredictRequest(), uploaded_files(content_type, body))
+    size = None
     if is_form:
-        wanted = PredictRequest(inputs=_pictures(service, request, uploaded_files(content_type, body)))
+        rows, size = _pictures(service, request, uploaded_files(content_type, body))
+        wanted = PredictRequest(inputs=rows)
     else:
         wanted = _parse(PredictRequest, body)
+    if wanted.start and not (kind and wanted.samples):
+        raise Refusal(ErrorCode.BAD_REQUEST, "start: only for samples of pictures and texts; remove it")
     if (wanted.inputs is None) == (wanted.samples is None):
         raise Refusal(ErrorCode.BAD_REQUEST, 'expected {"inputs": [...]} or {"samples": 10}, exactly one of them')
     if service.loaded is None:
@@ -287,19 +306,25 @@ async def predict(request: Request) -> Response:
         lab: Lab = request.app.state.lab
         return _outputs(predict_simple(lab.trained(), _numbers(wanted.inputs)), round_number=None, labels=None)
     if wanted.samples is not None:
-        if service.is_outside:
-            raise Refusal(ErrorCode.FORBIDDEN, "this client does not share its held-out examples; send inputs")
-        if not service.settings.accepts(request.headers.get(routes.TOKEN_HEADER)):
-            raise Refusal(
-                ErrorCode.BAD_TOKEN, f"held-out examples require the client's token in the header {routes.TOKEN_HEADER}"
-            )
+        _check_samples(service, request)
+    if kind:
+        return await _predict_for_examples(service, request, wanted, ())
     if isinstance(service.loaded.trainer, TableTrainer):
         return await _predict_for_table(service, service.loaded, wanted, {})
-    return await _predict_for_job(service, service.loaded, wanted, scale=1.0 if is_form else _scale(service.loaded))
+    return await _predict_for_job(service, service.loaded, wanted, size)
 
 
-def _pictures(service: Service, request: Request, files: Mapping[str, bytes]) -> list[Any]:
-    """Convert pictures to the inputs of the job's model."""
+def _check_samples(service: Service, request: Request) -> None:
+    if service.is_outside:
+        raise Refusal(ErrorCode.FORBIDDEN, "this client does not share its held-out examples; send inputs")
+    if not service.settings.accepts(request.headers.get(routes.TOKEN_HEADER)):
+        raise Refusal(
+            ErrorCode.BAD_TOKEN, f"held-out examples require the client's token in the header {routes.TOKEN_HEADER}"
+        )
+
+
+def _pictures(service: Service, request: Request, files: Mapping[str, bytes]) -> tuple[list[Any], Size]:
+    """Convert pictures to the inputs of the job's model, and return them with their size."""
     data = None if service.loaded is None else service.loaded.config.data.name
     writing = WRITING.get(data or "")
     is_inverted = None if writing else False
@@ -307,7 +332,7 @@ def _pictures(service: Service, request: Request, files: Mapping[str, bytes]) ->
         is_inverted = given in {"1", "true"}
     try:
         size = parse_size(request.query_params.get("size"), data)
-        return read_pictures(files, size, is_inverted=is_inverted, writing=writing)
+        return read_pictures(files, size, is_inverted=is_inverted, writing=writing), size
     except ValueError as error:
         raise Refusal(ErrorCode.BAD_REQUEST, str(error)) from error
 
@@ -318,13 +343,16 @@ def _scale(loaded: Loaded) -> float:
     return scale if isinstance(scale, int | float) and scale > 0 else 1.0
 
 
-async def _predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequest, *, scale: float) -> Response:
+async def _predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequest, size: Size | None) -> Response:
     model = _last_model(service)
     if not callable(getattr(loaded.trainer, "predict", None)):
         raise Refusal(ErrorCode.NOT_FOUND, f"trainer {type(loaded.trainer).__name__} has no method predict")
-    inputs = None if wanted.inputs is None else _numbers(wanted.inputs) / scale
+    inputs = None if wanted.inputs is None else _numbers(wanted.inputs) / (1.0 if size else _scale(loaded))
+    notes: list[str] = []
 
     def work() -> tuple[Array, Any]:
+        if inputs is not None and size is not None:
+            return _predict_pixels(loaded.trainer, model.params, inputs, size, notes), None
         if inputs is not None:
             return np.asarray(loaded.trainer.predict(model.params, inputs)), None
         try:
@@ -338,7 +366,60 @@ async def _predict_for_job(service: Service, loaded: Loaded, wanted: PredictRequ
         return np.asarray(loaded.trainer.predict(model.params, test.x[rows])), test.y[rows].tolist()
 
     outputs, labels = await _in_worker(service, work)
-    return _outputs(outputs, round_number=model.round, labels=labels)
+    return _outputs(outputs, round_number=model.round, labels=labels, notes=notes or None)
+
+
+def _predict_pixels(trainer: Trainer, params: Params, rows: Array, size: Size, notes: list[str]) -> Array:
+    """Give pictures as flat rows, as the built-in data sets do; to a PyTorch module that refuses them, as planes."""
+    try:
+        return np.asarray(trainer.predict(params, rows))
+    except Exception as error:
+        if not hasattr(trainer, "module_in_evaluation"):
+            raise
+        refusal = one_line(error)
+    planes = np.ascontiguousarray(rows.reshape(-1, *size).transpose(0, 3, 1, 2))
+    try:
+        outputs = np.asarray(trainer.predict(params, planes))
+    except Exception as error:
+        raise DataError(
+            f"the model takes the pictures neither as an array of shape {planes.shape} ({one_line(error)}) nor as "
+            f"flat rows ({refusal}); check height, width and channels of the size, as in 224x224x3"
+        ) from error
+    notes.append(
+        "the module got pixels from 0 to 1, as channels, height and width; if its loader normalises them, do the same "
+        "in the trainer's method outputs"
+    )
+    return outputs
+
+
+def _examples_kind(service: Service) -> str | None:
+    model = service.transfer.model
+    if service.loaded is None or not isinstance(service.loaded.trainer, ExampleTrainer):
+        return None
+    return model.preparation.design.data_set if model and model.preparation else service.loaded.config.data.name
+
+
+async def _predict_for_examples(
+    service: Service, request: Request, wanted: PredictRequest, files: Sequence[tuple[str, bytes]]
+) -> Response:
+    assert service.loaded is not None
+    model, trainer, parameters = _last_model(service), service.loaded.trainer, service.loaded.config.data.parameters
+    has_pictures = _examples_kind(service) == IMAGES
+    if request.query_params.keys() & {"size", "invert"}:
+        raise Refusal(ErrorCode.BAD_REQUEST, "this model prepares its inputs as in training; omit size and invert")
+
+    def work() -> dict[str, Any]:
+        prepare(trainer, model.preparation)
+        assert isinstance(trainer, TableTrainer)
+        if wanted.samples is not None:
+            return _examples.predict_samples(trainer, model.params, wanted.start, wanted.samples)
+        if has_pictures:
+            return _examples.predict_examples(trainer, model.params, _examples.pictures_of(files, parameters))
+        texts = [text for name, content in files for text in _examples.texts_in(name, content, parameters)]
+        return _examples.predict_examples(trainer, model.params, texts or _examples.texts_of(wanted.inputs, parameters))
+
+    late = "this client is training, or the inputs are too many; try again later, or send fewer at a time"
+    return JSONResponse({**await _in_worker(service, work, late), "round": model.round})
 
 
 async def _predict_for_table(
@@ -388,12 +469,14 @@ def _last_model(service: Service) -> LoadedModel:
     return model
 
 
-async def _in_worker(service: Service, work: Callable[[], Result]) -> Result:
+async def _in_worker(
+    service: Service, work: Callable[[], Result], late: str = "this client is training; try again later"
+) -> Result:
     try:
         async with asyncio.timeout(PREDICT_SECONDS):
             return await service.worker.run(work)
     except TimeoutError:
-        raise Refusal(ErrorCode.UNAVAILABLE, "this client is training; try again later") from None
+        raise Refusal(ErrorCode.UNAVAILABLE, late) from None
     except Refusal:
         raise
     except ClientError as error:

@@ -1,0 +1,98 @@
+"""Divide the inputs of a prediction among requests to ``/predict``, each of which is answered in time."""
+
+import json
+import tempfile
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+from fedjob._errors import UsageError, file_errors
+from fedjob._local.locations import Location
+from fedjob._local.processes import run_module
+from fedjob._observer import option
+from fedjob._results.inputs import Inputs, picture_files, read_input
+from fedjob_operator.api._examples import examples_kind, job_traits
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.build.config import server_config
+from fedjob_protocol.routes import MAX_JSON_BODY_BYTES, MAX_TABLE_BYTES
+from fedjob_protocol.tables.summary import IMAGES
+from fedjob_protocol.tensors import sha256_of
+from fedjob_protocol.wire import printable
+
+Requests: TypeAlias = Iterator[dict[str, Any]]
+"""The ``body`` or the ``files`` of each request."""
+EXAMPLES: Final = 32
+"""Pictures or texts to classify in one request."""
+CONTINUATIONS: Final = 1
+FORM_BYTES: Final = 16 << 20
+
+
+def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[Any]]:
+    """Return the requests for a model of pictures or texts, and the name or text of each input.
+
+    Raises:
+        FedjobError: If the inputs are of another kind, or cannot be read.
+    """
+    has_pictures, file = examples_kind(job) == IMAGES, inputs.inputs
+    own, other = ("--image", "--text") if has_pictures else ("--text", "--image")
+    if inputs.image_size or inputs.is_inverted:
+        given = option("--image-size" if inputs.image_size else "--invert")
+        raise UsageError(f"this model prepares its inputs as in training; omit {given}")
+    if (inputs.texts or file) if has_pictures else inputs.images:
+        wrong = option("--inputs" if has_pictures and file else other)
+        raise UsageError(f"this model takes {'pictures' if has_pictures else 'texts'}; use {option(own)}, not {wrong}")
+    if file and inputs.texts:
+        raise UsageError(f"use {option('--inputs')} or {option('--text')}, not both")
+    most = CONTINUATIONS if job_traits(job).generates_text else EXAMPLES
+    if inputs.are_samples:
+        starts = range(0, max(inputs.samples, 1), most)
+        return ({"body": {"samples": min(most, inputs.samples - at), "start": at}} for at in starts), []
+    if has_pictures:
+        paths = [*picture_files(inputs.images)]
+        for path in paths:  # before the model is loaded
+            if isinstance(path, Path) and str(path) != "-" and not path.exists():
+                raise UsageError(f"{path}: there is no such file or folder")
+        names = [printable(str(path)) for path in paths]
+        return picture_requests(zip(names, map(read_input, paths), strict=True), FORM_BYTES), names
+    texts = _texts_in(job, file) if file else [*inputs.texts]
+    return json_requests(texts, most), texts
+
+
+def _texts_in(job: FederatedJob, path: Location) -> list[Any]:
+    """Let the client program read a file, as it reads those of the sites."""
+    raw, parameters = read_input(path, MAX_TABLE_BYTES), server_config(job, digest=sha256_of(b"")).data.parameters
+    with suppress(ValueError):
+        if raw.lstrip().startswith(b"[") and (listed := json.loads(raw)):
+            return list(listed)
+    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
+        with file_errors(copy := Path(scratch, "inputs")):
+            copy.write_bytes(raw)  # the path may be a pipe
+        arguments, text = (str(copy), Path(path).name), json.dumps(parameters)
+        done = run_module("fedjob_client.checks._texts", *arguments, folder=Path(), task="reading the texts", text=text)
+    if done.returncode:
+        raise UsageError(done.stderr)
+    return list(json.loads(done.stdout))
+
+
+def picture_requests(files: Iterable[tuple[str, bytes]], most_bytes: int) -> Requests:
+    """Yield forms. A larger picture goes alone."""
+    form: dict[str, bytes] = {}
+    for name, content in files:
+        if name in form or len(form) == EXAMPLES or (form and sum(map(len, [content, *form.values()])) > most_bytes):
+            yield {"files": form}
+            form = {}
+        form[name] = content
+    yield {"files": form}
+
+
+def json_requests(rows: Sequence[Any], most: int | None = None) -> Requests:
+    """Yield bodies with at most ``most`` inputs."""
+    start = size = 0
+    for number, row in enumerate(rows):
+        length = len(json.dumps(row)) + len(", ")
+        if size and (number - start == most or size + length > MAX_JSON_BODY_BYTES - len('{"inputs": }')):
+            yield {"body": {"inputs": rows[start:number]}}
+            start, size = number, 0
+        size += length
+    yield {"body": {"inputs": rows[start:]}}
