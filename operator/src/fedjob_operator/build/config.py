@@ -92,7 +92,8 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
         data = data.model_copy(update={"parameters": {"recodeInputs": rules, **data.parameters}})
     update = {"role": Role.SERVER, "name": SERVER_ROLE, "group": SERVER_ROLE, "data": data, "model_url": model_url}
     columns = job.status.columns.model if job.status.columns else None
-    return config.model_copy(update={**update, "columns": columns})
+    names = job.status.survey.class_names if job.status.survey else None
+    return config.model_copy(update={**update, "columns": columns, "class_names": names})
 
 
 def _table_data(spec: FederatedJobSpec, data: DataSpec, override: DataOverride | None) -> DataSpec:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
+from fedjob_operator.api._examples import survey_facts
 from fedjob_operator.api.resolve import client_privacy, has_on_demand_pods, is_surveyed, min_clients, traits
 from fedjob_operator.api.status import CurrentRound, SurveyStatus
 from fedjob_operator.api.types import OnQuorumLoss
@@ -215,7 +216,8 @@ def recorded_survey(survey: TableSurvey) -> SurveyStatus:
     """Return the status of a survey in the round log."""
     digest = f"sha256:{sha256(survey.model_dump_json(by_alias=True).encode()).hexdigest()}"
     clients = tuple(site.client for site in survey.sites)
-    return SurveyStatus(clients=clients, digest=digest, notes=_first(survey.notes), warnings=_first(survey.warnings))
+    notes, warnings = _first(survey.notes), _first(survey.warnings)
+    return SurveyStatus(clients=clients, digest=digest, notes=notes, warnings=warnings, **survey_facts(survey.sites))
 
 
 def _first(lines: tuple[str, ...]) -> tuple[str, ...]:
