@@ -32,7 +32,8 @@ async def predicted(trainer, size):
     model = LoadedModel(digest="sha256:aa", round=1, params=trainer.init(7))
     Image.fromarray(PIXELS).save(file := io.BytesIO(), "PNG")
     body, kind = urllib3.encode_multipart_formdata([("file", ("a.png", file.getvalue()))])
-    async with serving(Settings(), Loaded(a_config(), trainer.context, lambda: trainer, model)) as call:
+    loaded = Loaded(a_config(data={"name": "own"}), trainer.context, lambda: trainer, model)
+    async with serving(Settings(), loaded) as call:
         return (await call("POST", f"/predict?size={size}", body, Content_Type=kind)).json
 
 
