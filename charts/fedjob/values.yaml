@@ -51,7 +51,8 @@ jobs:
     # There are no limits, so that a LimitRange of the namespace can set them. null: no requests either.
     resources:
       requests: {cpu: 50m, memory: 128Mi}
-  # Image of pods whose submitted code imports PyTorch. Without tag and digest, it has the tag of the client's image.
+  # Image of pods with a pretrained model, or whose submitted code imports PyTorch.
+  # Without tag and digest, it has the tag of the client's image.
   clientTorch:
     # Default: client-torch beside the client's repository; if that is not called client, the client's image itself.
     image: {repository: "", tag: "", digest: ""}

@@ -1,7 +1,7 @@
 # The client and evaluator of a federated job, and the base image for custom trainers (see README.md in this folder).
 # The context is the repository's root:  docker build -f images/client/Dockerfile --target client -t fedjob.invalid/client:VERSION .
 # --target client-cuda adds NVIDIA GPU support: CUDA comes as Python wheels, the driver from the node.
-# --target client-torch adds PyTorch as well, both for CUDA 13: it has the GPU code of all built-in models.
+# --target client-torch adds PyTorch as well, both for CUDA 13, and the libraries of pretrained models.
 # BASE is any image with Python 3.11 to 3.15 and its venv and pip; the same one builds and runs.
 ARG BASE=docker.io/library/python:3.11-slim-bookworm
 
@@ -97,7 +97,7 @@ COPY --from=programs /build/programs /opt/fedjob
 ARG VERSION=unknown
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="fedjob-client-torch" \
-      org.opencontainers.image.description="The client of a FederatedJob with PyTorch" \
+      org.opencontainers.image.description="The client of a FederatedJob with PyTorch, transformers, timm and peft" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"

@@ -18,6 +18,7 @@ LETTERS = ["<unk>", "<end>", "<cls>", "<pad>", *string.ascii_lowercase, *string.
 SIZES = {"hidden_size": 16, "num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 32}
 TEXT = {"vocab_size": len(LETTERS), "max_position_embeddings": 64, "initializer_range": 0.2}
 ENDS = {"bos_token_id": 2, "eos_token_id": 1}
+COLOURS = ("red", "green", "blue")
 
 
 def tokenizer(*, is_encoder: bool = False, template: str | None = None):
@@ -77,3 +78,12 @@ def texts(count: int, seed: int = 0) -> tuple[list[str], list[int]]:
     """Return words of mixed lengths. Each class has its own letters."""
     draw, labels = np.random.default_rng(seed), [at % 3 for at in range(count)]
     return ["".join(draw.choice([*("abc", "klm", "xyz")[label]], draw.integers(3, 20))) for label in labels], labels
+
+
+def write_pictures(folder: Path, count: int, seed: int, classes: tuple[str, ...] = COLOURS) -> Path:
+    """Write a folder for each of some classes."""
+    for at, (picture, label) in enumerate(zip(*pictures(count, seed), strict=True)):
+        if COLOURS[label] in classes:
+            (folder / COLOURS[label]).mkdir(parents=True, exist_ok=True)
+            picture.save(folder / COLOURS[label] / f"{at}.png")
+    return folder

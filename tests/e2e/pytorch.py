@@ -23,6 +23,11 @@ PACKAGES = (
     "fsspec",
     "filelock",
 )
+PRETRAINED = """
+    accelerate filelock fsspec hf_xet httpcore2 httpx2 huggingface_hub jinja2 kernels peft psutil regex shellingham timm
+    tokenizers tomlkit torch torchvision tqdm transformers truststore typer
+"""
+"""The distributions that pretrained models add. Their metadata are needed too, since transformers checks versions."""
 ON_NODES = "/var/fedjob-e2e-torch"
 
 
@@ -37,20 +42,32 @@ def site_packages(image: str) -> Path:
     return (pytest.fail if given else pytest.skip)(f"FEDJOB_E2E_TORCH has to name a folder with torch/_C{suffix}")
 
 
-def copy_to_nodes(cluster: str, folder: Path) -> str:
+def copy_to_nodes(cluster: str, folder: Path, *, pretrained: bool = False) -> str:
     """Copy PyTorch to each node that lacks this version; return its folder there."""
     target = f"{ON_NODES}/{min(folder.glob('torch-*.dist-info')).stem}"
-    names = [name for name in PACKAGES if (folder / name).is_dir()]
+    _copy(cluster, folder, [name for name in PACKAGES if (folder / name).is_dir()], target, "complete")
+    if pretrained:
+        _copy(cluster, folder, pretrained_entries(folder), target, "complete-pretrained")
+    return target
+
+
+def pretrained_entries(folder: Path) -> list[str]:
+    """Return the entries of a site-packages folder that pretrained models need besides `PACKAGES`."""
+    records = [record for name in PRETRAINED.split() for record in folder.glob(f"{name}-*.dist-info/RECORD")]
+    files = [line.partition(",")[0] for record in records for line in record.read_text().splitlines()]
+    return sorted({file.partition("/")[0] for file in files} - {"..", "__pycache__", *PACKAGES})
+
+
+def _copy(cluster: str, folder: Path, names: list[str], target: str, mark: str) -> None:
     for node in command("kind", "get", "nodes", "--name", cluster).split():
-        if command("docker", "exec", node, "sh", "-c", f"mkdir -p {target} && ls {target}").split().count("complete"):
+        if mark in command("docker", "exec", node, "sh", "-c", f"mkdir -p {target} && ls {target}").split():
             continue
         pack = ["tar", "-c", "-C", folder, "--exclude=include", "--exclude=*.a", "--mode=a+rX", *names]
         with subprocess.Popen(pack, stdout=subprocess.PIPE) as packing:
             unpack = ["docker", "exec", "-i", node, "tar", "-x", "-C", target]
             subprocess.run(unpack, stdin=packing.stdout, timeout=IMAGE_SECONDS, check=True)
         assert packing.returncode == 0
-        command("docker", "exec", node, "touch", f"{target}/complete")
-    return target
+        command("docker", "exec", node, "touch", f"{target}/{mark}")
 
 
 def pod_template(kubectl: Kubectl, folder: str) -> Document:

@@ -105,6 +105,7 @@ def test_the_root_and_cli_are_the_same_distribution_with_all_programs():
         ("kubernetes", {"kopf"}),
         ("opacus", {"opacus"}),
         ("plot", {"matplotlib"}),
+        ("pretrained", {"huggingface-hub", "peft", "pillow", "timm", "torch", "torchvision", "transformers"}),
         ("tensorboard", {"tensorboardx"}),
     ],
 )

@@ -48,7 +48,7 @@ class JobSettings(Message):
     client: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/client:{__version__}")
     """Clients, evaluators and model servers."""
     client_torch: ImageSettings | None = None
-    """Clients whose submitted code imports PyTorch; ``None`` gives them the image of `client`."""
+    """Clients of pretrained models, or whose code imports PyTorch; ``None`` gives them the image of `client`."""
     aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")
     """Aggregators."""
     template: FreeForm = Field(default={})

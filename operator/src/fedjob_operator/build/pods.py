@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from signal import SIGTERM
 from typing import Any, Final
 
-from fedjob_operator.api.resolve import federation_of, has_tls
+from fedjob_operator.api.resolve import built_in_model, federation_of, has_tls
 from fedjob_operator.api.settings import JobSettings
 from fedjob_operator.api.spec import INIT_FOLDER
 from fedjob_operator.api.status import Images, Serving
@@ -22,6 +22,7 @@ from fedjob_operator.build._pod_parts import (  # noqa: F401 - the constants are
     program_container,
     templated,
 )
+from fedjob_operator.build._room import with_room_for_base
 from fedjob_operator.build._state_volume import with_state_volume
 from fedjob_operator.build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator.build.claims import STATE_VOLUME, client_claims
@@ -119,7 +120,7 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     config = server_config(job, digest=serving.model.digest, model_url=root + model_path(serving.model.round))
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = http_probe(READY_PATH)  # there is a Service in front of them
-    body = pod_spec(container, code_volumes(code_of(job, 0), container), settings)
+    body = _client_spec(job, 0, container, code_volumes(code_of(job, 0), container), settings)
     pod = _with_templates(job, body, job.spec.evaluation.template, settings, role=SERVER_ROLE, index=0)
     given, selector = as_object(pod.get("metadata")), selecting_labels(job.metadata.uid, SERVER_ROLE)
     own = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
@@ -213,7 +214,19 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, *, gpus
         variables = ledger_variables(job, is_first_pod=action.ordinal == 0 and job.status.volume is None)
         container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
     volumes += _initial_model_volumes(job, container) + code_volumes(code_of(job, action.index), container)
-    return pod_spec(container, volumes, settings)
+    return _client_spec(job, action.index, container, volumes, settings)
+
+
+def _client_spec(
+    job: FederatedJob, index: int, container: Document, volumes: list[Document], settings: JobSettings
+) -> Document:
+    spec = pod_spec(container, volumes, settings)
+    return with_room_for_base(spec) if _fine_tunes(job, index) else spec
+
+
+def _fine_tunes(job: FederatedJob, index: int) -> bool:
+    """Return whether a client has the built-in trainer of a pretrained model."""
+    return built_in_model(job.spec).data_set is not None and client_group(job, index).trainer is None
 
 
 def _initial_model_volumes(job: FederatedJob, container: Document) -> list[Document]:
@@ -229,7 +242,8 @@ def _client_container(
     job: FederatedJob, config: ClientConfig, resources: Mapping[str, Any], settings: JobSettings
 ) -> Document:
     images, code = job.status.images or Images(), code_of(job, config.index)
-    default = (images.client_torch if code else None) or images.client or settings.client.image
+    needs_torch = code is not None or _fine_tunes(job, config.index)
+    default = (images.client_torch if needs_torch else None) or images.client or settings.client.image
     if code and not code.fallback:
         config = ConfigWithCode(**dict(config), needs_code=True)
     # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients

@@ -10,7 +10,7 @@ from typing import Final
 from fedjob_operator.api._federation_rules import unapprovable
 from fedjob_operator.api.privacy_rules import dropped_privacy, privacy_problems
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import layout, num_clients, traits
+from fedjob_operator.api.resolve import built_in_model, layout, num_clients, traits
 from fedjob_operator.api.rules import spec_problems, training_problems, unsupported_on_cluster
 from fedjob_operator.api.status import FederatedJobStatus
 from fedjob_operator.api.table_rules import table_problems
@@ -86,7 +86,8 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     if status.layout and (status.images or not platform.images):
         return job
     images, torch = platform.images, platform.jobs.client_torch
-    if images and torch and job.spec.code and job.spec.code.torch:
+    needs_torch = (job.spec.code and job.spec.code.torch) or built_in_model(job.spec).data_set
+    if images and torch and needs_torch:
         images = images.model_copy(update={"client_torch": torch.image})
     update = {"layout": status.layout or layout(job.spec), "images": status.images or images}
     return job.model_copy(update={"status": status.model_copy(update=update)})

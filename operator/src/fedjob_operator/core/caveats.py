@@ -11,6 +11,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core._client_state import state_warnings
 from fedjob_operator.core._doubts import DISCREPANCIES, doubts
 from fedjob_operator.core._federation.sites import site_warnings
+from fedjob_operator.core._fine_tuning import fine_tuning_warnings
 from fedjob_operator.core._on_demand_warnings import on_demand_warnings
 from fedjob_operator.core._regression import regression_warnings
 from fedjob_operator.core._study import STUDY_WARNING, study_warnings
@@ -68,6 +69,7 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     if f": {Reason.TRANSFER_FAILED}: " in (problem := record.evaluation_problem or ""):
         yield "EvaluationNotDelivered", with_remedy(f"the evaluation of round {record.round} is incomplete: {problem}")
     yield from doubts(job, record)
+    yield from fine_tuning_warnings(job, record)
     yield from site_warnings(job, record)
     yield from state_warnings(job, record)
     yield from on_demand_warnings(job, record)

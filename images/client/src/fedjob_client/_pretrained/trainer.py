@@ -42,6 +42,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
         self.context, self.base, self.base_digest, self._lora = context, base, base.digest, settings.lora
         self._check_data()
         os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # its threads would ignore the client's share
+        os.environ["USE_HUB_KERNELS"] = "NO"  # some architectures would download compiled code
         with self._reading() as folder:
             self.processor = self._load_processor(folder, self._load_config(folder))
         if self._lora:
