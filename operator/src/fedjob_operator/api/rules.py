@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias
 from pydantic import BaseModel, ValidationError
 
 from fedjob_operator.api._federation_rules import federation_contradictions, unapprovable
+from fedjob_operator.api._pretrained_rules import built_in_optimizers, pretrained_problems
 from fedjob_operator.api._torch_rules import torch_problems
 from fedjob_operator.api.privacy_rules import privacy_contradictions, privacy_problems
 from fedjob_operator.api.problems import UNKNOWN, Problem, field_names, not_built_in, path_of, problems_of, show
@@ -40,7 +41,6 @@ from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES
 from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 from fedjob_protocol.object_urls import is_object_url, url_parts, url_problem
-from fedjob_protocol.training import OPTIMIZERS
 
 # Built-in names and their parameters
 
@@ -69,7 +69,7 @@ def training_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the problems of optimizer and schedule. With a custom trainer in all groups, any optimizer is valid."""
     path, optimizer = "spec.training.optimizer", spec.training.optimizer
     if any(group.trainer is None for group in spec.client_groups):
-        yield from _named(path, optimizer.name, optimizer.parameters, OPTIMIZERS)
+        yield from _named(path, optimizer.name, optimizer.parameters, built_in_optimizers(spec))
     path, schedule = "spec.training.learningRateSchedule", spec.training.learning_rate_schedule
     if schedule is None:
         return
@@ -107,6 +107,7 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield from _named(path, own.name, own.parameters or {}, DATA_SETS)
         elif own is not None and own.parameters is not None and spec.data is not None and spec.data.name in DATA_SETS:
             yield from parameter_problems(f"{path}.parameters", own.parameters, DATA_SETS[spec.data.name])
+    yield from pretrained_problems(spec)
     yield from torch_problems(spec)
 
 
