@@ -7,6 +7,7 @@ from fedjob._cluster.code.packing import site_modules
 from fedjob._cluster.code.selection import module_paths
 from fedjob._errors import ManifestError
 from fedjob._federation.column_checks import Findings, column_errors, column_warnings, lacking_declarations
+from fedjob._federation.example_checks import example_errors, example_warnings
 from fedjob._federation.overview import MAX_NAMED, by_finding
 from fedjob._federation.policy_checks import refusals, roster_refusal, sum_refusals
 from fedjob._local.code import Code
@@ -65,7 +66,8 @@ class Fit:
         if problems := [*privacy_problems(spec, is_packed_later=True)]:
             raise ManifestError(problems)
         refused, errors = [*self._refusals(sent)], [*column_errors(self.config, self.offers)]
-        doubts = [*column_warnings(self.config, self.offers)]
+        errors += example_errors(self.config, self.offers)
+        doubts = [*column_warnings(self.config, self.offers), *example_warnings(self.config, self.offers)]
         (doubts if is_draft else refused).extend(self._roster_refusals())
         can_do_without = len(sites_of(spec)) - len(dict(refused)) >= min_sites(spec)
         self._refuse(errors if can_do_without else [*refused, *errors])

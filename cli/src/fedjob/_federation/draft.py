@@ -29,7 +29,7 @@ from fedjob_protocol.errors import shortened
 from fedjob_protocol.privacy.settings import MIN_PARTIES
 from fedjob_protocol.tables._keys import key_among, name_key, near_names, value_key
 from fedjob_protocol.tables.columns import in_order
-from fedjob_protocol.tables.summary import NO, TABLE, UNUSABLE, YES, Outcome
+from fedjob_protocol.tables.summary import IMAGES, NO, TABLE, TEXTS, UNUSABLE, YES, Outcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,21 +41,43 @@ class FederationDraft:
     warnings: tuple[str, ...]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SiteGroup:
+    """The sites of a drafted job, with the fields of its manifest that follow from them."""
+
+    size: int
+    external: dict[str, Any]
+    privacy: dict[str, Any] | None
+    notes: tuple[str, ...]
+
+
+def group_for(
+    name: str, offers: Offers, data: str, privacy: Mapping[str, Any] | None, *, secure: bool | None
+) -> SiteGroup:
+    """Choose the sites that have some data, and by default secure sums if they are enough."""
+    having, notes = {site: offer for site, offer in offers.items() if offer is None or data in offer.data}, []
+    if others := [site for site in offers if site not in having]:
+        notes.append(f"members leaves out {shortened(others, MAX_NAMED)}, without the data {data}")
+    given = dict(privacy or {})
+    if secure is None and not given.keys() & {"secureAggregation", "secure_aggregation"}:
+        secure = len(having) >= MIN_PARTIES
+        notes.append(_sums_note(having))
+    return SiteGroup(
+        size=len(having),
+        external={"federation": name} | ({"members": [*having]} if others else {}),
+        privacy=({"secureAggregation": {}, **given} if secure else given) or None,
+        notes=tuple(notes),
+    )
+
+
 def draft_for(name: str, offers: Offers, request: Request, *, data: str | None, secure: bool | None) -> FederationDraft:
     """Draft a job for the sites that offer some data; raise `FedjobError` if they would not run it."""
     _check_options(request)
-    data, notes = _data_name(name, offers, data), []
-    having = {site: offer for site, offer in offers.items() if offer is None or data in offer.data}
-    if others := [site for site in offers if site not in having]:
-        notes.append(f"members leaves out {shortened(others, MAX_NAMED)}, without the data {data}")
-    privacy = dict(request.privacy or {})
-    if secure is None and not privacy.keys() & {"secureAggregation", "secure_aggregation"}:
-        secure = len(having) >= MIN_PARTIES
-        notes.append(_sums_note(having))
-    privacy = {"secureAggregation": {}, **privacy} if secure else privacy
-    external = {"federation": name} | ({"members": [*having]} if others else {})
-    request = replace(request, data=data, external=external, privacy=privacy or None)
-    document, choices = formula_document(request, len(having))[:2] if request.study else _for_label(request, offers)
+    data = data_name(name, offers, data)
+    _check_tables(offers, data)
+    group = group_for(name, offers, data, request.privacy, secure=secure)
+    request, notes = replace(request, data=data, external=group.external, privacy=group.privacy), [*group.notes]
+    document, choices = formula_document(request, group.size)[:2] if request.study else _for_label(request, offers)
     notes += [*choices, *_ignore_partial(document["spec"], Fit(check_document(document), offers))]
     fit = Fit(check_document(document), offers)
     fit.check_columns()
@@ -80,9 +102,9 @@ def _check_options(request: Request) -> None:
     check_outcome(request)
 
 
-def _data_name(federation: str, offers: Offers, given: str | None) -> str:
-    sets = [(site, *item) for site, offer in offers.items() if offer for item in offer.data.items()]
-    if not (names := sorted({name for _, name, _ in sets})):
+def data_name(federation: str, offers: Offers, given: str | None) -> str:
+    """Return the name of the data, by default of the only ones; raise `UsageError` if no site offers them."""
+    if not (names := sorted({name for offer in offers.values() if offer for name in offer.data})):
         step = f"wait for {shortened([*offers], MAX_NAMED)} to join" if offers else "invite sites first"
         raise UsageError(
             f"no site of {federation} offers data yet; {step}, and see: fedjob federation show {federation}"
@@ -90,10 +112,15 @@ def _data_name(federation: str, offers: Offers, given: str | None) -> str:
     if given not in names and (given is not None or len(names) > 1):
         found = f"the sites offer {shortened(names, MAX_NAMED)}{f', but not {given!r}' if given else ''}"
         raise UsageError(f"{found}; name one with {option('--data')}")
-    for site, name, data in sets:
-        if name == (given or names[0]) and data.format not in (None, TABLE):
-            raise UsageError(f"{site} offers {name} as {data.format}, not as a table; write the manifest by hand")
     return given or names[0]
+
+
+def _check_tables(offers: Offers, name: str) -> None:
+    for site, offer in offers.items():
+        if offer and name in offer.data and (reader := offer.data[name].format) not in (None, TABLE):
+            tuning = f"to fine-tune a model on them, give only {option('--data')} and {option('--base')}"
+            remedy = tuning if reader in (IMAGES, TEXTS) else "write the manifest by hand"
+            raise UsageError(f"{site} offers {name} as {reader}, not as a table; {remedy}")
 
 
 def _sums_note(offers: Offers) -> str:
@@ -213,13 +240,18 @@ def _idle_ignores(fit: Fit) -> Iterator[str]:
         yield f"ignore lists {key!r}, which no site offers{next(hints, '')}"
 
 
-def _for_secure_sums(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
+def weighted_for_masks(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
+    """Set the weighting that the sites allow in a secure sum, and yield the notes on such a job."""
     if spec["clientGroups"][0]["external"].get("members"):
         yield "secure sums hide a site only among these members; the same study with one more would show its sums"
     has_free_weights = all(allows(offer, UNEQUAL_WEIGHTS) for offer in fit.offers.values()) and not fit.awaited
     if traits(fit.job.spec).trains and "weighting" not in spec["strategy"] and not has_free_weights:
         spec["strategy"]["weighting"] = "Uniform"
         yield "the weighting is Uniform, as the sites allow no unequal weights in a secure sum"
+
+
+def _for_secure_sums(spec: dict[str, Any], fit: Fit) -> Iterator[str]:
+    yield from weighted_for_masks(spec, fit)
     if not spec["privacy"].get("columns") and not spec["privacy"].get("differential"):
         if not (declared := [*_declared(fit)]):
             raise DataError(

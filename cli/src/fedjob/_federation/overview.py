@@ -9,6 +9,7 @@ from fedjob_protocol._federation.jobs import JobState, Verdict
 from fedjob_protocol._federation.obstacles import obstacle_of
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol.errors import shortened
+from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 MAX_NAMED: Final = 12
 _STATES: Final = {
@@ -50,6 +51,8 @@ def site_rows(view: FederationView, catalogue: Catalogue) -> list[dict[str, Any]
 
 
 def _sized(name: str, data: OfferedDataSet) -> str:
+    if data.format in (IMAGES, TEXTS):
+        return f"{name} (about {data.rows} {data.format})" if data.rows else f"{name} ({data.format})"
     return f"{name} (about {data.rows} rows)" if data.rows else name
 
 
@@ -82,6 +85,9 @@ def _terms(offer: SiteOffer | None) -> Iterator[str]:
     demands += [f"differential privacy for {name}" for name, data in offer.data.items() if data.requires_record_privacy]
     lists = {
         "trainers": offer.trainers,
+        "bases": offer.bases or (),
+        **{f"classes of {name}": data.classes or () for name, data in offer.data.items()},
+        **{f"label of {name}": [data.label] for name, data in offer.data.items() if data.label},
         "algorithms": offer.algorithms,
         "approval": [offer.approval],
         "allows": [*["code"] * offer.accepts_code, *offer.allow, *offer.consents],
@@ -117,7 +123,7 @@ def changes(before: FederationView, now: FederationView) -> Iterator[str]:
     yield from (f"job {job.name} ({job.uid[:8]}): {job.state}" for job in now.jobs if states.get(job.uid) != job.state)
 
 
-def next_steps(view: FederationView, where: str = "") -> Iterator[str]:
+def next_steps(view: FederationView, where: str = "", catalogue: Catalogue | None = None) -> Iterator[str]:
     """Yield what the coordinator can do now; ``where`` has the options that select a cluster."""
 
     def names(*states: SiteState) -> list[str]:
@@ -131,5 +137,10 @@ def next_steps(view: FederationView, where: str = "") -> Iterator[str]:
     elif doubting := [site.name for site in view.sites if site.name in joined and not site.has_confirmed]:
         steps = "compare `fedjob-client keys` with the other sites, and to run `fedjob-client confirm CODE`"
         yield f"for secure sums, ask {shortened(doubting, MAX_NAMED)} to {steps}"
-    if joined:
+    offers = filter(None, catalogue.sites.values()) if catalogue else ()
+    formats = {name: data.format for offer in offers for name, data in offer.data.items()}
+    examples = [name for name, reader in formats.items() if reader in (IMAGES, TEXTS)]
+    if joined and (not examples or len(examples) < len(formats)):
         yield f"draft a job: fedjob init --federation {view.name} --formula 'OUTCOME ~ COLUMN + …'{where}"
+    if examples:
+        yield f"fine-tune a model: fedjob init --federation {view.name} --data {examples[0]} --base NAME{where}"

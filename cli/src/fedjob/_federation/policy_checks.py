@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from fedjob._federation.example_checks import example_refusals
 from fedjob._federation.offered_values import has_words, spellings
 from fedjob_operator.api.resolve import is_secure, min_reports, num_clients, study_parameters, update_weighting
 from fedjob_operator.api.spec import FederatedJobSpec
@@ -42,6 +43,7 @@ def refusals(spec: FederatedJobSpec, config: ClientConfig, offer: SiteOffer, sen
         if name and name not in (*allowed, *sent):
             other = ", or send its module from the manifest's folder" * (module_of(name) not in (None, "builtin"))
             yield f"{name} is not allowed, only {shortened(allowed, 8) or 'none'}; {_IN_POLICY.format(rule)}{other}"
+    yield from example_refusals(config, offer)
     yield from _lacking_consents(study, offer, is_masked=is_secure(spec)) if study else ()
     if data.requires_record_privacy and not differential(spec.privacy, PrivacyUnit.RECORD):
         yield f"{config.data.name} demands differential privacy; add spec.privacy.differential with unit Record"

@@ -7,7 +7,7 @@ from pydantic import Field
 
 from fedjob_protocol._federation.names import Label
 from fedjob_protocol.tables.summary import MAX_COLUMNS, Kind
-from fedjob_protocol.wire import Answer, Identifier, Name
+from fedjob_protocol.wire import Answer, Identifier, Name, is_absent
 
 _Names: TypeAlias = Annotated[tuple[Name, ...], Field(max_length=1000)]
 
@@ -41,6 +41,10 @@ class OfferedDataSet(Answer):
     columns: tuple[OfferedColumn, ...] | None = Field(default=None, max_length=MAX_COLUMNS)
     """``None`` if the policy lists none."""
     requires_record_privacy: bool = False
+    label: Name | None = Field(default=None, exclude_if=is_absent)
+    """Of pictures or texts: the column with their classes. Folders and texts for a language model have none."""
+    classes: _Names | None = Field(default=None, exclude_if=is_absent)
+    """Of pictures or texts; ``None`` if the policy lists none."""
 
 
 class SiteOffer(Answer):
@@ -48,6 +52,8 @@ class SiteOffer(Answer):
 
     data: dict[Identifier, OfferedDataSet] = Field(default={}, max_length=100)
     trainers: _Names = ()
+    bases: _Names | None = Field(default=None, exclude_if=is_absent)
+    """The pretrained models that the site loads, as ``NAME`` or ``NAME@REVISION``."""
     algorithms: _Names = ()
     approval: ApprovalMode = ApprovalMode.ASK
     accepts_code: bool = False

@@ -50,6 +50,8 @@ class DraftOptions:
 
     data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False)] = ()
     """Data set to offer; repeatable."""
+    base: Annotated[tuple[str, ...], Parameter(metavar="NAME[@REVISION][=FOLDER]", show_default=False)] = ()
+    """Pretrained model that jobs may fine-tune; with a folder, it is never downloaded; repeatable."""
     approval: Literal["Ask", "Policy"] | None = None
     """Who approves a job that the policy allows: a person, or the agent. [default: Ask]"""
     code: Literal["Never", "Ask"] | None = None

@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
+from os.path import expanduser
 from pathlib import Path
 from typing import Any
 
 from fedjob_client._agent.offer.changes import changed, read_change
 from fedjob_client._agent.offer.draft import Draft, absolute, draft_policy
-from fedjob_client._agent.offer.yaml_text import is_offer
+from fedjob_client._agent.offer.yaml_text import flow, is_offer
 from fedjob_client._agent.options import DraftOptions, named_path
 from fedjob_client.errors import SettingsError
 from fedjob_client.site import Site
@@ -30,8 +31,15 @@ def drafted(options: DraftOptions, federation: str, file: Path) -> Draft:
         approval=ApprovalMode(options.approval or ApprovalMode.ASK),
         secure=not options.without_secure_aggregation,
         code=options.code == "Ask",
-        settings=options.settings,
+        settings=[*_bases_setting(options), *options.settings],
     )
+
+
+def _bases_setting(options: DraftOptions) -> list[str]:
+    """Return ``--base`` in the form of ``--set``."""
+    parts = (text.partition("=") for text in options.base)
+    entries = [{name: folder} if separator else name for name, separator, folder in parts]
+    return [f"bases={flow(entries)}"] if entries else []
 
 
 def check_options(options: DraftOptions, policy: Site, file: Path) -> None:
@@ -47,6 +55,11 @@ def _other_options(options: DraftOptions, policy: Site) -> Iterator[str]:
     for name, path in map(named_path, options.data):
         if name not in policy.data or policy.data[name].path not in (path, str(Path(path).resolve())):
             yield f"--data {name}={path}"
+    listed = {base.stated: base.folder for base in policy.bases}
+    for text in options.base:
+        name, _, folder = text.partition("=")
+        if name not in listed or listed[name] != (str(Path(expanduser(folder)).resolve()) if folder else None):  # noqa: PTH111 - never raises
+            yield f"--base {text}"
     if options.approval not in (None, policy.approval or ApprovalMode.ASK):
         yield f"--approval {options.approval}"
     if options.code not in (None, policy.code):

@@ -3,27 +3,36 @@
 import math
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
+from fedjob_client._pretrained import libraries
+from fedjob_client._pretrained.bases import verified
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.checks._channels import channel_lines
 from fedjob_client.checks._rehearsal import rehearse
 from fedjob_client.checks.spending import Plan, read_plan, spending
+from fedjob_client.data.downloads import local_data
 from fedjob_client.differential.evaluation import check_evaluation
+from fedjob_client.differential.support import check_settings
 from fedjob_client.errors import RefusedError
 from fedjob_client.local.training import announced_examples
+from fedjob_client.models._pretrained import PretrainedParameters
 from fedjob_client.program._strict import guard_rows
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.site import Site
+from fedjob_client.site._bases import tuned_data_set
+from fedjob_client.site._tuning import tuning_in_words
 from fedjob_client.site.records import record_demand
+from fedjob_client.tables._example_trainer import ExampleTrainer
 from fedjob_client.tables._strict.description import study_lines
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.statistics import summarise
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.training import check_support
-from fedjob_client.trainer import EvalConfig, Trainer
-from fedjob_protocol.config import ClientConfig
+from fedjob_client.trainer import ClientContext, EvalConfig, Trainer
+from fedjob_protocol.builtin import MODELS
+from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_protocol.privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol.routes import SERVER_URL
 from fedjob_protocol.sums import centred
@@ -49,6 +58,8 @@ def disclosures(
     Raises:
         ClientError: The job would fail at this site.
     """
+    if tuned_data_set(config):
+        return [*_tuning(site, config, state)]
     as_member = Settings(site=site, server_urls=(SERVER_URL,))  # no connection is opened
     job = load_job(config, as_member)
     trainer, fingerprints = job.trainer, job.provenance.told.code if job.provenance else {}
@@ -77,12 +88,46 @@ def disclosures(
     ]
 
 
+def _tuning(site: Site, config: ClientConfig, state: Callable[[], Path]) -> Iterator[str]:
+    """Describe the training of a pretrained model without loading the job, which would download its base."""
+    libraries.require(libraries.TRAINING, f"model {config.model.name}")
+    if config.privacy and config.privacy.differential:
+        check_settings(config, config.privacy.differential.unit)
+    trainer = _surveyed(site, config, state)
+    given = config.model.parameters
+    if own := next((each for each in site.bases if each.folder == given["base"]), None):
+        verified(cast("PretrainedParameters", MODELS[config.model.name].model_validate(given)))
+        given = given | {"base": own.name, "revision": own.revision}
+    yield from tuning_in_words(ModelConfig(name=config.model.name, parameters=given))
+    yield f"The folder {own.folder} has that digest." if own else "The base was not downloaded, so it is not verified."
+    yield "sent by one site before round 1, without a mask: the initial model, which follows from the base alone"
+    if config.privacy is not None:
+        yield from _private(site, config, config.privacy, trainer)
+    else:
+        yield from (*_survey(trainer.summary(Question())), *_rounds(site, config, trainer))
+
+
+def _surveyed(site: Site, config: ClientConfig, state: Callable[[], Path]) -> ExampleTrainer:
+    """Read the examples under the site's rules. The result is never prepared, so it creates no trainer."""
+    assert site.statistics is not None
+    config = config.model_copy(update={"data": local_data(config.data)})
+    named = {name: getattr(config, name) for name in ("index", "name", "group", "seed", "model", "data")}
+    context = ClientContext(**named, is_member=True, disclosure=site.statistics)
+    trainer = ExampleTrainer(config, context, BuiltinTrainer.from_context, site.statistics)
+    if site.strict:
+        guard_rows(site, config, context, trainer, state(), is_trial=True)
+    return trainer
+
+
 def _private(site: Site, config: ClientConfig, privacy: Privacy, trainer: Trainer) -> Iterator[str]:
     noise, secure = privacy.differential, privacy.secure_aggregation
     if isinstance(trainer, TableTrainer):
-        sums = "; masked counts and sums of the columns in privacy.columns" if noise is None else ""
-        yield f"sent before round 1: the number of rows{sums}"
-        if noise is None:
+        has_columns = trainer.site.design.data_set is None
+        counted = "and sums of the columns in privacy.columns" if has_columns else "of the classes"
+        yield "sent before round 1: the number of rows" + (f"; masked counts {counted}" if noise is None else "")
+        if noise is None and not has_columns:
+            yield "  then masked flags: which classes this site lacks, and whether some examples cannot be used"
+        elif noise is None:
             yield "  then masked flags: in which columns this site differs from the totals, and its labels for no"
         yield "this site's own figures, which are " + ("sent only as parts of sums:" if noise is None else "not sent:")
         yield from _figures(summarise(trainer.site, Question(), trainer.limits))
@@ -116,6 +161,8 @@ def _survey(summary: SiteSummary) -> Iterator[str]:
 
 def _figures(summary: SiteSummary) -> Iterator[str]:
     left_out = f"{summary.without_label} without a label, {summary.incomplete} dropped for gaps"
+    if summary.design.data_set:
+        left_out = f"{summary.without_label} without a label, {summary.unreadable or 0} that cannot be used"
     yield f"  rows: {summary.rows} to train on, {summary.held_out} held out, {left_out}"
     has_label = summary.design.outcome is not Outcome.NONE
     if has_label:
@@ -157,7 +204,7 @@ def _rounds(site: Site, config: ClientConfig, trainer: Trainer) -> Iterator[str]
         yield "  with allowSmallGroups, these can show the values of a row that is alone in its class or category"
     allowed = site.report.metrics
     yield f"  metrics: {'all' if allowed is None else ', '.join(allowed) or 'none'}"
-    if site.statistics and config.trainer is None:
+    if site.statistics and config.trainer is None and not tuned_data_set(config):
         condition = "" if allowed is None else ", if report.metrics has all that follow from them"
         groups = f"predictions and outcomes in groups of {site.statistics.min_cell} rows or more"
         yield f"  the sums behind the metrics{condition}; of two classes, {groups}"

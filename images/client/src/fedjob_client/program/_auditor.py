@@ -12,8 +12,11 @@ from typing import Any, Final
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.errors import ClientError
 from fedjob_client.site import BUILT_IN, AuditLog, Entry
+from fedjob_client.site._bases import base_in_words, tuned_data_set
+from fedjob_client.site._examples import TEXT_COLUMNS
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.site._studies import in_words, received_study
+from fedjob_client.tables._example_trainer import ExampleTrainer
 from fedjob_client.tables._strict.description import sent_in_rounds
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.trainer import TableTrainer
@@ -26,6 +29,8 @@ from fedjob_protocol.tables.summary import UNUSABLE
 NO_JOB: Final = "-"
 MAX_REPEATED_COLUMNS: Final = 100
 """Columns that every line names. A longer list is complete in ``join``, and whenever it changes."""
+MAX_BASE: Final = 300
+"""Characters of a base that every line repeats; a refused job may name anything."""
 
 _log = logging.getLogger(__name__)
 
@@ -42,6 +47,7 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
         "columns": [column.name for column in declared] if declared else None,
         "outcome": None if outcome is None else str(outcome),
         "model": asked.model.name,
+        "base": base_in_words(asked.model)[:MAX_BASE] if tuned_data_set(asked) else None,
         "analysis": {
             "trainer": asked.trainer or f"{BUILT_IN}{asked.model.name}",
             **asked.model_dump(mode="json", by_alias=True, exclude_none=True, include=settings),
@@ -61,6 +67,8 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
     subject, trainer, data = asked_subject(asked), loaded.trainer, loaded.config.data
     if data.path is not None:
         subject["analysis"]["file"] = data.path
+    if tuned_data_set(asked) and (folder := loaded.config.model.parameters["base"]) != asked.model.parameters["base"]:
+        subject["analysis"]["baseFolder"] = folder
     if loaded.provenance and (code := loaded.provenance.told.code):
         subject["analysis"]["code"] = code
     if isinstance(trainer, TableTrainer) and isinstance(trainer.site, StudyTable):
@@ -70,7 +78,9 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
         return subject | {"columns": sorted(selection.read | selection.grouping)}
     if (label := data.parameters.get("label")) is not None:
         subject["outcome"] = str(label)
-    if isinstance(trainer, TableTrainer):
+    if isinstance(trainer, ExampleTrainer):
+        subject["columns"] = [str(data.parameters[key]) for key in TEXT_COLUMNS if key in data.parameters] or None
+    elif isinstance(trainer, TableTrainer):
         table = trainer.site
         subject["columns"] = [column.key for column in table.features if column.kind not in UNUSABLE]
         subject["outcome"] = table.design.label
@@ -84,7 +94,8 @@ def _refreshed(subject: dict[str, Any], loaded: Loaded) -> dict[str, Any]:
     order, trainer = loaded.context.column_order, loaded.current_trainer
     if order is not None and order.found.names:  # a trainer may read its file only when it trains
         subject.update(columns=list(order.found.names), outcome=order.found.label)
-    if isinstance(trainer, TableTrainer) and trainer.preparation:  # it comes from the server, and may name others
+    if isinstance(trainer, TableTrainer) and trainer.preparation and trainer.preparation.features:
+        # The preparation comes from the server, and may name others.
         used = (feature.key for feature in trainer.preparation.features)
         subject["columns"] = list(dict.fromkeys([*subject["columns"], *used]))
     return dict(subject)

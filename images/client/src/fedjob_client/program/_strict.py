@@ -16,16 +16,18 @@ from fedjob_client.site._job_policy import demands_secure_sums
 from fedjob_client.site.offers import CSV
 from fedjob_client.site.policy import Allowance
 from fedjob_client.site.records import record_demand
+from fedjob_client.tables._example_trainer import ExampleTrainer
 from fedjob_client.tables._strict.examples import check_examples
 from fedjob_client.tables._strict.history import RowHistory
 from fedjob_client.tables._strict.row_sets import ANALYSED, RowSet
-from fedjob_client.tables._strict.whole_file import WholeFile, of_examples, read_whole
+from fedjob_client.tables._strict.used_rows import used_rows
+from fedjob_client.tables._strict.whole_file import WholeFile, _codes, of_examples, read_whole
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import ClientConfig, DataConfig
 from fedjob_protocol.object_urls import TEST_PATHS
-from fedjob_protocol.tables.summary import TABLE, Outcome
+from fedjob_protocol.tables.summary import SURVEYED, Outcome
 
 
 def guard_rows(
@@ -38,19 +40,29 @@ def guard_rows(
     history = folder and RowHistory(
         folder=folder, job=config.job_name, terms=offer.strict, limits=limits, is_trial=is_trial
     )
-    if isinstance(trainer, TableTrainer):
+    if isinstance(trainer, ExampleTrainer):
+        if history:
+            history.use(_listed(trainer), used_rows(trainer.site, (), limits.min_cell))
+    elif isinstance(trainer, TableTrainer):
         rule = site.require.secure_aggregation or (site.require.federation_rule if demands_secure_sums(site) else None)
         if rule and trainer.num_examples == 0 and Allowance.CHANGING_ROSTER not in rule.allow:
             remedy = "widen the subset, or add `allow: [ChangingRoster]` to this rule at all sites"
             raise RefusedError(f"require.secureAggregation: a listed site has no row for the study; {remedy}")
         if history:
             trainer._keep_history(history)  # noqa: SLF001 - no part of the released class
-    elif config.data.name != TABLE:  # a trainer that does not ask for its table reads the file itself
+    elif config.data.name not in SURVEYED:  # a trainer that does not ask for those reads the files itself
         split = (trainer.dataset if isinstance(trainer, BuiltinTrainer) else context.load_data()).train
         has_classes = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.VALUES
         check_examples(split, offer.min_cell, has_classes=has_classes)
         if history:
             history.use(*_used_examples(context.data, offer, split))
+
+
+def _listed(trainer: ExampleTrainer) -> WholeFile:
+    """Recognise a picture by its path, and a text by its content."""
+    listing = trainer.site.train.listing
+    labels = {} if listing.label is None else {"y": _codes(listing.label)}
+    return WholeFile(rows=listing.table.rows, cells={"x": listing.keys, **labels})
 
 
 def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeFile, list[RowSet]]:

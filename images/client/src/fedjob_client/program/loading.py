@@ -2,17 +2,21 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from typing_extensions import override
 
 from fedjob_client._lifecycle.loader import TrainerLoader
+from fedjob_client.data._offer import offer_of
 from fedjob_client.data.shared import SharedData
-from fedjob_client.errors import ModelError, SettingsError
+from fedjob_client.data.table import NotSurveyedError
+from fedjob_client.errors import ModelError, RefusedError, SettingsError
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.program._strict import guard_rows
 from fedjob_client.program.backend import job_placement
 from fedjob_client.settings import Settings
+from fedjob_client.site._examples import ExampleOffer
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.tasks.transfer import Transfer, TransferError, open_session
 from fedjob_client.trainer import ClientContext, Trainer
@@ -35,11 +39,21 @@ class JobLoader(TrainerLoader):
     def _make(
         self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
     ) -> Trainer:
+        if isinstance(offer := offer_of(config.data), ExampleOffer) and offer.objection:
+            make_for = partial(_without_data_set, make_for, offer.objection)
         trainer = super()._make(config, context, make_for)
         guard_rows(self._settings.site, config, context, trainer, self._settings.state_dir, is_trial=False)
         if isinstance(trainer, TableTrainer):
             job_placement(config, trainer)  # tries the GPU, which takes too long for the first request
         return trainer
+
+
+def _without_data_set(make: Callable[[ClientContext], Trainer], objection: str, context: ClientContext) -> Trainer:
+    """Create a site's own trainer, but refuse before anything is read if it asks for the built-in data set."""
+    try:
+        return make(context)
+    except NotSurveyedError:
+        raise RefusedError(objection) from None
 
 
 async def _model_to_serve(config: ClientConfig, settings: Settings) -> LoadedModel:

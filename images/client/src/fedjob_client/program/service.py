@@ -40,7 +40,7 @@ from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig
 from fedjob_protocol.errors import ErrorCode, Refusal
 from fedjob_protocol.old_names import moved
 from fedjob_protocol.registration import MemberAnswer, MemberRequest
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import SURVEYED
 from fedjob_protocol.wire import printable
 
 _log = logging.getLogger(__name__)
@@ -190,7 +190,7 @@ class Service:
         async with self._taking:
             if self.loaded is not None and self.loaded.config == config:
                 return
-            if config.data.name in {"csv", TABLE}:
+            if config.data.name in {"csv", *SURVEYED}:
                 load_libraries()
             try:
                 loaded = await asyncio.to_thread(load_job, config, self.settings)

@@ -8,21 +8,25 @@ from pydantic.alias_generators import to_camel
 from fedjob_client.data._offer import Offer, OfferedData, StrictTerms
 from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.parameters import read_parameters
-from fedjob_client.data.reading.keys import name_key
+from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.data.reading.options import Cell
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.site._algorithms import check_algorithm
+from fedjob_client.site._bases import permitted_model, tuned_data_set
 from fedjob_client.site._columns import column_terms
+from fedjob_client.site._examples import ExampleOffer, class_names, example_parameters
 from fedjob_client.site._job_columns import check_named
 from fedjob_client.site._job_policy import JobPolicy, demands_secure_sums, need_of_agent
 from fedjob_client.site._studies import allows_site_estimates, check_study
 from fedjob_client.site.offers import (
     CSV,
+    EXAMPLES,
     OUTCOME,
     _reserved,
     _table_parameters,
     check_csv_parameters,
     format_for,
+    is_built_in,
     merged_parameters,
     table_parameters,
 )
@@ -35,7 +39,7 @@ from fedjob_protocol.privacy.settings import secure_aggregation
 from fedjob_protocol.tables.summary import TABLE, Outcome
 
 MAX_MADE_BYTES: Final = 128 << 20
-"""Largest model, and largest synthetic data set, that a member creates for a job."""
+"""Largest model, and largest synthetic data set, that a member creates for a job. A listed base may be larger."""
 MAX_LAYER_WIDTH: Final = 4096
 """Widest layer of such a model. A training needs memory for this many values per example."""
 
@@ -59,14 +63,18 @@ def permitted(site: Site, wanted: ClientConfig) -> ClientConfig:
     if trainer not in site.trainers and (wanted.trainer is not None or (site.is_complete and _needs_trainer(wanted))):
         hint = "list it in the site's policy" if site.is_complete else "start the client with --trainer"
         raise RefusedError(f"trainers: {trainer!r} is not allowed here; {hint}")
-    if wanted.trainer is None and wanted.model.name in MODELS:
+    if wanted.trainer is None and wanted.model.name in MODELS and not tuned_data_set(wanted):
         _check_width(wanted.model)
     if wanted.epochs is not None:
         check_epochs(site, wanted.epochs)
-    limit = min(wanted.max_model_bytes, MAX_MADE_BYTES, site.limits.max_model_bytes)
+    model, limit = wanted.model, min(wanted.max_model_bytes, site.limits.max_model_bytes)
+    if tuned_data_set(wanted):
+        model = permitted_model(site, model)
+    else:
+        limit = min(limit, MAX_MADE_BYTES)
     _check_offered(site, wanted)
     data = _data(site, wanted)
-    allowed = wanted.model_copy(update={"data": data, "max_model_bytes": limit})
+    allowed = wanted.model_copy(update={"model": model, "data": data, "max_model_bytes": limit})
     return with_record_demand(site, wanted, allowed)
 
 
@@ -98,8 +106,8 @@ def _data(site: Site, wanted: ClientConfig) -> DataConfig:
         raise RefusedError("data: a job cannot name files of a member, only data that it was started with")
     entry = site.data.get(data.name)
     if entry is None:
-        is_built_in = data.name in DATA_SETS and data.name not in DATA_SETS_WITH_PATH
-        if not site.is_complete and (is_built_in or wanted.trainer is not None):  # a trainer may have data of its own
+        is_made = data.name in DATA_SETS and data.name not in DATA_SETS_WITH_PATH
+        if not site.is_complete and (is_made or wanted.trainer is not None):  # a trainer may have data of its own
             return _limited(data)
         hint = "list it in the site's policy" if site.is_complete else "start the client with --data NAME=PATH"
         raise RefusedError(f"data: {data.name!r} is not known here; {hint}")
@@ -108,6 +116,8 @@ def _data(site: Site, wanted: ClientConfig) -> DataConfig:
         hint = "remove partition, maxTrainSamples and maxTestSamples from the job's data"
         raise RefusedError(f"data: a member uses all of its data {data.name}; a job cannot choose a part: {hint}")
     reader = format_for(site, wanted)
+    if reader in EXAMPLES:
+        return _examples(site, wanted, reader)
     if reader == CSV:
         check_csv_parameters(data.name, data.parameters)
     if site.strict and reader in (CSV, TABLE):  # the site compares the rows of all jobs, so it reads them one way
@@ -122,6 +132,24 @@ def _data(site: Site, wanted: ClientConfig) -> DataConfig:
     if reader in (CSV, TABLE) or (site.strict and reader in DATA_SETS and entry.path is not None):
         return OfferedData.model_construct(**dict(data) | update, offer=_offer(site, wanted))
     return _limited(data.model_copy(update=update))
+
+
+def _examples(site: Site, wanted: ClientConfig, reader: str) -> DataConfig:
+    """Return pictures or texts. For the site's own trainer, they may also be any files with such a name."""
+    name, objection = wanted.data.name, None
+    entry = site.data[name]
+    if wanted.trainer is None or is_built_in(site, name):
+        parameters = example_parameters(site, wanted, reader)
+    else:
+        parameters = merged_parameters(name, wanted.data.parameters, entry.model_extra or {})
+        try:
+            example_parameters(site, wanted, reader)
+        except RefusedError as error:
+            objection = str(error)
+    listed = frozenset(map(value_key, class_names((entry.model_extra or {}).get("classes")) or ()))
+    offer = ExampleOffer(**dict(_offer(site, wanted)) | {"classes": listed, "objection": objection})
+    update = {"name": reader, "path": entry.path, "parameters": parameters}
+    return OfferedData.model_construct(**dict(wanted.data) | update, offer=offer)
 
 
 def _offer(site: Site, wanted: ClientConfig) -> Offer:
@@ -176,7 +204,7 @@ def _check_width(model: ModelConfig) -> None:
 
 def _limited(data: DataConfig) -> DataConfig:
     """Return the data, unless it would create too many examples."""
-    if data.path is not None or data.name not in DATA_SETS:
+    if data.path is not None or data.name not in DATA_SETS or data.name in EXAMPLES:
         return data
     settings = read_parameters(DATA_SETS[data.name], data.parameters, where="data.parameters", error=SettingsError)
     size = getattr(settings, "generated_bytes", 0)

@@ -71,6 +71,8 @@ class Entry(BaseModel):
     """Number of further columns, which an earlier line names."""
     outcome: str | None = None
     model: str | None = None
+    base: str | None = None
+    """The pretrained model that the job names, with its revision."""
     analysis: dict[str, Any] | None = None
     """Of ``join``: the job's settings, and what they mean for the site's file."""
     told: dict[str, Any] | None = None

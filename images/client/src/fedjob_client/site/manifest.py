@@ -11,6 +11,7 @@ from fedjob_client.data.parameters import first_error
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_client.site.admission import permitted
 from fedjob_client.site.policy import Site
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, StrategySettings
 from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import STRATEGIES
@@ -113,7 +114,11 @@ def _algorithm(site: Site, settings: StrategySettings) -> StrategySettings:
 
 def _config(spec: _Spec, group: _Group) -> ClientConfig:
     data = dict(effective_data(spec.data, group.data))
-    if data["name"] == TABLE and group.trainer is None and group.data is not None:
+    if (
+        data["name"] in (TABLE, model_traits(spec.model.name).data_set)
+        and group.trainer is None
+        and group.data is not None
+    ):
         data["parameters"] = united_parameters(spec.data, group.data)
     if partition := data["partition"]:
         data["partition"] = {**partition.model_dump(exclude_none=True), "index": 0, "count": 1}

@@ -9,14 +9,17 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import RefusedError
-from fedjob_client.site.policy import Site
+from fedjob_client.site.policy import BUILT_IN, Site
+from fedjob_protocol._models import model_traits
 from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import IMAGES, TABLE, TEXTS
 
 CSV: Final = "csv"
 FORMATS: Final = MappingProxyType({".csv": CSV, ".npz": "npz"})
 """Built-in data set for each file extension, also for custom trainers."""
+EXAMPLES: Final = (IMAGES, TEXTS)
+"""Data sets whose names a policy may also use for files that the site's own trainer reads."""
 OUTCOME: Final = ("label", "time", "event")
 ANALYSIS: Final = frozenset(
     {*OUTCOME, "positive", "classes", "ignore", "categorical", "numeric", "reference", "missing", "classWeights"}
@@ -38,18 +41,34 @@ def declared_format(site: Site, name: str) -> str:
     return reader
 
 
+def is_built_in(site: Site, name: str) -> bool:
+    """Return whether an entry is meant for a built-in data set, and not only has the name of one."""
+    entry, reader = site.data[name], declared_format(site, name)
+    if reader not in EXAMPLES:
+        return reader in DATA_SETS
+    models = (each.removeprefix(BUILT_IN) for each in site.trainers if each.startswith(BUILT_IN))
+    return (site.strict and entry.name is not None) or any(model_traits(model).data_set == reader for model in models)
+
+
 def format_for(site: Site, wanted: ClientConfig) -> str:
     """Return the data set that reads the entry of a job.
 
     Raises:
-        RefusedError: The job needs a table, and the site does not offer one.
+        RefusedError: The job's model needs another kind of data than the site offers.
     """
     name = wanted.data.name
     entry, reader = site.data[name], declared_format(site, name)
     if wanted.trainer is not None:
         return reader
+    if needed := model_traits(wanted.model.name).data_set:
+        if reader != needed:
+            hint = f"use other data, or set `name: {needed}` for it in the site's policy"
+            raise RefusedError(f"data: the model {wanted.model.name} needs {name} as {needed}; {hint}")
+        return reader
+    if entry.name in EXAMPLES:
+        raise RefusedError(f"data: the model {wanted.model.name} cannot read {name}, which has {reader}; use another")
     given = [*wanted.data.parameters, *(entry.model_extra or {})]
-    if entry.name is None and entry.path is not None and reader not in DATA_SETS:
+    if entry.name is None and entry.path is not None and (reader not in DATA_SETS or reader in EXAMPLES):
         is_folder = entry.path.endswith("/") or Path(entry.path).is_dir()
         # Without strict, the policy may be from a release in which only the site's own trainer could read a folder.
         if is_folder and not (site.strict and site.statistics and _has_parquet(entry.path)):

@@ -17,6 +17,7 @@ from pydantic import (
 )
 
 from fedjob_client.data.disclosure import Disclosure
+from fedjob_client.site._base_list import ListedBases
 from fedjob_client.site._column_offer import ColumnOffers
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.names import Label
@@ -84,6 +85,12 @@ class Limits(Message):
     epochs_per_round: Annotated[int, Field(ge=1)] | None = None
     jobs: Annotated[int, Field(ge=1)] | None = None
     """Most jobs that the agent of a federation runs at once."""
+    image_size: Annotated[int, Field(ge=1)] = 512
+    """Largest ``imageSize`` of a pretrained model, in pixels."""
+    max_length: Annotated[int, Field(ge=1)] = 2048
+    """Largest ``maxLength`` of a pretrained model, in tokens."""
+    lora_rank: Annotated[int, Field(ge=1)] = 128
+    """Largest rank of its adapters."""
 
 
 class Reported(Message):
@@ -166,6 +173,8 @@ class Site(Message):
     """Data sets that jobs may use, by name."""
     trainers: tuple[str, ...] = ()
     """``package.module:Class``, or ``builtin:`` and the name of a model."""
+    bases: ListedBases = ()
+    """The pretrained models that built-in trainers may load."""
     algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", "FedNova", "Scaffold")
     """Names as in ``spec.strategy``. The defaults are spelled out, so that an upgrade allows no further analysis."""
     limits: Limits = Limits()

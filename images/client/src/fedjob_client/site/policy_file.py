@@ -11,8 +11,9 @@ from typing_extensions import override
 
 from fedjob_client.data.parameters import describe, read_parameters
 from fedjob_client.errors import SettingsError
+from fedjob_client.site._base_list import ListedBase
 from fedjob_client.site._columns import offered_columns, settled
-from fedjob_client.site.offers import declared_format
+from fedjob_client.site.offers import EXAMPLES, declared_format, is_built_in
 from fedjob_client.site.policy import BUILT_IN, Site, SiteData, SiteFile, _StrictFile
 from fedjob_protocol._study.parameters import ORDINAL
 from fedjob_protocol.builtin import DATA_SETS, MODELS
@@ -88,7 +89,16 @@ def _site_of(document: Any, file: Path) -> Site:
     unknown = [name for name in site.trainers if name.startswith(BUILT_IN) and name[len(BUILT_IN) :] not in models]
     if unknown:
         raise SettingsError(f"{file}: trainers: {unknown[0]} is not known; available: {', '.join(models)}")
-    return site.model_copy(update={"data": {name: _resolved(site, name, file) for name in site.data}})
+    data = {name: _resolved(site, name, file) for name in site.data}
+    return site.model_copy(update={"data": data, "bases": tuple(_with_folder(base, file) for base in site.bases)})
+
+
+def _with_folder(base: ListedBase, file: Path) -> ListedBase:
+    if base.folder is None:
+        return base
+    if not (folder := (file.parent / base.folder).resolve()).is_dir():
+        raise SettingsError(f"{file}: bases: there is no folder {folder} for {base.name}; correct the path")
+    return base.model_copy(update={"folder": str(folder)})
 
 
 def check_record_rules(site: Site) -> None:
@@ -117,15 +127,18 @@ def _overlap(first: Path, second: Path) -> bool:
 def _resolved(site: Site, name: str, file: Path) -> SiteData:
     """Check an entry, and make its paths absolute."""
     entry, reader = site.data[name], declared_format(site, name)
-    own = entry.model_extra or {}
-    if (offered_columns(entry) and reader != TABLE) if site.strict else ("offer" in own and reader in DATA_SETS):
+    own, is_ours = entry.model_extra or {}, is_built_in(site, name)
+    if is_ours and reader in EXAMPLES and (offered_columns(entry) or "offer" in own):
+        found = f"of {reader}, jobs see only the columns that the entry names, such as label"
+        raise SettingsError(f"{file}: data.{name}: {found}; remove offer")
+    if (offered_columns(entry) and reader != TABLE) if site.strict else ("offer" in own and is_ours):
         raise SettingsError(f"{file}: data.{name}: offer needs `strict: true`, and `name: table` in this entry")
     # A custom trainer may open any other URL in testPath itself.
     for given in (entry.path, *(own[key] for key in TEST_PATHS if is_object_url(str(own.get(key))))):
         if isinstance(given, str) and (problem := url_problem(given)):
             raise SettingsError(f"{file}: data.{name}: {problem}")
     # Without statistics, "table" may be a name that a custom trainer knows.
-    if reader in DATA_SETS and (reader != TABLE or site.statistics is not None or offered_columns(entry)):
+    if is_ours and (reader != TABLE or site.statistics is not None or offered_columns(entry)):
         read_parameters(DATA_SETS[reader], own, where=f"{file}: data.{name}", error=SettingsError)
     paths = {key: _test_path(own[key], file) for key in TEST_PATHS if isinstance(own.get(key), str)}
     if entry.path is not None and not is_object_url(entry.path):

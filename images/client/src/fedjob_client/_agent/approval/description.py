@@ -10,9 +10,12 @@ from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import ClientError
 from fedjob_client.site import Site
+from fedjob_client.site._bases import listed_base, tuned_data_set
+from fedjob_client.site._examples import TEXT_COLUMNS
 from fedjob_client.site._job_columns import column_filter, named_columns
 from fedjob_client.site._mandate import Mandate, differences
 from fedjob_client.site._studies import allows_site_estimates, in_words, received_study
+from fedjob_client.site._tuning import tuning_in_words
 from fedjob_client.site.offers import OUTCOME, format_for
 from fedjob_client.site.policy import Allowance
 from fedjob_protocol._federation.analysis import Analysis
@@ -85,14 +88,20 @@ def _computation(analysis: Analysis, policy: Site, terms: Mandate | None) -> Ite
         yield "It also describes these columns, as in Table 1 of a paper."
     elif config.traits.fits_regression:
         yield f"It fits a {config.model.name} regression{aim}, with the algorithm {config.site_algorithm.name}."
+    elif tuned_data_set(config):
+        yield from tuning_in_words(config.model)
+        yield from _origin_of_base(config, policy) if terms else ()
+        yield from _training(analysis)
     elif config.traits.trains:
         yield f"It trains the model {config.model.name}{aim}."
         yield from _training(analysis)
     else:
         yield f"It adds up figures over the rows, with the algorithm {config.site_algorithm.name}."
     yield f"Data: {config.data.name}" + (f", from {entry.path}" if entry and entry.path else "")
-    if terms is not None:
+    if terms is not None and not tuned_data_set(config):
         yield f"Columns: {_columns(terms, given)}"
+    elif terms is not None and (used := [str(given[key]) for key in (*TEXT_COLUMNS, "label") if given.get(key)]):
+        yield f"Columns: {', '.join(used)}"
     yield f"Rounds of questions to this site: at most {analysis.rounds}"
     settings = {
         "Trainer": config.trainer,
@@ -109,6 +118,11 @@ def _computation(analysis: Analysis, policy: Site, terms: Mandate | None) -> Ite
         "Other settings": _other_settings(config, study),
     }
     yield from (f"{title}: {_literal(value)}" for title, value in settings.items() if value)
+
+
+def _origin_of_base(config: ClientConfig, policy: Site) -> Iterator[str]:
+    folder = listed_base(policy, config.model).folder
+    yield f"This site loads it from {folder}." if folder else "This site downloads it once the job is approved."
 
 
 def _other_settings(config: ClientConfig, study: StudyParameters | None) -> dict[str, object]:
@@ -173,7 +187,9 @@ def _sent(analysis: Analysis, policy: Site) -> Iterator[str]:
     else:
         yield "The rows stay here. These figures are computed from them, and go to the coordinator:"
     yield "- the number of rows, the time of the work, the type of the processor and the software's version"
-    if not privacy.differential:
+    if tuned_data_set(config):
+        yield from (f"- {line}" for line in _of_examples(config, limits))
+    elif not privacy.differential:
         has_survey = format_for(policy, config) == TABLE
         survey = "of each column: name, gaps, mean and spread, or its common values with their counts"
         yield f"- {survey if has_survey else 'the names of the columns and the number of classes, if there are any'}"
@@ -188,6 +204,13 @@ def _sent(analysis: Analysis, policy: Site) -> Iterator[str]:
         yield f"- how well the model fits this site's rows (metrics: {names})"
     if limits.allow_small_groups:
         yield f"The policy allows groups of fewer than {limits.min_cell} rows, whose figures can show single patients."
+
+
+def _of_examples(config: ClientConfig, limits: Disclosure) -> Iterator[str]:
+    if not model_traits(config.model.name).generates_text and not (config.privacy or Privacy()).differential:
+        yield f"the number of examples in each class that has at least {limits.min_cell}, with its name"
+    yield "the numbers of files or rows that cannot be used, but no name of a file"
+    yield "from one of the sites, without a mask: the initial model, which follows from the base alone"
 
 
 def _of_study(study: StudyParameters, policy: Site) -> Iterator[str]:

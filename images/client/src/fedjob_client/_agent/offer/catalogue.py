@@ -14,10 +14,10 @@ from fedjob_client.data.parameters import first_error
 from fedjob_client.errors import SettingsError
 from fedjob_client.site import Site
 from fedjob_client.site._columns import column_terms, offered_columns
+from fedjob_client.site._examples import class_names
 from fedjob_client.site._studies import allows_site_estimates
-from fedjob_client.site.offers import declared_format
+from fedjob_client.site.offers import EXAMPLES, declared_format, is_built_in
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
-from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.wire import WORD_PATTERN
 
 MAX_OFFER_BYTES: Final = 1_000_000
@@ -44,6 +44,7 @@ def stated_offer(policy: Site, rows: Mapping[str, int]) -> SiteOffer:
         offer = SiteOffer(
             data={name: _data_set(policy, name, rows.get(name)) for name in policy.data if is_data_name(name)},
             trainers=policy.trainers,
+            bases=tuple(base.stated for base in policy.bases) or None,
             algorithms=policy.algorithms,
             approval=policy.approval or ApprovalMode.ASK,
             accepts_code=policy.code == "Ask",
@@ -69,8 +70,12 @@ def _data_set(policy: Site, name: str, rows: int | None) -> OfferedDataSet:
         OfferedColumn(name=column, kind=terms.kind, unit=terms.unit, categories=terms.categories)
         for column, terms in zip(offered_columns(policy.data[name]), column_terms(policy, name).values(), strict=True)
     )
+    is_ours = is_built_in(policy, name)
+    own = (policy.data[name].model_extra or {}) if is_ours and reader in EXAMPLES else {}
     return OfferedDataSet(
-        format=reader if reader in DATA_SETS else None,
+        format=reader if is_ours else None,
+        label=None if own.get("label") is None else str(own["label"]),
+        classes=class_names(own.get("classes")),
         rows=rows,
         columns=columns or None,
         requires_record_privacy=name in policy.require.record_privacy,

@@ -1,6 +1,6 @@
 """Tell a site's owner what the coordinator sees, what stays at the site, and what to check."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -11,6 +11,7 @@ from fedjob_client._agent.offer.row_counts import published_rows
 from fedjob_client.data.reading._terms import CONTENTS
 from fedjob_client.site import Site
 from fedjob_client.site._columns import column_terms
+from fedjob_client.site.offers import EXAMPLES
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, SiteOffer
 from fedjob_protocol.tables.summary import Kind
 from fedjob_protocol.wire import printable
@@ -44,12 +45,16 @@ def described(
 
 def _seen(offer: SiteOffer) -> Iterator[str]:
     for name, data in offer.data.items():
-        rows = "no number of rows" if data.rows is None else f"about {data.rows:,} rows"
+        unit = "examples" if data.format in EXAMPLES else "rows"
+        rows = f"no number of {unit}" if data.rows is None else f"about {data.rows:,} {unit}"
         demand = ", only with differential privacy for records" if data.requires_record_privacy else ""
         yield f"data {name}: {data.format or 'no stated format'}, {rows}{demand}"
         width = min(30, max((len(column.name) for column in data.columns or ()), default=0))
         yield from (f"  {column.name:{width}}  {_content(column)}" for column in data.columns or ())
+        yield from [f"  label: the column {data.label}"] if data.label else ()
+        yield from [f"  classes: {_listed(data.classes)}"] if data.classes else ()
     yield f"trainers: {', '.join(offer.trainers) or 'none'}"
+    yield from [f"bases: {', '.join(offer.bases)}"] if offer.bases else ()
     yield f"algorithms: {', '.join(offer.algorithms) or 'none'}"
     is_asked = offer.approval is ApprovalMode.ASK
     yield f"approval: {'a person approves each job' if is_asked else 'all jobs that the policy allows run at once'}"
@@ -59,8 +64,12 @@ def _seen(offer: SiteOffer) -> Iterator[str]:
     yield from (f"jobs may {_CONSENTS[consent]} (statistics.{consent})" for consent in offer.consents)
 
 
+def _listed(values: Iterable[str]) -> str:
+    return ", ".join(repr(value) if "," in value else value for value in values)
+
+
 def _content(column: OfferedColumn) -> str:
-    values = ", ".join(repr(value) if "," in value else value for value in column.categories or ())
+    values = _listed(column.categories or ())
     kind = CONTENTS[column.kind] if column.kind else "no stated kind"
     return kind + (f" in {column.unit}" if column.unit else "") + (f": {values}" if values else "")
 

@@ -12,10 +12,11 @@ from fedjob_client.data.reading.keys import name_key
 from fedjob_client.site import Site
 from fedjob_client.site._column_offer import ColumnOffer
 from fedjob_client.site._columns import offered_columns
-from fedjob_client.site.offers import CSV, declared_format
-from fedjob_protocol.builtin import DATA_SETS
+from fedjob_client.site._examples import TEXT_COLUMNS, set_parameters
+from fedjob_client.site._tuning import REPEATS_TEXTS
+from fedjob_client.site.offers import CSV, EXAMPLES, declared_format, is_built_in
 from fedjob_protocol.errors import shortened
-from fedjob_protocol.tables.summary import TABLE, UNUSABLE, Kind
+from fedjob_protocol.tables.summary import IMAGES, TABLE, TEXTS, UNUSABLE, Kind
 
 
 def in_policy_terms(message: str, name: str) -> str:
@@ -43,13 +44,15 @@ class Doubts:
     command: Callable[[str], str]
 
     def of(self, profile: FileProfile | None) -> Iterator[str]:
-        """Yield a line for each, given the file if it is a table or has arrays."""
+        """Yield a line for each, given the file if it was read."""
         reader, offer = declared_format(self.policy, self.name), offered_columns(self.policy.data[self.name])
-        if reader not in DATA_SETS:
+        if not is_built_in(self.policy, self.name):
             remedy = f"name its format, as in {self._own('mnist', 'name')}, or list your trainer in trainers"
             yield f"the policy does not say how it is read; {remedy}"
         elif reader in (TABLE, CSV) and not offer:
             yield "without an offer, the coordinator sees no columns, and jobs may use all that are not ignored"
+        elif reader in EXAMPLES:
+            yield from self._examples(reader, profile)
         if profile is None:
             return
         yield from (in_policy_terms(line, self.name) for line in (profile.problem, *profile.notes) if line)
@@ -62,6 +65,27 @@ class Doubts:
         for name in offer:
             yield from self._column(name, offer[name], found.get(name))
         yield from self._small_groups(profile.rows or 0, found)
+
+    def _examples(self, reader: str, profile: FileProfile | None) -> Iterator[str]:
+        own, limits = set_parameters(self.policy.data[self.name].model_extra), self.policy.statistics
+        if not self.policy.bases:
+            yield f"no pretrained model may be loaded; list those that you agreed on: {self._set(['NAME'], 'bases')}"
+        if columns := [repr(own[key]) for key in TEXT_COLUMNS if key in own]:
+            yield f"jobs train on the whole texts in {' and '.join(columns)}, and see no other column of text"
+        if reader == TEXTS and "label" not in own:
+            yield f"without a label, these texts are for language models. {REPEATS_TEXTS}"
+        if reader == IMAGES and "label" not in own:
+            yield "the names of the folders are the classes, which jobs see; make sure that they name no patient"
+        if own.keys().isdisjoint({"group", "groupPattern", "testPath"}):
+            is_folder = reader == IMAGES and "label" not in own
+            remedy = self._own("PATTERN", "groupPattern") if is_folder else self._own("COLUMN", "group")
+            yield f"if a patient has several examples, keep them together when some are held out: {remedy}"
+        if limits and profile and profile.label and profile.label.has_small_group and not limits.allow_small_groups:
+            yield f"every job is refused, since some class has fewer than {limits.min_cell} examples to train on"
+            exception = self._set(True, "statistics", "allowSmallGroups")
+            yield f"remove that class; or add it to classes, and accept that a job may show its examples: {exception}"
+        if limits and profile and profile.rows is not None and profile.rows < limits.min_rows:
+            yield f"every job is refused, since there are fewer than {limits.min_rows} examples (statistics.minRows)"
 
     def _column(self, name: str, offer: ColumnOffer, column: ColumnProfile | None) -> Iterator[str]:
         if column is None:

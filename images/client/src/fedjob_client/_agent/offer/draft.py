@@ -4,20 +4,21 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from os.path import expanduser
 from pathlib import Path, PurePath
-from typing import Final
+from typing import Any, Final
 
 from fedjob_client._agent.folder import AgentFolder
 from fedjob_client._agent.offer.catalogue import is_data_name, stated_offer
 from fedjob_client._agent.offer.changes import Change, changed, read_change
 from fedjob_client._agent.offer.consent import described
 from fedjob_client._agent.offer.doubts import description, in_policy_terms
+from fedjob_client._agent.offer.examples import check_named_texts, example_format, with_classes, with_trainer
 from fedjob_client._agent.offer.profiles import NPZ, FileProfile, read_profiles
 from fedjob_client._agent.offer.yaml_text import Document, is_offer, rewritten
 from fedjob_client.data.reading.keys import name_key
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.site import BUILT_IN, Site
 from fedjob_client.site._column_offer import by_name
-from fedjob_client.site.offers import OUTCOME, _has_parquet, declared_format
+from fedjob_client.site.offers import EXAMPLES, OUTCOME, _has_parquet, declared_format, is_built_in
 from fedjob_client.site.policy_file import _parsed, _site_of, check_record_rules
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._study.parameters import ORDINAL
@@ -40,6 +41,7 @@ require: {{}}
 # Columns that are not in `offer` do not exist for jobs. The draft leaves out identifiers, dates and text.
 # The coordinator sees the name, kind, unit and categories of each column, and your file has to fit them.
 # `allowRare` accepts further values that fewer than minCell rows have, without naming them.
+# Of pictures and texts, jobs use only the columns that the entry names, and the coordinator sees label and classes.
 # Rules stay here, such as {{from: NAME_IN_THE_FILE, factor: 0.4536, missingValues: [999]}}.
 data: {{}}
 
@@ -82,14 +84,17 @@ def draft_policy(
     settings: Sequence[str],
 ) -> Draft:
     """Draft a policy with absolute paths. ``settings`` apply before the files are read. Raises `ClientError`."""
-    has_images = any(_format(str(path)) != TABLE for path in data.values())
+    changes = [*map(read_change, settings)]
+    formats = {example_format(name, str(path), changes) or _format(str(path)) for name, path in data.items()}
+    has_images = bool(formats - {TABLE, *EXAMPLES})
     models = [
         name
         for name, traits in MODEL_TRAITS.items()
-        if traits.outcome is not Outcome.NONE and (has_images or not traits.takes_images)
+        if traits.outcome is not Outcome.NONE and not traits.data_set and (has_images or not traits.takes_images)
     ]
+    models = [] if formats and formats <= {*EXAMPLES} else [*models, ORDINAL]
     document = _parsed(_TEMPLATE) | {
-        "trainers": [BUILT_IN + name for name in sorted([*models, ORDINAL])],
+        "trainers": [BUILT_IN + name for name in sorted(models)],
         "approval": str(approval),
         "code": "Ask" if code else "Never",
         "require": {"secureAggregation": {"federation": federation}} if secure else {},
@@ -109,20 +114,29 @@ def with_data(
     changes = [absolute(read_change(setting)) for setting in settings]
     # A column, or a part of its description, can only be removed once it has been drafted.
     removals = [each for each in changes if each.value is None and is_offer(each.path[:3]) and each.path[3:]]
-    document = changed(_parsed(text) or {}, [*_entries(data), *(each for each in changes if each not in removals)])
+    document = changed(
+        _parsed(text) or {}, [*_entries(data, changes), *(each for each in changes if each not in removals)]
+    )
     whole = {each.path[1] for each in changes if is_offer(each.path) or (len(each.path), each.path[0]) == (2, "data")}
     document = changed(document, [*_named_columns(document, data.keys() - whole)])
     policy = _site_of(document, file)
     check_data_names(policy, _parsed(text), changes)
+    added = [name for name in policy.data if name in data]
+    examples = [name for name in added if declared_format(policy, name) in EXAMPLES and is_built_in(policy, name)]
+    for name in examples:
+        check_named_texts(policy, name)
     profiles = read_profiles(policy, policy.data)
-    for name in data.keys() & policy.data.keys():
-        if declared_format(policy, name) == TABLE and not (policy.strict and policy.statistics):
+    for name in added:
+        is_offered = declared_format(policy, name) == TABLE or policy.data[name].name in EXAMPLES
+        if is_offered and not (policy.strict and policy.statistics):
             raise SettingsError(
                 f"the offer of {name} needs a strict policy; add --set strict=true --set statistics={{}}"
             )
         if name in profiles:
             entry = _drafted(name, document["data"][name], profiles[name], is_whole=name in whole)
-            document = changed(document, [Change(("data", name), entry)])
+            document = changed(document, [Change(("data", name), with_classes(entry, profiles[name]))])
+    if not any(each.path == ("trainers",) for each in changes):
+        document = with_trainer(document, policy, examples)
     text = rewritten(text, changed(document, removals))
     return Draft(text, described(checked(text, file, federation), profiles, state_dir, "--set {}".format))
 
@@ -154,10 +168,22 @@ def check_data_names(policy: Site, before: Document | None, changes: Iterable[Ch
 
 def absolute(change: Change) -> Change:
     """Resolve a file from the current folder, since the policy is in another."""
+    if change.path[0] == "bases":
+        return Change(change.path, _with_folders(change.value, is_folder=len(change.path) > 1))
     is_file = len(change.path) == 3 and change.path[0] == "data" and change.path[2] in ("path", *TEST_PATHS)
     if not is_file or not isinstance(change.value, str) or url_parts(change.value):
         return change
     return Change(change.path, str(Path(expanduser(change.value)).absolute()))  # noqa: PTH111 - never raises
+
+
+def _with_folders(value: Any, *, is_folder: bool) -> Any:
+    """Resolve the values of the mappings in ``bases``."""
+    if isinstance(value, list):
+        return [_with_folders(each, is_folder=False) for each in value]
+    if isinstance(value, dict):
+        return {name: _with_folders(each, is_folder=True) for name, each in value.items()}
+    is_path = is_folder and isinstance(value, str) and value
+    return str(Path(expanduser(value)).absolute()) if is_path else value  # noqa: PTH111 - never raises
 
 
 def _format(path: str) -> str | None:
@@ -166,14 +192,14 @@ def _format(path: str) -> str | None:
     return NPZ if PurePath(path).suffix.lower() == ".npz" else TABLE
 
 
-def _entries(data: Mapping[str, str | Path]) -> Iterable[Change]:
+def _entries(data: Mapping[str, str | Path], changes: Sequence[Change]) -> Iterable[Change]:
     for name, given in data.items():
         if not is_data_name(name):
             raise SettingsError(
                 f"--data: {name!r} is no name for jobs; use up to 63 letters and digits, as in patients"
             )
         path = absolute(Change(("data", name, "path"), str(given)))
-        if reader := _format(path.value):
+        if reader := example_format(name, path.value, changes) or _format(path.value):
             yield Change(("data", name, "name"), reader)
         yield path
 

@@ -11,7 +11,7 @@ from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.data.reading._terms import ColumnTerms
 from fedjob_client.site import Site
 from fedjob_client.site._columns import column_terms, listed_kinds
-from fedjob_client.site.offers import declared_format
+from fedjob_client.site.offers import EXAMPLES, declared_format, is_built_in
 from fedjob_protocol.tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Line, Message
 
@@ -63,6 +63,8 @@ class FileProfile(Message):
     has_doubtful_header: bool = False
     """True if the guessed names look like the rows below them."""
     notes: tuple[Line, ...] = ()
+    label: ColumnProfile | None = None
+    """The classes of pictures or texts."""
 
 
 QUERIES: Final = TypeAdapter(dict[str, FileQuery])
@@ -75,10 +77,10 @@ def min_cell(policy: Site) -> int:
 
 
 def read_profiles(policy: Site, names: Iterable[str], *, only_counts: bool = False) -> dict[str, FileProfile]:
-    """Read those of some data sets that are tables or arrays. A failure is in the profile."""
+    """Read those of some data sets that are tables, arrays, pictures or texts. A failure is in the profile."""
     queries = {
         name: FileQuery(
-            format=reader,
+            format=declared_format(policy, name),
             path=path,
             parameters=policy.data[name].model_extra or {},
             offered=column_terms(policy, name),
@@ -87,10 +89,15 @@ def read_profiles(policy: Site, names: Iterable[str], *, only_counts: bool = Fal
             only_counts=only_counts,
         )
         for name in names
-        if (path := policy.data[name].path)
-        and ((reader := declared_format(policy, name)) == NPZ or (reader == TABLE and policy.statistics))
+        if (path := policy.data[name].path) and _is_readable(policy, name)
     }
     return PROFILES.validate_json(_in_child(queries)) if queries else {}
+
+
+def _is_readable(policy: Site, name: str) -> bool:
+    reader = declared_format(policy, name)
+    is_surveyed = reader == TABLE or (reader in EXAMPLES and is_built_in(policy, name))
+    return reader == NPZ or (is_surveyed and policy.statistics is not None)
 
 
 def _in_child(queries: dict[str, FileQuery]) -> bytes:

@@ -11,6 +11,7 @@ import numpy as np
 
 from fedjob_client._agent.offer.profiles import NPZ, PROFILES, QUERIES, ColumnProfile, FileProfile, FileQuery
 from fedjob_client.data._groups import singles_out
+from fedjob_client.data._picture_folders import list_folder
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.downloads import local_copy
 from fedjob_client.data.npz import read_array
@@ -29,10 +30,13 @@ from fedjob_client.data.reading.reader import naming
 from fedjob_client.data.reading.table import Column
 from fedjob_client.data.table import TableParameters
 from fedjob_client.errors import ClientError, DataError
+from fedjob_client.site.offers import EXAMPLES
+from fedjob_client.tables._example_table import ExampleTable
 from fedjob_client.tables._signs import missing_codes
 from fedjob_client.tables.cells import gaps
+from fedjob_protocol.config import DataConfig
 from fedjob_protocol.tables._rules import ENOUGH_ROWS
-from fedjob_protocol.tables.summary import MAX_COLUMNS, NO, YES, Kind
+from fedjob_protocol.tables.summary import IMAGES, MAX_COLUMNS, NO, YES, Kind
 from fedjob_protocol.wire import integral
 
 MAX_CODES: Final = 12
@@ -50,10 +54,34 @@ def _file(query: FileQuery) -> FileProfile:
         path = Path(local_copy(query.path))
         if query.format == NPZ:
             return FileProfile(rows=read_array(path, "y_train").size)
+        if query.format in EXAMPLES:
+            return _examples(path, query)
         with naming(query.path):
             return _table(path, query)
     except ClientError as error:
         return FileProfile(problem=str(error))
+
+
+def _examples(path: Path, query: FileQuery) -> FileProfile:
+    if query.only_counts and query.format == IMAGES and path.is_dir() and "file" not in query.parameters:
+        return FileProfile(rows=len(list_folder(path, only_held_out=False, classes=frozenset()).files))  # decodes none
+    parameters = {key: value for key, value in query.parameters.items() if key != "classes"}
+    site = ExampleTable(DataConfig(name=query.format, path=query.path, parameters=parameters))
+    unusable = [f"{site.unreadable} examples cannot be used, and are left out"] if site.unreadable else []
+    found = FileProfile(rows=site.train.table.rows, notes=(*site.train.table.notes, *unusable))
+    if site.train.listing.label is None:
+        return found
+    train, test = (
+        Counter(at.label.levels[code] for code in at.label.values[at.numbers]) for at in (site.train, site.test)
+    )
+    column, counts = site.train.label, train + test
+    label = ColumnProfile(
+        name=column.name,
+        common=tuple(_spelt(column, key) for key in column.levels if counts[key] >= query.min_cell),
+        has_rare=any(count < query.min_cell for count in counts.values()),
+        has_small_group=any(train[key] < query.min_cell for key in counts),
+    )
+    return found.model_copy(update={"label": label})
 
 
 def _table(path: Path, query: FileQuery) -> FileProfile:

@@ -1,0 +1,32 @@
+"""Describe a job that fine-tunes a pretrained model, for the people at a site. Pure."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from fedjob_client.site._bases import base_in_words
+from fedjob_protocol._models import model_traits
+from fedjob_protocol.config import ModelConfig
+from fedjob_protocol.tables.summary import IMAGES
+
+REPEATS_TEXTS: Final = (
+    "A language model can repeat its training texts word for word, with any names in them, to everyone who gets "
+    "the model. Secure sums do not prevent that."
+)
+
+
+def tuning_in_words(model: ModelConfig) -> Iterator[str]:
+    """Say what is trained, from which base, and what the model can reveal."""
+    traits, given = model_traits(model.name), model.parameters
+    kind = "pictures" if traits.data_set == IMAGES else "texts"
+    aim = "write texts like this site's" if traits.generates_text else f"sort {kind} into classes"
+    yield f"It fine-tunes a pretrained model to {aim}."
+    revision = "" if given.get("revision") else " (the job names no revision)"
+    yield f"Base: {base_in_words(model)}{revision}"
+    yield f"Digest of its files: {given.get('digest') or 'none, so this site cannot verify them'}"
+    if given.get("lora") is None:
+        yield "All its weights are trained, so each update is as large as the model."
+    else:
+        head = "" if traits.generates_text else " and the last layer"
+        yield f"Only small adapters (LoRA){head} are trained and sent."
+    if traits.generates_text:
+        yield REPEATS_TEXTS
