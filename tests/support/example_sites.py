@@ -32,7 +32,7 @@ class Counting:
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         counts = np.bincount(self.data.train.y, minlength=len(params["counts"]))
-        return Update({"counts": counts.astype(np.float32)}, self.num_examples)
+        return Update(params={"counts": counts.astype(np.float32)}, num_examples=self.num_examples)
 
 
 def picture(path: Path, colour: tuple[int, int, int] = (9, 9, 9), size: tuple[int, int] = (4, 3)) -> Path:

@@ -102,7 +102,7 @@ class SklearnTrainer:
     def _example(self) -> Array:
         """One row of features, for their number and type."""
         split = self.data.train if self.context.role == "Trainer" else self.data.test
-        row: Array = split.x[0].reshape(-1)
+        row: Array = _rows(split.x[:1])[0]
         return row
 
     def _fresh(self, config: TrainConfig) -> Any:

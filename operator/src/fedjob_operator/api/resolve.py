@@ -171,7 +171,7 @@ def is_surveyed(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     """Return whether a group without a custom trainer reads a table, pictures or texts."""
     name = built_in_data(spec, group)
     # A member may offer any file under the names images and texts; only a model that reads them makes them ours.
-    is_ours = group.external is None or getattr(built_in_model(spec), "data_set", None) == name
+    is_ours = group.external is None or built_in_model(spec).data_set == name
     return name == TABLE or (name in SURVEYED and is_ours)
 
 

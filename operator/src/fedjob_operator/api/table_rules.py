@@ -5,14 +5,18 @@ from collections.abc import Iterator
 from fedjob_operator.api._trait_rules import TRAINING_RULES, broken_rules, declaration_problems
 from fedjob_operator.api.problems import Problem
 from fedjob_operator.api.resolve import (
+    built_in_data,
     built_in_model,
+    client_privacy,
     has_formula,
     reads_table,
     traits,
 )
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_protocol._study.table_parameters import contradictions
-from fedjob_protocol.tables.summary import Outcome
+from fedjob_protocol.config import DataOverride
+from fedjob_protocol.group_data import united_parameters
+from fedjob_protocol.tables.summary import IMAGES, TEXTS, Outcome
 
 
 def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
@@ -22,6 +26,7 @@ def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         if needs_table and group.trainer is None and group.external is None and not reads_table(spec, group):
             message = f"{spec.model.name} needs the data set table; set spec.data.name to table"
             yield Problem(f"spec.clientGroups[{index}].data", message)
+    yield from dict.fromkeys(_example_problems(spec))
     yield from list(declaration_problems(spec)) or broken_rules(spec, TRAINING_RULES)
     if has_formula(spec):
         groups = {f"spec.clientGroups[{index}]": group.data for index, group in enumerate(spec.client_groups)}
@@ -36,3 +41,24 @@ def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             "spec.serve.replicas": spec.serve.replicas,
         }
         yield from (Problem(path, "needs a model, but it is none; remove it") for path, value in given.items() if value)
+
+
+def _example_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield the problems of pictures and texts with a built-in model."""
+    model, own = built_in_model(spec), spec.model.name
+    for index, group in enumerate(spec.client_groups):
+        if group.trainer is not None:
+            continue
+        name, override = built_in_data(spec, group), group.data or DataOverride()
+        path = "spec.data" if override.name is None else f"spec.clientGroups[{index}].data"
+        given = united_parameters(spec.data, override)
+        if group.external is None and name != model.data_set and (model.data_set or name in (IMAGES, TEXTS)):
+            other = "image-classifier" if name == IMAGES else "text-classifier or language-model"
+            remedy = f"use the data set {model.data_set}" if model.data_set else f"use the model {other}"
+            yield Problem(f"{path}.name", f"the model {own} cannot read {name}; {remedy}")
+        elif group.external is None and name == TEXTS and (given.get("label") is None) != model.generates_text:
+            found = "learns no label; remove it" if model.generates_text else "needs it; name the column of the classes"
+            yield Problem(f"{path}.parameters.label", f"the model {own} {found}")
+        elif group.external is None and model.data_set and client_privacy(spec) and not model.generates_text:
+            remedy = "with secure sums or differential privacy no site tells its labels, so list them here"
+            yield from [] if given.get("classes") else [Problem(f"{path}.parameters.classes", f"missing; {remedy}")]

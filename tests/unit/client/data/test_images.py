@@ -1,16 +1,21 @@
 import pickle
 import unicodedata
+from pathlib import Path
 
 import pytest
+from PIL import Image
 
+from fedjob_client._lifecycle.data_files import DataFiles
 from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.checks.shares import survey as count_shares
 from fedjob_client.data._offer import Offer, OfferedData
 from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsError, public_message
 from fedjob_client.tables._example_table import ExampleTable
+from fedjob_client.trainer import EvalConfig
 from fedjob_protocol.client_api import SurveyRequest
 from fedjob_protocol.config import DataConfig, ModelConfig, PartitionConfig, Role
 from tests.support.example_sites import COLOURS, alone, client, folders, picture, surveyed
+from tests.unit.client.differential.jobs import privacy
 
 PATIENT = r"/(p\d+)_"
 
@@ -213,6 +218,45 @@ def test_a_member_refuses_a_pattern_of_the_job_and_a_small_class(tmp_path):
     with pytest.raises(RefusedError, match=r"statistics.allowSmallGroups") as raised:
         client(offered(set()))
     assert "zebra" not in str(raised.value)
+
+
+def test_a_trial_with_few_examples_has_all_classes(tmp_path):
+    site = client(DataConfig(name="images", path=str(folders(tmp_path)), max_train_samples=2))
+    site.begin_trial()
+    assert survey_here({"north": site})[1].classes == tuple(COLOURS)
+    assert len(site.dataset.train) == 2
+
+
+def test_a_changed_picture_of_a_table_changes_the_fingerprint_of_the_data(tmp_path):
+    table = table_of(folders(tmp_path), tmp_path / "north.csv")
+    files = [*map(Path, client(DataConfig(name="images", path=str(table))).site.files)]
+    before = DataFiles(files).digest
+    picture(tmp_path / "red/p0_0.png")
+    assert DataFiles(files).digest != before
+
+
+def test_notes_tell_of_12_bits_and_of_a_class_that_cannot_be_read(tmp_path):
+    Image.new("I;16", (2, 2), 4095).save(folders(tmp_path) / "red/dark.png")
+    picture(tmp_path / "zebra/a.png").write_bytes(b"")
+    dark, lost = surveyed("images", [tmp_path])[0].notes
+    assert "use at most 12" in dark
+    assert "a class has no example that can be read" in lost
+
+
+def test_differential_privacy_needs_classes_and_refuses_patients_and_metrics_of_training(tmp_path):
+    def private(**parameters):
+        return client(DataConfig(name="images", path=str(tmp_path), parameters=parameters), privacy=privacy())
+
+    (folders(tmp_path) / "red/cut.png").write_bytes(b"")
+    with pytest.raises(DataError, match=r"data.parameters.classes is missing"):
+        private()
+    with pytest.raises(SettingsError, match="protects single examples"):
+        private(classes=[*COLOURS], groupPattern=PATIENT)
+    site = private(classes=[*COLOURS], heldOut=0)
+    told = survey_here({"north": site})[0].sites[0].summary
+    assert (told.rows, told.unreadable, {level.rows for level in told.label.levels}) == (45, None, {1})
+    with pytest.raises(RefusedError, match="metrics of the training examples have no noise"):
+        site.evaluate(site.init(0), EvalConfig(round=1))
 
 
 def test_a_model_for_arrays_is_refused(tmp_path):

@@ -1,5 +1,6 @@
 """A site's pictures or texts as the survey sees them: a table with a label and no inputs."""
 
+from copy import copy
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, cast
@@ -72,9 +73,10 @@ class ExampleTable(SiteTable):
         self.settings = TableParameters(classes=own.classes, held_out=own.held_out, test_path=own.test_path)
         self._offer, self._model, self._traits, self.features = offer_of(config), None, model_traits(None), []
         self.train, self.test, self.without_label, self.unreadable = results.once("rows", self._listed)
-        self.design = self._designed()
+        self._whole, self.design = (self.train, self.test), self._designed()
         if self._offer is None:
-            self.check_classes(self.train, self.test)
+            results.once("checked", lambda: self.check_classes(*self._whole))
+        self.train, self.test = results.once("limited", self._limited)
         if (scheme := config.partition) is not None:
             train, test = results.once("parts", lambda: self._parts(scheme))
             self.train = replace(self.train, numbers=self.train.numbers[train.of(scheme)])
@@ -93,6 +95,12 @@ class ExampleTable(SiteTable):
         """The local paths of the data, and the pictures that tables name."""
         given = filter(None, (self.config.path, self._own.test_path))
         return (*given, *dict.fromkeys((*self.train.listing.files, *self.test.listing.files)))
+
+    def undivided(self) -> "ExampleTable":
+        """Return the table before its limits and its partition."""
+        whole = copy(self)
+        whole.train, whole.test = self._whole
+        return whole
 
     def split(self, rows: Rows, preparation: Preparation) -> Split:
         """Return some examples, with the model's numbers for their classes."""
@@ -151,9 +159,12 @@ class ExampleTable(SiteTable):
             _refuse_parted_patients(train, test)
         unreadable = sum(int(np.count_nonzero(~each.listing.is_usable)) for each in files)
         without_label = sum(each.table.rows - len(each.numbers) for each in files) - unreadable
-        first = train.numbers[limited(len(train.numbers), self.config.max_train_samples)]
-        second = test.numbers[limited(len(test.numbers), self.config.max_test_samples)]
-        return replace(train, numbers=first), replace(test, numbers=second), without_label, unreadable
+        return train, test, without_label, unreadable
+
+    def _limited(self) -> tuple[ExampleRows, ExampleRows]:
+        first = self.train.numbers[limited(len(self.train.numbers), self.config.max_train_samples)]
+        second = self.test.numbers[limited(len(self.test.numbers), self.config.max_test_samples)]
+        return replace(self.train, numbers=first), replace(self.test, numbers=second)
 
     def _shares(self, whole: ExampleRows) -> tuple[ExampleRows, ExampleRows]:
         if whole.listing.is_held_out is not None:

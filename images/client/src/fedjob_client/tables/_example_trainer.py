@@ -12,13 +12,14 @@ from fedjob_client.data.disclosure import Disclosure
 from fedjob_client.errors import ArchitectureError, ColumnError, RefusedError, SettingsError
 from fedjob_client.tables._example_table import ExampleTable
 from fedjob_client.tables.site_table import Rows
+from fedjob_client.tables.statistics import summarise
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Trainer
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.privacy.settings import DeclaredColumn, PrivacyUnit, differential
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tables.summary import TABLE
+from fedjob_protocol.tables.summary import TABLE, Question
 
 
 class ExampleTrainer(TableTrainer):
@@ -41,6 +42,11 @@ class ExampleTrainer(TableTrainer):
     @override
     def _declared(self) -> tuple[DeclaredColumn, ...]:
         return ()
+
+    def begin_trial(self) -> None:
+        """Answer the survey for all examples, and name rare classes: a trial has few examples and no other site."""
+        self.limits = self.limits.model_copy(update={"min_cell": 1})
+        self._answered = Question(), summarise(self.site.undivided(), Question(), self.limits)
 
     @override
     def prepare(self, preparation: Preparation) -> None:
@@ -87,6 +93,6 @@ def _check_job(config: ClientConfig) -> None:
         if named := sorted(given & {"group", "groupPattern"}):
             found = f"protects single examples, but with data.parameters.{named[0]} a patient has several"
             raise SettingsError(f"privacy.differential: unit Record {found}; keep one example of each, or use Client")
-    if config.trainer is None and getattr(model_traits(config.model.name), "data_set", None) != name:
+    if config.trainer is None and model_traits(config.model.name).data_set != name:
         remedy = "image-classifier" if name == "images" else "text-classifier or language-model"
         raise SettingsError(f"model {config.model.name}: cannot read the data set {name}; use {remedy}, or a trainer")

@@ -1,0 +1,22 @@
+"""Pictures and texts from the stand-in for an object store."""
+
+import pytest
+
+from fedjob_client.checks._rehearsal import survey_here
+from fedjob_protocol.config import DataConfig
+from tests.support.example_sites import client, folders
+
+
+@pytest.mark.parametrize(
+    ("name", "key"),
+    [("images", "north"), ("images", "north/"), ("images", "north/all.csv"), ("texts", "north/all.csv")],
+)
+def test_a_folder_and_the_pictures_beside_a_table_are_copied(flat, tmp_path, name, key):
+    files = {f"{at.parent.name}/{at.name}": at.read_bytes() for at in folders(tmp_path / "made", count=10).glob("*/*")}
+    rows = [f"{path},{path.partition('/')[0]},about {at}" for at, path in enumerate(files)]
+    files["all.csv"] = "\n".join(["file,label,text", *rows]).encode()
+    flat.objects = {f"north/{path}": content for path, content in files.items()}
+    site = client(DataConfig(name=name, path=f"s3://study/{key}", parameters={"label": "label"}))
+    survey, _ = survey_here({"north": site})
+    assert (survey.errors, survey.warnings) == ((), ())
+    assert (len(list(site.dataset.train.x)), len(site.dataset.test), site.dataset.num_classes) == (24, 6, 3)
