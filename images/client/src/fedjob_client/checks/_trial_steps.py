@@ -36,6 +36,7 @@ from fedjob_client.local.training import (
 from fedjob_client.program.loading import JobLoader
 from fedjob_client.randomness import privacy_source
 from fedjob_client.settings import Settings
+from fedjob_client.tables._example_trainer import ExampleTrainer
 from fedjob_client.tables._study_table import StudyTable
 from fedjob_client.tables.trainer import TableTrainer
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
@@ -179,6 +180,8 @@ def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, jo
 def _survey(job: Loaded) -> Preparation | None:
     if not isinstance(job.trainer, TableTrainer):
         return None
+    if isinstance(job.trainer, ExampleTrainer):
+        job.trainer.begin_trial()
     survey, preparation = survey_here({job.config.group: job.trainer})
     for line in (*survey.notes, *survey.warnings):
         print(f"note: {line}")
