@@ -13,6 +13,7 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
         "algorithm_fingerprint",
         "trainer_fingerprint",
         "machine",
+        "meaning",  # if one row could renumber the classes or change the base, no noise would hide that row
         "spending",
         "state_since",  # with noise, only of a state that the manifest or the class declares
         Notice.STATE_NOT_KEPT,

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field, model_validator
 
+from fedjob_protocol._meaning import Meaning, Witness
 from fedjob_protocol._provenance import Provenance, SurveyedProvenance
 from fedjob_protocol.algorithms import Result, Traits
 from fedjob_protocol.description import ModelDescription
@@ -320,6 +321,8 @@ class TrainingReport(Provenance):
     """With differential privacy for records: of this client in this job, including this training."""
     state_since: RoundNumber | None = Field(default=None, exclude_if=is_absent)
     """If the client keeps state: the round in which that began."""
+    meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
+    """Its classes and base. A record has them in `RoundRecord.meanings` instead."""
 
 
 class Contribution(TrainingReport):
@@ -520,6 +523,8 @@ class RoundRecord(Answer):
     """In round 0: the data and code with which the sites have answered the survey."""
     discrepancies: dict[Line, tuple[int, ...]] | None = Field(default=None, exclude_if=is_absent)
     """For ``DataChanged``, ``CodeChanged`` and ``CodeDiffers``: the first 11 such clients, up to this round."""
+    meanings: tuple[Witness, ...] | None = Field(default=None, exclude_if=is_absent)
+    """The classes and bases of the contributors up to this round, which agree; equal ones are listed once."""
     lost_state: tuple[int, ...] | None = Field(default=None, exclude_if=is_absent)
     """Contributors that have trained without the state of their last contribution."""
     seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
+from fedjob_protocol._meaning import Meaning
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.csv_columns import CsvColumns, Names
@@ -200,6 +201,8 @@ class EvaluationView(Answer):
     """Error, or the names of metrics that are not finite."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)
     """For metrics over the examples of all clients, see `fedjob_protocol.scores`."""
+    meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
+    """The classes of the held-out examples, and the base."""
 
 
 class ClientInfo(Answer):
@@ -218,6 +221,8 @@ class ClientInfo(Answer):
     """True if the client needs a survey before it can train."""
     columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
     """For ``csv``: the columns of its file. Only a client that tells them gets tasks with an order."""
+    meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
+    """Its classes and base, as far as they are known before its first step."""
     device_problem: Line | None = Field(default=None, exclude_if=is_absent)
     """The reason why the client trains on the CPU although ``device`` allows a GPU."""
     identity: Identity | None = Field(default=None, exclude_if=is_absent)

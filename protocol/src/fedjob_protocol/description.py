@@ -9,7 +9,7 @@ from typing import Annotated, Final, Literal
 
 from pydantic import Field
 
-from fedjob_protocol.wire import Answer, is_absent
+from fedjob_protocol.wire import Answer, FreeForm, is_absent
 
 DESCRIPTION_KEY: Final = "fedjob.description"
 MAX_DESCRIPTION: Final = 1 << 20
@@ -52,6 +52,8 @@ class ModelDescription(Answer):
     """True if the module has further constants, such as frozen weights."""
     loading: Literal["Whole", "Part", "Peft"] | None = None
     """For PyTorch: whether model and constants are a whole state dict, a part of it, or an adapter of PEFT."""
+    adapter_config: FreeForm | None = Field(default=None, exclude_if=is_absent)
+    """Of an adapter: the content of its ``adapter_config.json``."""
 
     @property
     def metadata(self) -> dict[str, str]:

@@ -474,6 +474,15 @@ class Reason(StrEnum):
         "The survey found that the tables do not fit together; nothing was trained.",
         "Correct the file or the setting in the message, and start a new job. `fedjob survey` lists all findings.",
     )
+    CLIENTS_DISAGREE = (
+        "ClientsDisagree",
+        "Clients or the evaluator number their classes differently, or have different base models.",
+        (
+            "Number the classes from one list, or use the data set `images`; give all sites the same base model. "
+            "Then start a new job."
+        ),
+        _PERMANENT,
+    )
     COLLINEAR_COLUMNS = (
         "CollinearColumns",
         "Some columns follow from one another, so Newton cannot tell their effects apart.",

@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 import numpy as np
 
+from fedjob_aggregator.aggregation._agreement import agreed
 from fedjob_aggregator.aggregation._doubts import is_zero_total, negative_variances
 from fedjob_aggregator.aggregation._own_class import OwnClass
 from fedjob_aggregator.aggregation._totals import AttemptTotals
@@ -255,6 +256,7 @@ class Writer:
 
     def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
         started = time.monotonic()
+        meanings = agreed(self._store.manifest.pending, attempt.folded.values())
         checkpoint, doubts = self._next_checkpoint(attempt) if attempt.round else (None, {})
 
         def record(info: CheckpointInfo) -> RoundRecord:
@@ -270,7 +272,7 @@ class Writer:
                 results=checkpoint.results if checkpoint else (),
                 description=description_of(self._initial.header.metadata) if self._initial else None,
                 spending=self.budget.spending(attempt.spec, attempt.round, attempt.folded),
-            ).model_copy(update=doubts)
+            ).model_copy(update=doubts | {"meanings": meanings})
 
         if checkpoint is None:
             assert self._initial is not None

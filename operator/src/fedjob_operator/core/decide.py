@@ -16,6 +16,7 @@ from fedjob_operator.core._federation.admission import await_admission, with_adm
 from fedjob_operator.core._federation.announcements import announcements, publish
 from fedjob_operator.core._federation.presence import await_sites, without_sites
 from fedjob_operator.core._federation.sites import num_gone
+from fedjob_operator.core._meanings import compare_announced
 from fedjob_operator.core._turns import take_turns
 from fedjob_operator.core.acceptance import (
     accept,
@@ -158,7 +159,7 @@ def _train(context: Context) -> Step:
     if isinstance(planned, Step):
         return planned
     context = planned
-    step = compare_columns(context) or _advance(context)
+    step = compare_columns(context) or compare_announced(context) or _advance(context)
     if step.status.start_time is None and not is_finished(step.status):
         step = watch_startup(context, step)
     status = observe(context, with_committed_epsilon(context, step.status))

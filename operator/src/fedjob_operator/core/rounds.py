@@ -30,6 +30,7 @@ from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core import budget
+from fedjob_operator.core._meanings import compare_evaluations, reported_disagreement
 from fedjob_operator.core._study import study_failure
 from fedjob_operator.core._transfers import given_up
 from fedjob_operator.core.actions import OpenRound, ReportFailure, SendSeeds, StartTask, WatchRound, task_key
@@ -253,6 +254,8 @@ def _survey(context: Context, current: CurrentRound) -> Step | None:
 
 
 def _abandoned(context: Context, current: CurrentRound, view: RoundView) -> Step:
+    if disagreeing := reported_disagreement(context, view.failed):
+        return disagreeing
     if has_formula(context.spec) and (cause := study_failure(context.job, view.failed)):
         return failed(context, context.status, *cause)
     named = [failure for failure in view.failed if failure.reason != Reason.TRANSFER_FAILED]
@@ -367,6 +370,8 @@ def _provisioning(context: Context, current: CurrentRound, not_ready: Sequence[i
 
 def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
     """Send tasks to participants without one, report lost ones as failed, and watch the round."""
+    if disagreeing := reported_disagreement(context, view.failed):
+        return disagreeing
     status = context.status
     if len(view.reported) != current.reported:
         current = current.model_copy(update={"reported": len(view.reported)})
@@ -489,6 +494,8 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
     if view is None or record is None:  # the operator has not seen the round yet
         watch = WatchRound(pod=context.leader, round=current.number, attempt=current.attempt)
         return Step(status=context.status, actions=(watch,))
+    if failure := reported_disagreement(context, record.failed) or compare_evaluations(context, record):
+        return failure
     if record.expects_evaluation and view.state is not RoundState.EVALUATED:
         return evaluate(context, record)
     status = with_overdue(context, adopted(context, record), current, record.failed)

@@ -15,6 +15,7 @@ from fedjob_protocol.aggregator_api import (
     SumRule,
 )
 from fedjob_protocol.privacy.secure_api import ReadyReport, Seeds
+from fedjob_protocol.reasons import Reason
 
 # Requests. They may be refused, and then change nothing.
 
@@ -167,6 +168,8 @@ class CommitFailed:
     message: str
     is_definitive: bool = False
     """True if the strategy failed: it would fail again with the same updates."""
+    reason: Reason = Reason.STRATEGY_FAILED
+    """Of a definitive failure."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

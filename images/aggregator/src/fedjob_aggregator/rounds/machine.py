@@ -519,7 +519,7 @@ def _abandon(state: State, current: Attempt, event: RoundEvent = RoundEvent.GIVE
 
 def _commit_failed(state: State, current: Attempt, event: CommitFailed) -> Step:
     if event.is_definitive:  # other participants may do better
-        current = _with_failed(current, current.folded, Reason.STRATEGY_FAILED, event.message[:MAX_MESSAGE])
+        current = _with_failed(current, current.folded, event.reason, event.message[:MAX_MESSAGE])
         current = replace(current, state=advance(current.state, RoundEvent.CANNOT_COMMIT))
         return Step(state=replace(state, current=current))
     failures = 1 if current.storage is None else current.storage.failures + 1

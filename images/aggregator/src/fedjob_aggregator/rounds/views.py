@@ -104,6 +104,7 @@ def make_record(  # noqa: PLR0913 - the parts of a record
     spec = attempt.spec
     assert attempt.closing is not None
     contributors = [attempt.folded[client] for client in sorted(attempt.folded)]
+    contributors = [item.model_copy(update={"meaning": None}) if item.meaning else item for item in contributors]
     if spec.privacy is not None and attempt.round:
         judgements = ()
         contributors = [

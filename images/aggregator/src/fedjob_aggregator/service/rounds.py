@@ -10,6 +10,7 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Final, assert_never
 
+from fedjob_aggregator.aggregation._agreement import DisagreementError
 from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator.aggregation.strategy_loader import load_for_round, sum_rule
 from fedjob_aggregator.members.registry import Registrations
@@ -79,6 +80,7 @@ from fedjob_protocol.partial_sums import SumReceipt
 from fedjob_protocol.privacy.identities import is_signed
 from fedjob_protocol.privacy.secure_api import ReadyReport, Seeds
 from fedjob_protocol.process import program_fields
+from fedjob_protocol.reasons import Reason
 from fedjob_protocol.round import RoundState
 from fedjob_protocol.wire import MAX_MESSAGE
 
@@ -585,7 +587,8 @@ class RoundService:
             message = str(error) if definitive else f"cannot write the checkpoint of round {attempt.round}: {error}"
             self._metrics.commits_failed.inc()
             key = {"round": attempt.round, "attempt": attempt.spec.attempt}
-            self._apply(CommitFailed(**key, message=message, is_definitive=definitive))
+            reason = Reason.CLIENTS_DISAGREE if isinstance(error, DisagreementError) else Reason.STRATEGY_FAILED
+            self._apply(CommitFailed(**key, message=message, is_definitive=definitive, reason=reason))
             return
         await self._acknowledged()
         self._writer.end_round()

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
+from fedjob_client._lifecycle.meaning import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step
@@ -34,6 +35,7 @@ class Loaded:
         model: LoadedModel | None,
         keeper: StateKeeper | None = None,
         provenance: ProvenanceTracker | None = None,
+        meaning: MeaningTracker | None = None,
     ) -> None:
         self.config = config
         self.context = context
@@ -42,6 +44,7 @@ class Loaded:
         self.keeper = keeper or StateKeeper(config.index, TrainerProfile(), StateSettings())
         """Has the state of the trainers that were created through it."""
         self.provenance = provenance
+        self.meaning = meaning or MeaningTracker(hides_names=True)
         self.check_preparation: Callable[[Trainer, Preparation], None] = lambda *_: None
         """May refuse the inputs of a model, before any row is converted."""
         self._make = make

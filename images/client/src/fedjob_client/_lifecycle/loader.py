@@ -16,6 +16,7 @@ from fedjob_client._lifecycle.generators import AfterImport, FirstStates
 from fedjob_client._lifecycle.identity import hosting_problem, identity_reads
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.meaning import MeaningTracker
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step
@@ -115,12 +116,15 @@ class TrainerLoader:
             store = Folder(context.state_folder)
         keeper = StateKeeper(config.index, self.profile, self._state_settings(config, context, store))
         keeper.begin(step)
+        meaning = MeaningTracker(hides_names=context.is_member or config.privacy is not None)
 
         def make_for(context: ClientContext) -> Trainer:
-            return keeper.create(partial(create, partial(self._make_for, config, store, context), context))
+            return keeper.create(partial(create, partial(self._make_for, config, store, context, meaning), context))
 
         make = partial(self._make, config, context, make_for)
-        loaded = Loaded(config, context, make, self._model, keeper, self._provenance)
+        loaded = Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
+        if self._shared_data is None and config.role is not Role.SERVER:
+            meaning.announced(loaded.trainer)  # now, since reading a large base would hold up a request
         self._provenance.settle()
         return loaded
 
@@ -208,13 +212,15 @@ class TrainerLoader:
             self._provenance.watch(trainer.site.files)
         return trainer
 
-    def _make_for(self, config: ClientConfig, store: Store, context: ClientContext) -> Trainer:
+    def _make_for(self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker) -> Trainer:
         trainer = make_trainer(self._factory, context)
         if config.model.exclude:
             trainer = Personal(trainer, config.model.exclude, seed=config.seed, store=store)
-        if config.role is Role.TRAINER:
-            announced_examples(trainer)
-        elif config.role is Role.EVALUATOR and config.data.name in SURVEYED and context.dataset is None:
+        # The order of a csv's columns comes with the first task, so the evaluator must not read that file yet.
+        with meaning.meeting(trainer, evaluates=config.role is Role.EVALUATOR and context.column_order is None):
+            if config.role is Role.TRAINER:
+                announced_examples(trainer)
+        if config.role is Role.EVALUATOR and config.data.name in SURVEYED and context.dataset is None:
             with suppress(TrainerError):
                 announced_examples(trainer)  # a TorchTrainer asks for its data only now
         return trainer

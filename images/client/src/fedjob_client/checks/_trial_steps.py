@@ -15,6 +15,7 @@ import numpy as np
 
 from fedjob_client._lifecycle.attributes import unwrapped
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.meaning import check_adapter
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client.checks._first_round import first_round
 from fedjob_client.checks._rehearsal import survey_here
@@ -192,6 +193,8 @@ def _survey(job: Loaded) -> Preparation | None:
 
 def _init(results: dict[str, Any], job: Loaded) -> Params:
     base = checked_params(job.trainer.init(job.config.seed))
+    if job.config.trainer:
+        check_adapter(job.trainer)
     if job.model is not None and job.model.preparation is None:  # one table may have other inputs than all together
         base = fitted(job.trainer, job.model.params, base)
     results |= {"arrays": len(base), "values": sum(array.size for array in base.values())}
@@ -206,7 +209,8 @@ def _init(results: dict[str, Any], job: Loaded) -> Params:
 def _train(results: dict[str, Any], base: Params, training: TrainingConfig, job: Loaded) -> Params:
     trainer, began = _with_noise(job) or job.trainer, time.perf_counter()
     params = {name: array.copy() for name, array in base.items()}
-    update = trained(trainer, params, TrainConfig(**dict(training), round=1))
+    config = TrainConfig(**dict(training), round=1)
+    update, _ = job.meaning.observed(job.trainer, lambda: trained(trainer, params, config))
     seconds = time.perf_counter() - began
     delta = delta_of(update, base)
     metrics, _ = finite_metrics(update.metrics)

@@ -16,9 +16,10 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     columns = {"columns": order.told(hides_names=loaded.context.disclosure is None)} if order else {}
     if columns and config.privacy is not None:  # the reader's guesses tell about the cells
         columns["columns"] = columns["columns"].model_copy(update={"notes": ()})
+    meaning = {} if config.role is Role.SERVER else {"meaning": loaded.meaning.announced(trainer)}
     if config.role is not Role.TRAINER:
-        return columns
+        return columns | meaning
     found: dict[str, Any] = {"examples": announced_examples(trainer), "has_table": isinstance(trainer, TableTrainer)}
     if config.data.partition is not None and config.privacy is None and isinstance(trainer, BuiltinTrainer):
         found["labels"] = trainer.label_counts  # never of a client's own data
-    return found | columns
+    return found | columns | meaning

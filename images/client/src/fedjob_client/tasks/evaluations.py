@@ -22,7 +22,7 @@ def evaluation_of(job: Loaded, *, site: Site, model: LoadedModel, task: Evaluate
     began = time.perf_counter()
     trainer = job.working_trainer(task.columns)
     check_preparation(job.config, trainer, model.preparation)
-    metrics, left_out = evaluate(trainer, model, task)
+    (metrics, left_out), meaning = job.meaning.observed(trainer, lambda: evaluate(trainer, model, task))
     return EvaluationView(
         base=task.base,
         state=EvaluationState.DONE,
@@ -32,6 +32,7 @@ def evaluation_of(job: Loaded, *, site: Site, model: LoadedModel, task: Evaluate
         reason=Reason.NON_FINITE_METRIC if left_out else None,
         message=NON_FINITE_METRICS + ", ".join(left_out) if left_out else None,
         sums=_sums(job, site),
+        meaning=meaning,
     )
 
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Final, cast
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.meaning import check_adapter
 from fedjob_client._lifecycle.reports import with_state
 from fedjob_client._sgd import needs_sgd
 from fedjob_client._watched import unread_data
@@ -62,27 +63,35 @@ def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: 
     for preparation in (task.preparation, given.preparation if given else None):
         check_preparation(job.config, trainer, preparation)
     update = initial(trainer, given, task)
+    if job.config.trainer:  # a built-in model is exported with its whole base
+        check_adapter(trainer)
     if settings is not None and settings.unit is PrivacyUnit.RECORD:
         loop_for(job.config, job.context, trainer)
-    return update
+    return replace(update, report=update.report.model_copy(update={"meaning": job.meaning.announced(trainer)}))
 
 
 def train_for(
     job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
     """Train as `fedjob_client.local.training.train` does. In a private job, the report tells nothing about the data."""
-    settings = _checked_settings(job)
-    if settings is None:
-        update = train(trainer, base, round_number, task, progress, job.config, job.context)
-    elif settings.unit is PrivacyUnit.RECORD:
-        update = _train_records(job, settings, trainer, base, round_number, task, progress)
-    else:
-        update = _train_bounded(settings, trainer, base, round_number, task, progress)
+    update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
     report = with_state(update.report, job.keeper.summary())
+    report = report.model_copy(update={"meaning": meaning}) if meaning else report
     report = job.provenance.added_to(report, round_number) if job.provenance else report
     if update.examples and (unread := unread_data(job.config.data, job.context.data)):
         report = report.model_copy(update={"unread": (*unread, *(report.unread or ()))})
     return replace(update, report=disclosed(report, job.config.privacy))
+
+
+def _train(
+    job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
+) -> EncodedUpdate:
+    settings = _checked_settings(job)
+    if settings is None:
+        return train(trainer, base, round_number, task, progress, job.config, job.context)
+    if settings.unit is PrivacyUnit.RECORD:
+        return _train_records(job, settings, trainer, base, round_number, task, progress)
+    return _train_bounded(settings, trainer, base, round_number, task, progress)
 
 
 def _check_steps_visible(factory: object) -> None:

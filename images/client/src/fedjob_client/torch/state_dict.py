@@ -1,5 +1,6 @@
 """Connect a job's model with state dicts: describe it for ``model pull``, and read one for ``initFrom``."""
 
+import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -13,6 +14,7 @@ from fedjob_client.trainer import Array, Params
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.state_dict import packed
 
+MAX_ADAPTER_CONFIG: Final = 256 << 10
 WRAPPERS: Final = ("module.", "_orig_mod.", "_module.")
 """Prefixes that DistributedDataParallel, ``torch.compile`` and Opacus put before all names."""
 
@@ -32,7 +34,19 @@ def describe(model: Any, entries: Sequence[Entry], *, is_partial: bool, with_con
         constants=constants,
         lacks_constants=sum(entry.fate is Fate.CONSTANT for entry in entries) > sum(len(c.names) for c in constants),
         loading="Peft" if is_partial and is_adapter(model) else "Whole" if is_whole else "Part",
+        adapter_config=_adapter_config(model, names_base=with_constants) if is_partial and is_adapter(model) else None,
     )
+
+
+def _adapter_config(model: Any, *, names_base: bool) -> dict[str, Any] | None:
+    """Return what PEFT would save, if JSON can hold it. The name of a member's base may be a path at its site."""
+    config = model.active_peft_config.to_dict() | {"inference_mode": True}
+    config |= {} if names_base else {"base_model_name_or_path": None}
+    try:
+        text = json.dumps(config, allow_nan=False, default=lambda value: sorted(set.copy(value)))
+    except (TypeError, ValueError):
+        return None
+    return dict(json.loads(text)) if len(text) <= MAX_ADAPTER_CONFIG else None
 
 
 def converted(model: Any, entries: Sequence[Entry], saved: Mapping[str, Array]) -> Params:

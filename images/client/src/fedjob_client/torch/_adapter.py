@@ -1,0 +1,102 @@
+"""Make sure that PEFT can load the job's adapter onto a base that is created anew, and get the job's model."""
+
+import json
+import logging
+from collections.abc import Mapping
+from typing import Any, Final
+
+import torch
+
+from fedjob_client.data.dataset import seed_everything
+from fedjob_client.errors import TrainerError
+from fedjob_client.torch._construction import attributes_restored
+from fedjob_client.torch._frozen import is_readable
+from fedjob_client.torch.fates import Fate, is_adapter
+from fedjob_protocol.errors import shortened
+
+NEGLIGIBLE: Final = 0.01
+"""Difference in a row, relative to a typical row. By default, transformers gives new tokens the mean and tiny noise."""
+ROWS_AT_ONCE: Final = 1024
+MAX_NAMED: Final = 4
+
+_log = logging.getLogger(__name__)
+
+
+def check_loadable(trainer: Any) -> None:
+    """Raise `TrainerError` if the adapter of a `TorchTrainer` needs random values that neither it nor its base has.
+
+    A base that is random as a whole has no files that could be mistaken for it; it follows from the job's seed.
+    """
+    if trainer.shared != "trainable" or not is_adapter(trainer.model):
+        return
+    carried = {name for item in trainer.describe_tensors().constants for name in item.names}
+    parameters = dict(trainer.model.named_parameters(remove_duplicate=False))
+    frozen = {
+        entry.key: parameters[entry.key]
+        for entry in trainer._fates  # noqa: SLF001 - not for subclasses
+        if entry.fate is Fate.CONSTANT and is_readable(parameters.get(entry.key)) and entry.name not in carried
+        if ".original_module." not in entry.key  # modules_to_save has replaced it
+    }
+    if not _may_be_mixed(trainer.model.get_base_model(), frozen):
+        return
+    drawn = _drawn_anew(trainer)
+    random = [key for key, value in frozen.items() if key in drawn and _differs(trainer.model, key, value, drawn[key])]
+    if random and any(value.ndim > 1 and key not in random for key, value in frozen.items()):
+        patterns = ", ".join(json.dumps(key) for key in random[:MAX_NAMED]) + ", ..." * (len(random) > MAX_NAMED)
+        raise TrainerError(
+            f"make_model gives the frozen {shortened(random, MAX_NAMED)} random values, as new tokens' embeddings "
+            "have. The adapter would lack them, and give other results when it is loaded. Train them with PEFT's "
+            f"modules_to_save or trainable_token_indices; or keep them with also_shared = [{patterns}]; or save the "
+            "changed base once with save_pretrained, and load that everywhere"
+        )
+
+
+def _may_be_mixed(base: Any, frozen: Mapping[str, Any]) -> bool:
+    """Return false if transformers has made all frozen weights in one way. That spares loading a large base twice."""
+    source, config = getattr(base, "name_or_path", None), getattr(base, "config", None)
+    if source is None or config is None:
+        return True
+    if not source:
+        return False
+    if not all(getattr(value, "_is_hf_initialized", False) and not _was_written(value) for value in frozen.values()):
+        return True
+    try:
+        saved = type(config).from_pretrained(source, local_files_only=True)
+        sizes = {getattr(each.get_text_config(), "vocab_size", None) for each in (config, saved)}
+    except Exception as error:  # noqa: BLE001 - the comparison of two modules decides instead
+        _log.debug("cannot read the configuration of %s: %s", source, error)
+        return True
+    return len(sizes) > 1
+
+
+def _was_written(value: Any) -> bool:
+    return bool(value._version)  # noqa: SLF001 - has no public name
+
+
+def _drawn_anew(trainer: Any) -> dict[str, Any]:
+    """Return the parameters that ``make_model`` creates with another seed."""
+    seed_everything(trainer.context.seed ^ 1)
+    with attributes_restored(trainer):
+        return dict(trainer.make_model().named_parameters(remove_duplicate=False))
+
+
+def _differs(model: Any, key: str, own: Any, other: Any) -> bool:
+    if own.shape != other.shape or not own.numel() or not is_readable(other):  # the constructor has changed it
+        return False
+    rows = [value.detach().reshape(len(value) if value.ndim > 1 else 1, -1) for value in (own, other)]
+    lengths, distances = [], []
+    for first, second in zip(*(value.split(ROWS_AT_ONCE) for value in rows), strict=True):
+        block = first.cpu().float()
+        lengths.append(block.norm(dim=1))
+        distances.append((block - second.to(first.dtype).cpu().float()).norm(dim=1))
+    distance = torch.cat(distances)
+    distance[_replaced_rows(model, key)] = 0
+    return bool(distance.max() > NEGLIGIBLE * torch.cat(lengths).mean())
+
+
+def _replaced_rows(model: Any, key: str) -> list[int]:
+    """Return the rows of an embedding that the adapter's trainable tokens replace."""
+    if not key.endswith(".base_layer.weight"):
+        return []
+    layer = model.get_submodule(key.removesuffix(".base_layer.weight"))
+    return list(getattr(layer, "token_indices", {}).get(model.active_adapter, ()))

@@ -1,0 +1,99 @@
+"""Sketch the frozen base of a module, so that clients can compare theirs across devices and types."""
+
+from collections.abc import Iterator, Sequence
+from functools import cache
+from hashlib import shake_128
+from math import log, sqrt
+from typing import Any, Final
+
+import numpy as np
+import torch
+
+from fedjob_client.torch.fates import Entry, Fate
+from fedjob_client.torch.tensors import is_dense
+from fedjob_protocol._meaning import SKETCH_SIZE, FrozenSketch, hashed
+
+BLOCK: Final = 1 << 18
+"""Values that are converted at a time."""
+READABLE: Final = (torch.float64, torch.float32, torch.float16, torch.bfloat16)
+
+
+def base_parameters(model: Any, entries: Sequence[Entry]) -> Iterator[tuple[str, Any]]:
+    """Yield the frozen weights of layers that stay out of the job's model.
+
+    Buffers and other vectors, such as a site's means or class weights, may rightly differ between sites.
+    """
+    constant = {entry.key for entry in entries if entry.fate is Fate.CONSTANT and not entry.is_buffer}
+    for key, value in model.named_parameters() if constant else ():
+        if key in constant and (_is_matrix(value) or _belongs_to_layer(model, key)):
+            yield key, value
+
+
+def is_readable(value: Any) -> bool:
+    """Return whether a parameter holds plain real numbers, and is neither quantised nor offloaded."""
+    return type(value) is torch.nn.Parameter and value.dtype in READABLE and is_dense(value)
+
+
+def sketch_of(model: Any, entries: Sequence[Entry]) -> FrozenSketch | None:
+    """Return a count sketch (Charikar et al., ICALP 2002) of the base; ``None`` if there is none."""
+    parameters = [value for _, value in base_parameters(model, entries)]
+    readable = [value for value in parameters if is_readable(value)]
+    if not readable:
+        return None
+    types = {value.dtype for value in readable}
+    sums = np.sum([_sums(value.detach(), position) for position, value in enumerate(readable)], axis=0)
+    return FrozenSketch(
+        layout=hashed(repr([tuple(value.shape) for value in readable]), 16),
+        tensors=len(readable),
+        types="+".join(sorted(str(kind).removeprefix("torch.") for kind in types)),
+        epsilon=max(torch.finfo(kind).eps for kind in types),
+        is_partial=len(readable) < len(parameters),
+        sums=tuple(round(float(value), 5) for value in sums),
+    )
+
+
+def has_personal_output(model: Any, entries: Sequence[Entry]) -> bool:
+    """Return whether the last layer stays at the client, which may then have classes of its own."""
+    matrices = [key for key, value in model.named_parameters() if value.ndim > 1]
+    return any(entry.fate is Fate.LOCAL and [entry.key] == matrices[-1:] for entry in entries)
+
+
+def _is_matrix(value: Any) -> bool:
+    return sum(size > 1 for size in value.shape) > 1
+
+
+def _belongs_to_layer(model: Any, key: str) -> bool:
+    path, _, name = key.rpartition(".")
+    layer = model.get_submodule(path)
+    kind = type(layer)
+    is_known = kind.__module__.startswith(("torch.nn.", "transformers.", "timm."))
+    return (is_known and "Loss" not in kind.__name__ and name in ("weight", "bias")) or (
+        name == "bias" and any(map(_is_matrix, layer.parameters(recurse=False)))
+    )
+
+
+def _sums(value: Any, position: int) -> Any:
+    """Return the sketch of one tensor: of its direction, plus the logarithm of its length."""
+    sums, squares, flat = np.zeros(SKETCH_SIZE), 0.0, value.reshape(-1)
+    signs = _block_signs().to(value.device)
+    for start in range(0, len(flat), BLOCK):
+        # A matrix product would be faster, but its precision is a setting of the trainer.
+        block = flat[start : start + BLOCK].float().nan_to_num(0.0, 0.0, 0.0)
+        block = torch.nn.functional.pad(block, (0, -len(block) % SKETCH_SIZE))
+        squares += float(block.square().sum())
+        part = (block * signs[: len(block)]).view(-1, SKETCH_SIZE).sum(0).cpu().numpy()
+        sums += part * _signs(f"{position}/{start}", SKETCH_SIZE)
+    if not 0 < squares < np.inf:
+        return np.zeros(SKETCH_SIZE)
+    return sums / sqrt(squares) + _signs(str(position), SKETCH_SIZE) * log(squares) / (2 * sqrt(SKETCH_SIZE))
+
+
+@cache
+def _block_signs() -> Any:
+    return torch.from_numpy(_signs("block", BLOCK))
+
+
+def _signs(label: str, count: int) -> Any:
+    """Return signs that no version or state of a random generator changes."""
+    bits = np.unpackbits(np.frombuffer(shake_128(label.encode()).digest(count // 8), np.uint8))
+    return bits.astype(np.float32) * 2 - 1

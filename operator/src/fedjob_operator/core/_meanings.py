@@ -1,0 +1,75 @@
+"""Fail a job whose clients disagree about the numbers of their classes, or about their base model.
+
+The aggregator compares the updates before each commit. This module covers the programs that send none: those that are
+ready before round 1, and those that evaluate.
+"""
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import Final
+
+from fedjob_operator.api.v1alpha1 import FederatedJob
+from fedjob_operator.core.clients import client_indices, site_name
+from fedjob_operator.core.conditions import failed
+from fedjob_operator.core.context import Context, Step
+from fedjob_operator.core.observed import MAX_MESSAGE, PodRole
+from fedjob_protocol._meaning import Meaning, disagreement
+from fedjob_protocol._study.result import with_site_names
+from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
+from fedjob_protocol.privacy.secure_api import Purpose
+from fedjob_protocol.reasons import Reason
+
+EVALUATOR: Final = -1
+"""Its place among the clients in a comparison."""
+
+
+def compare_announced(context: Context) -> Step | None:
+    """Fail a job whose ready programs disagree, before it has trained."""
+    if context.status.rounds.committed >= 1:
+        return None
+    return _failure(context, disagreement(_announced(context), partial(_name, context.job)))
+
+
+def compare_evaluations(context: Context, record: RoundRecord) -> Step | None:
+    """Fail a job in which an evaluation of a round, or a program that has started since, contradicts the trainings."""
+    told: list[tuple[int, Meaning]] = [(each.client, each) for each in record.meanings or ()]
+    for exchange, replies in context.seen.replies.items():
+        if exchange.purpose is not Purpose.EVALUATION or exchange.round != record.round:
+            continue
+        for (role, index), reply in sorted(replies.items()):
+            client, answer = index if role is PodRole.CLIENT else EVALUATOR, reply.answer
+            if answer and answer.reason == Reason.CLIENTS_DISAGREE:
+                return _failure(context, f"{_name(context.job, client)}: {answer.message}")
+            if answer and (meaning := getattr(answer.value, "meaning", None)):
+                told.append((client, meaning))
+    told += _announced(context) if told else ()
+    return _failure(context, disagreement(told, partial(_name, context.job)))
+
+
+def reported_disagreement(context: Context, failures: Iterable[FailedClient]) -> Step | None:
+    """Fail a job in which the aggregator or a participant has found a disagreement. No other attempt would mend it."""
+    for failure in failures:
+        if failure.reason == Reason.CLIENTS_DISAGREE:
+            named = with_site_names(failure.message, partial(_name, context.job))
+            is_own = named == failure.message
+            return _failure(context, f"{_name(context.job, failure.client)}: {named}" if is_own else named)
+    return None
+
+
+def _announced(context: Context) -> Iterator[tuple[int, Meaning]]:
+    pods, infos = context.pods, context.seen.infos
+    ready = {index: pod for index, pod in pods.clients.items() if index == pod.index and index in pods.ready}
+    evaluator = [(EVALUATOR, pods.evaluator.pod)] if pods.evaluator and pods.evaluator.pod else []
+    for client, pod in (*sorted(ready.items()), *evaluator):
+        if (info := infos.get(pod.incarnation)) and info.meaning:
+            yield client, info.meaning
+
+
+def _failure(context: Context, message: str | None) -> Step | None:
+    return failed(context, context.status, Reason.CLIENTS_DISAGREE, message[:MAX_MESSAGE]) if message else None
+
+
+def _name(job: FederatedJob, client: int) -> str:
+    if client == EVALUATOR:
+        return "the evaluator"
+    return site_name(job, client) if client in client_indices(job.status.layout) else f"client {client}"
