@@ -29,6 +29,20 @@ class Own:
         found = (features(self.data.test) @ params["w"]).argmax(axis=1)
         return {"accuracy": float((found == self.data.test.y).mean())}
 """
+WITHOUT_OUR_DATA = """
+import numpy as np
+from fedjob_client.trainer import Update
+
+class Own:
+    def init(self, seed):
+        return {"w": np.zeros(3, np.float32)}
+
+    def train(self, params, config):
+        return Update(params={"w": params["w"] + 1}, num_examples=1)
+
+    def evaluate(self, params, config):
+        return {"accuracy": 1.0}
+"""
 MASKS = {"secureAggregation": {}}
 
 
@@ -64,6 +78,15 @@ def test_a_site_without_a_class_learns_the_right_labels(tmp_path, privacy):
     assert f"{site}: 1 file cannot be read as a picture" in text
     assert "meier" not in text + Folder(tmp_path / "run").rounds()[0].model_dump_json()
     assert status.best.value == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("data", [{"name": "images"}, {"name": "texts", "parameters": {"heldOut": "some", "size": 3}}])
+def test_a_trainer_may_use_the_names_for_data_of_its_own(tmp_path, data):
+    file = job_of(tmp_path, "", [{"name": "all"}], {}, data=data, evaluation={"modes": ["Evaluator"]})
+    (tmp_path / "own.py").write_text(WITHOUT_OUR_DATA)
+    status = status_of(tmp_path, file)
+    assert (status.rounds.committed, status.survey) == (2, None)
 
 
 @pytest.mark.slow

@@ -10,7 +10,14 @@ from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._errors import ManifestError, UsageError
 from fedjob._observer import option
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import client_privacy, federation_of, has_tls, strategy_settings, traits
+from fedjob_operator.api.resolve import (
+    built_in_model,
+    client_privacy,
+    federation_of,
+    has_tls,
+    strategy_settings,
+    traits,
+)
 from fedjob_operator.api.spec import External
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.algorithms._declared import study_of
@@ -18,6 +25,7 @@ from fedjob_protocol.builtin import DATA_SETS, STRATEGIES
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
 from fedjob_protocol.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
+from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 
 def check_registration(host: str, groups: Sequence[External] = (), environment: Mapping[str, str] = os.environ) -> None:
@@ -130,9 +138,9 @@ def _own_data(job: FederatedJob) -> str:
     """Return the options for the data that external clients of a job have to name."""
     names = _data_names(job)
     # Only a policy allows or demands these.
-    if not traits(job.spec).trains or "table" in names or client_privacy(job.spec):
+    if not traits(job.spec).trains or "table" in names or built_in_model(job.spec).data_set or client_privacy(job.spec):
         return " --site site.yaml"
-    return "".join(f" --data {name}=FILE" for name in sorted(names - {*DATA_SETS}))
+    return "".join(f" --data {name}=FILE" for name in sorted(names - ({*DATA_SETS} - {IMAGES, TEXTS})))
 
 
 def _needs_token(job: FederatedJob) -> bool:

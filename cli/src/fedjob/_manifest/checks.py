@@ -18,6 +18,7 @@ from fedjob_protocol.algorithms._references import module_of
 from fedjob_protocol.builtin import DATA_SETS_WITH_PATH, STRATEGIES
 from fedjob_protocol.declaration import ENTRY_POINTS
 from fedjob_protocol.object_urls import TEST_PATHS, is_object_url, url_problem
+from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 
 def check_here(job: FederatedJob, home: Path) -> None:
@@ -80,6 +81,11 @@ def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
     ]
     readers = [group.data for group in spec.client_groups] + ([spec.evaluation.data] if needs_evaluator(job) else [])
     needs_path = any(own is None or (own.name is None and own.path is None) for own in readers)
+    if spec.data and spec.data.name in (IMAGES, TEXTS):  # a custom trainer or a member may mean other data by these
+        groups = [group for group in spec.client_groups if group.trainer is None and group.external is None]
+        needs_path = needs_path and any(
+            group.data is None or not (group.data.name or group.data.path) for group in groups
+        )
     if spec.data and spec.data.path is None and spec.data.name in DATA_SETS_WITH_PATH and needs_path:
         problems.append(Problem("spec.data.path", f"missing; {spec.data.name} needs the path of a file or folder"))
     base = str(spec.model.parameters.get("base")) if job_traits(job).data_set else ""

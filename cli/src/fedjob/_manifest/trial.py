@@ -15,7 +15,7 @@ from fedjob._manifest.reading import with_layout
 from fedjob._observer import option, warn
 from fedjob_operator.adapters.kube.admission import cluster_demands
 from fedjob_operator.api.problems import Problem
-from fedjob_operator.api.resolve import evaluation_modes, federation_group, group_size
+from fedjob_operator.api.resolve import built_in_model, evaluation_modes, federation_group, group_size
 from fedjob_operator.api.rules import unsupported_on_cluster
 from fedjob_operator.api.types import EvaluationMode
 from fedjob_operator.api.v1alpha1 import FederatedJob
@@ -28,6 +28,7 @@ from fedjob_protocol.builtin import DATA_SETS
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 from fedjob_protocol.group_data import effective_data
 from fedjob_protocol.system import UTF8_STREAMS
+from fedjob_protocol.tables.summary import IMAGES, TABLE, TEXTS
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.trial import LeakCheck, TrialOptions
 
@@ -101,9 +102,13 @@ def trial_settings(
 def data_at_sites(job: FederatedJob) -> str | None:
     """Return a message if a job names a data set that only the sites of its federation have."""
     group = federation_group(job.spec)
-    if group is None or (name := effective_data(job.spec.data, group.data).name) in (None, *DATA_SETS):
+    if group is None:
         return None
-    remedy = "to try a file of your own, set spec.data.name=table and spec.data.path=FILE"
+    name, path = (data := effective_data(job.spec.data, group.data)).name, data.path
+    if name in (None, *DATA_SETS) and (path or name not in (IMAGES, TEXTS)):
+        return None
+    kind = built_in_model(job.spec).data_set or TABLE
+    remedy = f"to try a file of your own, set spec.data.name={kind} and spec.data.path=FILE"
     return f"only the sites have the data {name!r}; {remedy}"
 
 
@@ -115,7 +120,7 @@ def _config(job: FederatedJob, index: int, import_path: str) -> ClientConfig:
     initial = job.spec.model.init_from.file if job.spec.model.init_from else None
     config = client_config(job, role=PodRole.CLIENT, index=index, trainer_path=import_path, model_file=initial)
     data, clients = config.data, len(client_indices(job.status.layout))
-    if data.name == "table":  # its columns and classes follow from all rows
+    if data.name == TABLE:  # its columns and classes follow from all rows
         return config
     if data.partition and clients > MAX_LIMITED_CLIENTS:
         return config

@@ -41,6 +41,7 @@ from fedjob_protocol.builtin import DATA_SETS, MODELS, STRATEGIES
 from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 from fedjob_protocol.object_urls import is_object_url, url_parts, url_problem
+from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 # Built-in names and their parameters
 
@@ -97,7 +98,8 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         readers += [spec.evaluation.data] if EvaluationMode.EVALUATOR in evaluation_modes(spec) else []
     if spec.data is not None and any(own is None or own.name is None for own in readers):
         is_read = any(own is None or (own.name is None and own.parameters is None) for own in readers)
-        if spec.data.name not in DATA_SETS and all(group.external is not None for group in spec.client_groups):
+        is_theirs = spec.data.name not in DATA_SETS or (spec.data.name in (IMAGES, TEXTS) and not spec.data.path)
+        if is_theirs and all(group.external is not None for group in spec.client_groups):
             message = f'the evaluator has no data "{spec.data.name}", only the clients have; set spec.evaluation.modes'
             yield Problem("spec.data.name", f"{message} to [Clients], or spec.evaluation.data; [] turns evaluation off")
         else:
@@ -401,7 +403,8 @@ def _urls(spec: FederatedJobSpec) -> Iterator[Problem]:
     paths |= {f"{field}.path": source.path for field, source in sources.items() if source}
     if all(group.trainer for group in spec.client_groups):  # they read other data sets themselves, from any URL
         for field, source in sources.items():
-            if source and (source.name or (spec.data and spec.data.name)) not in DATA_SETS:
+            name = source and (source.name or (spec.data and spec.data.name))
+            if source and (name not in DATA_SETS or name in (IMAGES, TEXTS)):
                 del paths[f"{field}.path"]
     for field, path in paths.items():
         if path and (problem := url_problem(path)):
