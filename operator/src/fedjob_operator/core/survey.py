@@ -69,7 +69,7 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
         return outcome
     survey, preparation = outcome
     text = survey.model_dump_json(by_alias=True, exclude={"provenance"}).encode()
-    shown = {"notes": _first(survey.notes), "warnings": _first(survey.warnings)}
+    shown = {"notes": _first(survey.notes), "warnings": _first(survey.warnings), **survey_facts(survey.sites)}
     result = intent.model_copy(update={"digest": f"sha256:{sha256(text).hexdigest()}", **shown})
     status = status.model_copy(update={"survey": result})
     if preparation is None:
