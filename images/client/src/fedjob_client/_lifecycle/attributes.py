@@ -35,7 +35,9 @@ def unwrapped(trainer: Trainer) -> Any:
 def keeps_nothing(trainer: Any) -> bool:
     """Return whether a trainer is one of ours that has no state, or stores it itself."""
     flower = sys.modules.get("fedjob_client.flower.client_app")
-    return type(trainer) is BuiltinTrainer or (flower is not None and type(trainer) is flower.App)
+    pretrained = sys.modules.get("fedjob_client._pretrained.trainer")
+    is_built_in = type(trainer) is BuiltinTrainer or isinstance(trainer, getattr(pretrained, "PretrainedTrainer", ()))
+    return is_built_in or (flower is not None and type(trainer) is flower.App)
 
 
 def stores_itself(trainer: Any) -> bool | None:
