@@ -19,7 +19,6 @@ def spec_of(model, name, parameters=None, group=None, **more):
     ("model", "name", "more", "path", "words"),
     [
         ("mlp", "images", {}, "name", "use the model image-classifier"),
-        ("image-classifier", "digits", {}, "name", "use the data set images"),
         ("text-classifier", "texts", {}, "parameters.label", "needs it"),
         ("language-model", "texts", {"parameters": {"label": "y"}}, "parameters.label", "learns no label"),
         ("image-classifier", "images", {"privacy": {"secureAggregation": {}}}, "parameters.classes", "missing"),

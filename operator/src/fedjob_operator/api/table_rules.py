@@ -44,21 +44,20 @@ def table_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 
 def _example_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the problems of pictures and texts with a built-in model."""
+    """Yield the problems of pictures and texts with a built-in model. A member's policy has its own parameters."""
     model, own = built_in_model(spec), spec.model.name
     for index, group in enumerate(spec.client_groups):
-        if group.trainer is not None:
-            continue
         name, override = built_in_data(spec, group), group.data or DataOverride()
+        if group.external or name not in (IMAGES, TEXTS) or model.data_set not in (None, name):
+            continue
         path = "spec.data" if override.name is None else f"spec.clientGroups[{index}].data"
         given = united_parameters(spec.data, override)
-        if group.external is None and name != model.data_set and (model.data_set or name in (IMAGES, TEXTS)):
+        if model.data_set is None:
             other = "image-classifier" if name == IMAGES else "text-classifier or language-model"
-            remedy = f"use the data set {model.data_set}" if model.data_set else f"use the model {other}"
-            yield Problem(f"{path}.name", f"the model {own} cannot read {name}; {remedy}")
-        elif group.external is None and name == TEXTS and (given.get("label") is None) != model.generates_text:
+            yield Problem(f"{path}.name", f"the model {own} cannot read {name}; use the model {other}")
+        elif name == TEXTS and (given.get("label") is None) != model.generates_text:
             found = "learns no label; remove it" if model.generates_text else "needs it; name the column of the classes"
             yield Problem(f"{path}.parameters.label", f"the model {own} {found}")
-        elif group.external is None and model.data_set and client_privacy(spec) and not model.generates_text:
+        elif client_privacy(spec) and not model.generates_text and not given.get("classes"):
             remedy = "with secure sums or differential privacy no site tells its labels, so list them here"
-            yield from [] if given.get("classes") else [Problem(f"{path}.parameters.classes", f"missing; {remedy}")]
+            yield Problem(f"{path}.parameters.classes", f"missing; {remedy}")
