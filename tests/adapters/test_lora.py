@@ -28,9 +28,8 @@ def test_only_the_adapter_is_uploaded_and_stored_and_peft_loads_it(tmp_path, mon
     assert sum(file.stat().st_size for file in run.rglob("*")) < 1_000_000
 
     monkeypatch.syspath_prepend(str(EXAMPLE))
-    from adapter.client import BASE, LORA, sentences  # noqa: PLC0415 - found in the example's folder
+    from adapter.client import BASE, sentences  # noqa: PLC0415 - found in the example's folder
 
-    LORA.save_pretrained(folder)
     pulled = fedjob("model", "pull", run, "--file", folder / "adapter_model.safetensors", cwd=tmp_path)
     assert pulled.returncode == 0, pulled.stderr
     status = json.loads(done.stdout.splitlines()[-1])["status"]

@@ -1,18 +1,16 @@
 """An adapter gives the job's results on a base that is loaded anew, or its job is refused."""
 
-import json
-
 import pytest
 import torch
 from peft import LoraConfig, PeftModel, get_peft_model
-from safetensors.numpy import save_file
 from transformers import LlamaConfig, LlamaForCausalLM
 
+from fedjob._results.adapter import WEIGHTS, adapter_bytes, write_config
 from fedjob_client._lifecycle.meaning import check_adapter
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol.state_dict import unpacked
+from fedjob_protocol.tensors import encode
 from tests.unit.client.builders import a_context
 
 TOKENS = torch.tensor([[8, 1, 9, 2, 8, 3], [9, 3, 8, 2, 9, 1]])
@@ -96,11 +94,9 @@ def test_an_accepted_adapter_gives_the_same_scores_after_loading(bases, base, se
     check_adapter(trainer)
     params, description = trainer.init(0), trainer.describe_tensors()
     delta = trainer.train(params, TrainConfig(round=1, seed=1, epochs=5, learning_rate=0.1)).delta
-    save_file(
-        unpacked(description.constants) | {name: params[name] + delta[name] for name in params},
-        tmp_path / "adapter_model.safetensors",
-    )
-    (tmp_path / "adapter_config.json").write_text(json.dumps(description.adapter_config))
+    arrays = {name: params[name] + delta[name] for name in params}
+    (tmp_path / WEIGHTS).write_bytes(adapter_bytes(encode(arrays), arrays, description))
+    write_config(tmp_path / WEIGHTS, description, force=False)
     torch.manual_seed(99)
     loaded = PeftModel.from_pretrained(trainer.base(), tmp_path).eval()
     torch.testing.assert_close(loaded(TOKENS).logits, trainer.model.eval()(TOKENS).logits, atol=2e-3, rtol=0)
@@ -110,3 +106,12 @@ def test_an_unchanged_base_is_not_loaded_a_second_time(bases):
     trainer = a_trainer(bases / "whole", lambda _: None, modules_to_save=["lm_head"])
     check_adapter(trainer)
     assert trainer.loads == 1
+
+
+def test_a_configuration_of_the_user_stays_unless_forced(bases, tmp_path):
+    description, file = a_trainer(bases / "whole", lambda _: None).describe_tensors(), tmp_path / "adapter_config.json"
+    file.write_text("mine")
+    write_config(tmp_path / WEIGHTS, description, force=False)
+    assert file.read_text() == "mine"
+    write_config(tmp_path / WEIGHTS, description, force=True)
+    assert LoraConfig.from_pretrained(tmp_path).r == 2

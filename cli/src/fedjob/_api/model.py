@@ -16,6 +16,7 @@ from fedjob._api.display import heading, table
 from fedjob._errors import UsageError
 from fedjob._local.locations import local_path, location, written
 from fedjob._observer import option
+from fedjob._results.adapter import adapter_bytes, is_adapter_file, write_config
 from fedjob._results.card import card_inputs, model_card
 from fedjob._results.models import as_tensors, check_has_model, choose_round, read_model, restored, write_model
 from fedjob._results.pretrained import PRETRAINED, write_pretrained
@@ -88,8 +89,12 @@ class Model(Mapping[str, NDArray[Any]]):
             raise UsageError(f"{path} is a folder; name a file{other}")
         refusal = UsageError(f"{path} exists; use {option('--force', 'True')} to replace it, or another file")
         arrays = self._as(kind)
+        description = self._records[0].description if self._records and kind == "safetensors" else None
+        adapter = description if description and is_adapter_file(path, description) else None
         with written(path, if_exists=None if force else refusal) as model:
-            write_model(model, kind, self._data, arrays)
+            write_model(model, kind, adapter_bytes(self._data, arrays, adapter) if adapter else self._data, arrays)
+        if adapter:
+            write_config(path, adapter, force=force)
         with written(location(f"{path}.json")) as card:
             card.write_text(json.dumps(self._card(arrays), indent=1) + "\n", encoding="utf-8")
         return str(path)

@@ -1,0 +1,44 @@
+"""Complete a pulled adapter to the folder that PEFT loads."""
+
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+from fedjob._errors import UsageError
+from fedjob._local.locations import Location, location, written
+from fedjob._results.models import restored
+from fedjob_protocol.description import ModelDescription
+from fedjob_protocol.state_dict import as_floats
+from fedjob_protocol.tensors import encode
+
+WEIGHTS: Final = "adapter_model.safetensors"
+CONFIG: Final = "adapter_config.json"
+IMPORTING: Final = ("auto_mapping", "megatron_config", "megatron_core")
+"""Settings that make PEFT import a module. A client wrote the description, and must not choose one."""
+
+
+def is_adapter_file(path: Location, description: ModelDescription) -> bool:
+    """Return whether a model is an adapter, and is written under the name that PEFT looks for."""
+    return description.loading == "Peft" and str(path).replace("\\", "/").rpartition("/")[2] == WEIGHTS
+
+
+def adapter_bytes(checkpoint: bytes, arrays: Mapping[str, Any], description: ModelDescription) -> bytes:
+    """Return the checkpoint, with the adapter's frozen tensors if it has any."""
+    constants = restored({}, description, with_constants=True)
+    return (
+        encode({name: as_floats(array) for name, array in constants.items()} | {**arrays}) if constants else checkpoint
+    )
+
+
+def write_config(path: Location, description: ModelDescription, *, force: bool) -> None:
+    """Write the configuration beside an adapter. Without ``force``, one that is there stays."""
+    if description.adapter_config is None:
+        return
+    config = {name: value for name, value in description.adapter_config.items() if name not in IMPORTING}
+    is_there = UsageError(f"{CONFIG} exists")
+    try:
+        with written(location(str(path).removesuffix(WEIGHTS) + CONFIG), if_exists=None if force else is_there) as file:
+            file.write_text(json.dumps(config, indent=2) + "\n", encoding="utf-8")
+    except UsageError as error:
+        if error is not is_there:
+            raise
