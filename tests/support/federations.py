@@ -106,11 +106,11 @@ class Daemon:
 
 
 class Agent(Daemon):
-    """A site that joins with a file, which it offers as `patients`."""
+    """A site that joins with a file, which it offers as `patients` by default."""
 
-    def __init__(self, folder, invitation, file, *options, approval="Policy"):
+    def __init__(self, folder, invitation, file, *options, approval="Policy", data="patients"):
         self.state, self.file = folder / "state", file
-        given = "--data", f"patients={file}", "--yes", "--approval", approval, "--state-dir", self.state
+        given = "--data", f"{data}={file}", "--yes", "--approval", approval, "--state-dir", self.state
         super().__init__(folder, CLIENT, "join", invitation, *given, *options)
 
     def command(self, *arguments, check=True):

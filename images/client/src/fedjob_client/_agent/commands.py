@@ -114,7 +114,7 @@ def confirm(
 
 
 def predict(job: str, file: Path, /, *, where: FolderOptions = FolderOptions()) -> None:
-    """Apply the model of a complete job to a table, and print CSV. Nothing is sent.
+    """Apply the model of a complete job to new data, and print CSV. Nothing is sent.
 
     Args:
         job: Its name, or the start of its id.

@@ -1,14 +1,16 @@
-"""Apply the model of a complete job to a table at the site. Nothing is sent, and no code of the job runs."""
+"""Apply the model of a complete job to new data at the site. Nothing is sent, and no code of the job runs."""
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 from fedjob_client._agent.approval.records import JobStore
+from fedjob_client._agent.example_prediction import example_predictions
 from fedjob_client._agent.folder import AgentFolder
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
+from fedjob_client.site._bases import permitted_model, tuned_data_set
 from fedjob_client.site._studies import study_in
 from fedjob_client.tables.prediction import predict_rows, read_rows
 from fedjob_client.tables.trainer import TableTrainer
@@ -21,8 +23,16 @@ from fedjob_protocol.tables.summary import TABLE
 def predictions(folder: AgentFolder, job: str, file: Path) -> tuple[Iterator[list[Any]], list[str]]:
     """Return a table of predictions with its header, and notes on the file; raise `ClientError`."""
     config, model_file = _received(folder, job)
-    if (entry := folder.policy().data.get(config.data.name)) is None:
+    policy = folder.policy()
+    if (entry := policy.data.get(config.data.name)) is None:
         raise SettingsError(f"the policy has no data {config.data.name}, whose rules the model needs; offer them again")
+    if data_set := tuned_data_set(config):
+        # The policy decides here too which base is loaded, and from where.
+        data = DataConfig(name=data_set, parameters=config.data.parameters)
+        serving = _serving(config, model_file).model_copy(
+            update={"model": permitted_model(policy, config.model), "data": data}
+        )
+        return example_predictions(serving, entry.model_extra or {}, file)
     try:
         content = file.read_bytes()
     except OSError as error:

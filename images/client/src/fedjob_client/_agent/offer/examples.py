@@ -15,7 +15,8 @@ from fedjob_client.site.offers import EXAMPLES, _has_parquet, declared_format
 from fedjob_protocol.builtin import MODEL_TRAITS
 from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
-_PICTURES: Final = (".jpg", ".jpeg", ".png", ".bmp", ".gif", ".tif", ".tiff", ".webp", ".pgm", ".ppm")
+_PICTURES: Final = (".jpg", ".jpeg", ".png", ".bmp", ".gif", ".tif", ".tiff", ".webp", ".jp2", ".avif", ".pgm", ".ppm")
+"""The usual ones; the reader, which has them all, would load NumPy into the agent."""
 _JSON_LINES: Final = frozenset({".jsonl", ".ndjson"})
 
 
