@@ -64,6 +64,10 @@ def disclosures(
     job = load_job(config, as_member)
     trainer, fingerprints = job.trainer, job.provenance.told.code if job.provenance else {}
     code = [f"sent as the fingerprint of the {part}'s code: {value}" for part, value in fingerprints.items()]
+    if (meaning := job.meaning.announced(trainer)) and meaning.classes:
+        code.append(f"sent of the classes: their number, {meaning.classes.count}, and short checksums of their list")
+    if meaning and (meaning.base or meaning.frozen):
+        code.append(f"sent of the base model: {'a hash of its base_digest' if meaning.base else 'a sketch of 16 sums'}")
     if site.strict:
         guard_rows(site, config, job.context, trainer, state(), is_trial=True)
     if isinstance(trainer, TableTrainer) and isinstance(trainer.site, StudyTable):
