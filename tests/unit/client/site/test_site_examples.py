@@ -117,6 +117,14 @@ def test_a_job_may_add_the_classes_of_other_sites_to_those_of_the_policy(tmp_pat
     assert member.answer(tuning("scans", {"classes": ["blue", "red"]})).startswith("data: classes lacks one")
 
 
+def test_a_class_beyond_those_of_the_policy_is_neither_told_nor_found(tmp_path):
+    member = ExampleMember(tmp_path, data={"scans": SCANS | {"classes": ["red", "green"]}})
+    write_pictures(tmp_path / "scans", {"blue": 15})
+    guesses = ({}, *({"classes": ["red", "green", guess]} for guess in ("blue", "brown")))
+    (answer,) = {member.answer(tuning("scans", each)) for each in guesses}
+    assert "the site's policy does not list" in answer
+
+
 def test_the_limits_of_the_survey_apply(tmp_path):
     assert ExampleMember(tmp_path, statistics=None).answer(tuning()).startswith("statistics: ")
     assert ExampleMember(tmp_path, statistics={"minRows": 25}).answer(tuning()).startswith("statistics.minRows")

@@ -22,12 +22,14 @@ from fedjob_client.data.registry import limited
 from fedjob_client.data.shared import Results, SharedData
 from fedjob_client.data.table import TableParameters
 from fedjob_client.data.texts import TextsParameters
-from fedjob_client.errors import ColumnError, DataError, SettingsError
+from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
+from fedjob_client.site._examples import ExampleOffer
 from fedjob_client.tables.cells import gaps
 from fedjob_client.tables.preprocessing import examples
 from fedjob_client.tables.site_table import Rows, SiteTable, _blank_label, _design, coded
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
+from fedjob_protocol.tables._keys import key_among
 from fedjob_protocol.tables.columns import in_order
 from fedjob_protocol.tables.preparation import Preparation
 from fedjob_protocol.tables.summary import IMAGES, Design, Outcome
@@ -107,6 +109,16 @@ class ExampleTable(SiteTable):
         assert isinstance(rows, ExampleRows)
         x = cast("Array", LazyExamples(rows.listing.read, rows.numbers))
         return Split(x=x, y=examples(rows, preparation, np.float32).y.astype(np.int64))
+
+    @override
+    def check_classes(self, *parts: Rows) -> None:
+        """Compare a member's labels with its policy first: the job's list would confirm a guess at another class."""
+        if isinstance(self._offer, ExampleOffer) and (listed := self._offer.classes):
+            found = {rows.label.levels[code] for rows in parts for code in np.unique(rows.label.values[rows.numbers])}
+            if found - {key_among(key, found) for key in listed}:
+                problem = "the site's data have a class that the site's policy does not list"
+                raise RefusedError(f"data: {problem}; add it to classes there, or remove its examples")
+        super().check_classes(*parts)
 
     def _designed(self) -> Design:
         if self.train.listing.label is not None:
