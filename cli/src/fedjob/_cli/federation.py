@@ -54,7 +54,7 @@ def show(name: str, cluster: Cluster | None) -> None:
         *_table(columns),
         *_section("policies", term_lines(catalogue)),
         *_section("jobs", job_lines(view)),
-        *_section("next", next_steps(view, cluster_options(cluster))),
+        *_section("next", next_steps(view, cluster_options(cluster), catalogue)),
     )
 
 

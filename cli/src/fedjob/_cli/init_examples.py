@@ -6,9 +6,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._cli.init_tables import cell, check_new_manifest, job_name
+from fedjob._cli.init_tables import cell, check_new_manifest, job_name, write_for_federation
 from fedjob._cli.output import answer, say
+from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._federation import examples as of_federation
+from fedjob._federation.hub import running_hub
 from fedjob._local.folder import choose
 from fedjob._manifest.examples import ExamplesRequest, draft_examples
 from fedjob._manifest.writing import manifest_text
@@ -17,14 +20,18 @@ from fedjob_protocol.tables.summary import IMAGES, TEXTS
 
 _COLUMNS: Final = ("text", "label", "group")
 _ALLOWED: Final = (IMAGES, TEXTS, *_COLUMNS, "base", "lora", "secure_aggregation", "clients", "overrides")
+_OF_FEDERATION: Final = ("federation", "data", "base", "lora", "secure_aggregation", "overrides")
 
 
-def init_examples(file: Path, options: Mapping[str, Any]) -> None:
+def init_examples(file: Path, options: Mapping[str, Any], cluster: Cluster | None = None) -> None:
     """Write the manifest of a job that fine-tunes a base, given the options of the command.
 
     Raises:
         FedjobError: If the file exists, or base or examples cannot be used. Nothing is written then.
     """
+    if options.get("federation") is not None:
+        _from_catalogue(file, options, cluster)
+        return
     _check(options)
     data = IMAGES if options[IMAGES] else TEXTS
     request = ExamplesRequest(
@@ -62,6 +69,23 @@ def init_examples(file: Path, options: Mapping[str, Any]) -> None:
         f"wrote {file}",
         f"run it with: fedjob run {shlex.quote(str(file))} && fedjob report {shlex.quote(str(run))}",
     )
+
+
+def _from_catalogue(file: Path, options: Mapping[str, Any], cluster: Cluster | None) -> None:
+    if others := [name for name, value in options.items() if value not in (None, ()) and name not in _OF_FEDERATION]:
+        flag = "table" if others[0] == "tables" else others[0].replace("_", "-")
+        raise UsageError(f"--{flag} is not for fine-tuning in a federation, whose sites name their examples; omit it")
+    if options["base"] is None:
+        raise UsageError("name the model to fine-tune with --base; `fedjob federation show` lists those of the sites")
+    name, folder = options["federation"], check_new_manifest(file, "name the sites' data with --data")
+    request = of_federation.TuningRequest(
+        name=job if (job := job_name(file) or "job") != "job" else "study",
+        lora=bool(options["lora"]),
+        secure=options["secure_aggregation"],
+        **{key: options[key] for key in ("base", "data", "overrides")},
+    )
+    offers = running_hub(name, cluster, folder).offers()
+    write_for_federation(file, of_federation.draft_examples(name, offers, request), name, cluster)
 
 
 def _check(options: Mapping[str, Any]) -> None:

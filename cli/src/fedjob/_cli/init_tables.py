@@ -14,7 +14,7 @@ from fedjob._cli.federation import cluster_options
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
-from fedjob._federation.draft import draft_for
+from fedjob._federation.draft import FederationDraft, draft_for
 from fedjob._federation.hub import running_hub
 from fedjob._manifest.tables import Request, draft, site_of
 from fedjob._manifest.writing import manifest_text
@@ -93,6 +93,11 @@ def _from_catalogue(file: Path, request: Request, options: Mapping[str, Any], cl
     offers = running_hub(name, cluster, request.folder).offers()
     with _explained(file):
         found = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
+    write_for_federation(file, found, name, cluster)
+
+
+def write_for_federation(file: Path, found: FederationDraft, name: str, cluster: Cluster | None) -> None:
+    """Write a manifest that was drafted from the catalogue of a federation."""
     lines = [*(f"note: {line}" for line in found.notes), *(f"warning: {line}" for line in found.warnings)]
     title = f"A study of the federation {name}. Check changes with `fedjob validate FILE{cluster_options(cluster)}`."
     with file_errors(file), file.open("x", encoding="utf-8") as stream:

@@ -191,7 +191,7 @@ def init_command(
     elif flower is None and any(study[name] not in (None, ()) for name in _OF_FINE_TUNING):
         from fedjob._cli.init_examples import init_examples
 
-        init_examples(file or Path("job.yaml"), study)
+        init_examples(file or Path("job.yaml"), study, cluster)
     elif flower is None:
         from fedjob._cli.init_tables import init_tables
 
