@@ -30,4 +30,9 @@ def pretrained_factory(config: ClientConfig) -> TrainerFactory:
     libraries.require(libraries.TRAINING, f"model {name}")
     base = bases.verified(settings)
     bases.check_fit(name, data_set, base)
+    if config.role is Role.TRAINER and settings.lora is None and 4 * base.num_weights > config.max_model_bytes:
+        raise SettingsError(
+            f"model {name}: the base has {4 * base.num_weights} bytes in float32, more than {config.max_model_bytes}; "
+            "use lora, or raise spec.model.maxBytes and a site's limits.maxModelBytes"
+        )
     return partial(resolve_name(implementation(name).trainer), base=base, settings=settings)

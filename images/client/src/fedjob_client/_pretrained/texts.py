@@ -12,7 +12,7 @@ from typing_extensions import override
 
 from fedjob_client._pretrained.bases import PinnedBase
 from fedjob_client._pretrained.trainer import INERT, PretrainedTrainer, SplitName
-from fedjob_client.errors import DataError, SettingsError
+from fedjob_client.errors import DataError, RefusedError, SettingsError
 from fedjob_client.models._pretrained import TextModelParameters
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 
@@ -76,6 +76,12 @@ class TextTrainer(PretrainedTrainer, ABC):
         usable = [row for row, (_, is_usable) in enumerate(found) if is_usable]
         cut = sum(length > self.max_length for length, _ in found)
         kind, limit = "training" if split == "train" else "held-out", f"{self.max_length} tokens"
+        limits = self.context.disclosure
+        if limits and not limits.allow_small_groups and any(size > self.max_length and not ok for size, ok in found):
+            raise RefusedError(
+                f"statistics.allowSmallGroups: some examples have no answer in their first {limit}, so the limit "
+                "would choose among the site's examples; raise model.parameters.maxLength, or shorten their prompts"
+            )
         if found and not usable:
             raise DataError(
                 f"none of the {kind} examples has an answer or a text within its first {limit}; raise "
