@@ -3,6 +3,7 @@
 import pytest
 
 from fedjob_client.checks._rehearsal import survey_here
+from fedjob_client.errors import DataError
 from fedjob_protocol.config import DataConfig
 from tests.support.example_sites import client, folders
 
@@ -20,3 +21,13 @@ def test_a_folder_and_the_pictures_beside_a_table_are_copied(flat, tmp_path, nam
     survey, _ = survey_here({"north": site})
     assert (survey.errors, survey.warnings) == ((), ())
     assert (len(list(site.dataset.train.x)), len(site.dataset.test), site.dataset.num_classes) == (24, 6, 3)
+
+
+@pytest.mark.parametrize("key", ["north/a/meier.png", "north/a//meier.png"])
+def test_only_the_log_names_an_object_that_cannot_be_copied(flat, caplog, key):
+    flat.objects, flat.unreadable = {"north/a/1.png": b"1", key: b"2"}, {key}
+    with pytest.raises(DataError, match="an object in it cannot be copied") as raised:
+        client(DataConfig(name="images", path="s3://study/north"))
+    assert ("meier" in str(raised.value), "meier" in caplog.text) == (False, True)
+    with pytest.raises(DataError, match=r"^s3://study/south: (?!an object in it)"):
+        client(DataConfig(name="images", path="s3://study/south"))

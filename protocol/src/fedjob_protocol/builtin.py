@@ -280,7 +280,7 @@ class ExampleParameters(FileFormat):
     classes: TableClasses = None
     """All labels in order, or their number if they count from 0; absent: those that the sites have."""
     ignore: Cells = ()
-    """Columns that are never read."""
+    """Columns that only `group` may name."""
     held_out: Annotated[float, Field(ge=0, le=0.9)] = 0.2
     """Share of the examples that are held out. With 0, metrics are those of the training examples."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None

@@ -85,7 +85,7 @@ def test_a_txt_file_has_a_text_in_each_line(tmp_path):
 def test_patients_stay_together(tmp_path):
     path, patient = jsonl(tmp_path / "a.jsonl", NOTES), {row["note"]: row["mrn"] for row in NOTES}
     assert "'mrn' repeats" in surveyed("texts", [path], **LABELLED)[0].warnings[0]
-    data = alone("texts", path, group="mrn", **LABELLED)
+    data = alone("texts", path, group="mrn", ignore=["mrn"], **LABELLED)
     assert len(data.test) == 8
     assert {*map(patient.get, data.train.x)}.isdisjoint(map(patient.get, data.test.x))
 

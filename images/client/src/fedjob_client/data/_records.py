@@ -120,11 +120,13 @@ class Records:
 
     def key(self, name: Cell, role: str) -> str:
         """Return the key of a column; raise `ColumnError` if the file lacks it, or withholds it."""
-        if (key := name_key(name)) not in self.keys:
+        # A site may withhold its patients from jobs, and still keep their examples together.
+        known = self._all if role == "group" and not (self._offer and role in self._offer.chosen) else self.keys
+        if (key := name_key(name)) not in known:
             near = near_names(key, self.keys) if self.has_names else []
             remedy = f"if you mean {near[0]!r}, correct" if near else "correct"
             raise self.lacks(f"{key!r} for the {role}", f"{remedy} data.parameters.{role}")
-        if self.keys.count(key) > 1:
+        if known.count(key) > 1:
             raise DataError(f"{self.name}: has two columns {key!r}; rename one")
         return key
 

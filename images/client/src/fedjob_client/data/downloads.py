@@ -1,5 +1,7 @@
 """Copy data and models from object stores to files, which is all that readers and trainers know."""
 
+import logging
+import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -15,9 +17,11 @@ from fedjob_protocol.config import DataConfig
 from fedjob_protocol.object_errors import Failure, ObjectError
 from fedjob_protocol.object_store import Remote
 from fedjob_protocol.object_urls import TEST_PATHS, is_object_url
+from fedjob_protocol.tables.summary import IMAGES
 
 PARALLEL_FILES: Final = 8
 
+_log = logging.getLogger(__name__)
 _scratch = cache(Scratch)
 _versions: dict[Path, object] = {}
 """Version of the object in each file."""
@@ -26,10 +30,9 @@ _lock = threading.Lock()
 
 def local_data(data: DataConfig) -> DataConfig:
     """Return the data with local copies in place of object URLs."""
-    tests = {key: local_copy(path) for key in TEST_PATHS if isinstance(path := data.parameters.get(key), str)}
-    return data.model_copy(
-        update={"path": data.path and local_copy(data.path), "parameters": {**data.parameters, **tests}}
-    )
+    copy = _copy_pictures if data.name == IMAGES else local_copy
+    tests = {key: copy(path) for key in TEST_PATHS if isinstance(path := data.parameters.get(key), str)}
+    return data.model_copy(update={"path": data.path and copy(data.path), "parameters": {**data.parameters, **tests}})
 
 
 def local_copy(location: str) -> str:
@@ -53,11 +56,24 @@ def local_copy(location: str) -> str:
         raise DataError(f"{location}: cannot be copied: {error.strerror or error}; {remedy}") from None
 
 
+def _copy_pictures(location: str) -> str:
+    """Return `local_copy`. Only the log names an object in the folder: a patient may be in that name."""
+    try:
+        return local_copy(location)
+    except (DataError, StoreUnreachableError) as error:
+        folder = location.partition("://")[2].partition("/")[2].rstrip("/")
+        inside = rf"{re.escape(location.rstrip('/'))}/[^\s:]|['\"]{re.escape(folder and f'{folder}/')}[^'\"]"
+        if not re.search(inside, str(error)):
+            raise
+        _log.warning("%s", error)
+        raise type(error)(f"{location}: an object in it cannot be copied; the site's log has the cause") from None
+
+
 def copy_folder_of(file: Path) -> None:
     """If a file is the copy of an object, also copy the objects beside and below it."""
     for bucket, url in tuple(DOWNLOAD_ORIGINS.items()):
         if file.is_relative_to(bucket):
-            local_copy("/".join([url, *file.parent.relative_to(bucket).parts, ""]))
+            _copy_pictures("/".join([url, *file.parent.relative_to(bucket).parts, ""]))
 
 
 def _mirror_catalog(location: str) -> None:
