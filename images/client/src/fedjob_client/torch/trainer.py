@@ -13,11 +13,13 @@ import torch
 
 from fedjob_client._watched import WatchedConfig, reads_of
 from fedjob_client.data.dataset import Dataset, seed_everything
+from fedjob_client.data.examples import LazyExamples
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.gpu import named
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import _single_rows, fates, state_dict
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
+from fedjob_client.torch._pictures import Pictures
 from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch._stepper import Stepper
 from fedjob_client.torch.device import choose_device, devices_of_steps
@@ -157,12 +159,16 @@ class TorchTrainer:
         """
         examples = getattr(self.data, split)
         y = examples.y if self.task == "classification" else examples.y.astype("float32")
-        tensors = torch.utils.data.TensorDataset(torch.from_numpy(examples.x.astype("float32")), torch.from_numpy(y))
+        tensors: Any = (
+            Pictures(examples.x, torch.from_numpy(y))
+            if isinstance(examples.x, LazyExamples)
+            else torch.utils.data.TensorDataset(torch.from_numpy(examples.x.astype("float32")), torch.from_numpy(y))
+        )
         drop_last = False
         # The default loop handles this itself, for every loader.
         if split == "train" and type(self).fit is not TorchTrainer.fit and len(y) % (batch_size or 1) == 1:
             drop_last = _single_rows.is_refused(
-                self.model, self._in_own_type(tensors[:1][0].to(self.device, copy=True))
+                self.model, self._in_own_type(tensors[0][0][None].to(self.device, copy=True))
             )
         loader: Iterable[Any] = torch.utils.data.DataLoader(
             tensors, batch_size, shuffle=split == "train", generator=generator, drop_last=drop_last

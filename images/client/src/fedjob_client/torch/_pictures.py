@@ -1,0 +1,30 @@
+"""Pictures as the examples of the default loader."""
+
+from typing import Any
+
+import numpy as np
+import torch
+
+from fedjob_client.data.examples import LazyExamples
+from fedjob_client.errors import TrainerError
+
+_OWN_LOADER = "write make_loader, and read each example of self.data.train.x and self.data.test.x there"
+
+
+class Pictures(torch.utils.data.Dataset[tuple[Any, Any]]):
+    """Channels first and from 0 to 1, as torchvision's ``ToTensor`` gives them. Each is read when it is used."""
+
+    def __init__(self, examples: LazyExamples, y: Any) -> None:
+        self._examples, self._y, self._size = examples, y, None
+
+    def __len__(self) -> int:
+        return len(self._y)
+
+    def __getitem__(self, at: int) -> tuple[Any, Any]:
+        picture = self._examples[at]
+        if isinstance(picture, str | tuple | list):
+            raise TrainerError(f"the default make_loader has no tokenizer for texts; {_OWN_LOADER}")
+        self._size = self._size or picture.size
+        if picture.size != self._size:
+            raise TrainerError(f"the pictures differ in size; to resize them, {_OWN_LOADER}")
+        return torch.from_numpy(np.array(picture)).permute(2, 0, 1).contiguous() / 255, self._y[at]
