@@ -12,8 +12,9 @@ from fedjob._api.job import Job, split_parameters
 from fedjob._api.records import Records
 from fedjob._api.run import Run
 from fedjob._engine.submitted import check_federation, hand_over
-from fedjob._errors import FedjobError
+from fedjob._errors import FedjobError, UsageError
 from fedjob._federation.draft import draft_for
+from fedjob._federation.examples import TuningRequest, draft_examples
 from fedjob._federation.hub import running_hub
 from fedjob._federation.invitations import write_invitations
 from fedjob._federation.overview import column_rows, job_lines, site_rows, term_lines
@@ -71,6 +72,8 @@ class Federation:
         formula: str | None = None,
         name: str = "study",
         model: str | None = None,
+        base: str | None = None,
+        lora: bool = False,
         secure_aggregation: bool | None = None,
         privacy: Mapping[str, Any] | None = None,
         **parameters: Any,
@@ -82,13 +85,23 @@ class Federation:
             formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`.
             name: Name of the job, which the sites see.
             model: A built-in model. Default: chosen by the outcome.
+            base: For pictures or texts: the model to [fine-tune](../fine-tuning.md), which the sites have to list.
+            lora: With `base`: train small adapters instead of all weights.
             secure_aggregation: Use secure sums. Default: from three sites on.
             privacy: Further settings of that field of the spec.
             **parameters: As for `Job.from_tables`, such as `by` and `subset`, or `label` instead of a formula.
         """
         given, study = split_parameters({"formula": formula, **parameters})
-        request = Request(tables=(), parameters=given, folder=Path.cwd(), model=model, privacy=privacy, study=study)
-        found = draft_for(self.name, self._hub.offers(), request, data=data, secure=secure_aggregation)
+        if base is None:
+            if lora:
+                raise UsageError("lora needs the model to fine-tune; name it with base=")
+            request = Request(tables=(), parameters=given, folder=Path.cwd(), model=model, privacy=privacy, study=study)
+            found = draft_for(self.name, self._hub.offers(), request, data=data, secure=secure_aggregation)
+        else:
+            if others := [*given, *study, *["model"] * (model is not None)]:
+                raise UsageError(f"{others[0]} cannot be used with base, since the sites describe their data; omit it")
+            tuning = TuningRequest(base=base, data=data, lora=lora, secure=secure_aggregation, privacy=privacy)
+            found = draft_examples(self.name, self._hub.offers(), tuning)
         job = Job.from_dict(found.document).replace(name=name)
         job.notes = (*(f"warning: {line}" for line in found.warnings), *(f"note: {line}" for line in found.notes))
         for line in found.warnings:

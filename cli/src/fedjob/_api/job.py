@@ -25,7 +25,7 @@ from fedjob._federation.folder import NO_HUB
 from fedjob._federation.hub import find_hub
 from fedjob._federation.submission import submit_job
 from fedjob._local.code import Code
-from fedjob._local.locations import local_path, location
+from fedjob._local.locations import local_path, location, without_slash
 from fedjob._manifest.checks import check_here, home_of, own_modules
 from fedjob._manifest.examples import ExamplesRequest, draft_examples
 from fedjob._manifest.fields import merged
@@ -93,7 +93,7 @@ def _examples_request(data: str, paths: Any, base: StrPath, parameters: Mapping[
         raise UsageError(f"{data} is a list of paths, one for each site, since each client reads its own")
     return ExamplesRequest(
         data=data,
-        paths=[*map(location, listed)],
+        paths=[location(without_slash(path)) for path in listed],
         base=base if isinstance(base, str) else str(local_path(base).absolute()),
         folder=Path.cwd(),
         parameters=merged({}, parameters, DATA_SETS[data]),

@@ -30,6 +30,12 @@ def location(path: str | os.PathLike[str]) -> Location:
     return text
 
 
+def without_slash(path: str | os.PathLike[str]) -> str:
+    """Return the URL of a folder of objects as `location` takes it; a path stays as it is."""
+    text = os.fspath(path)
+    return text.removesuffix("/") if url_parts(text) else text
+
+
 def local_path(path: str | os.PathLike[str]) -> Path:
     """Return a path on this machine, with ``~`` expanded; raise `UsageError` for a URL."""
     text = os.fspath(path)

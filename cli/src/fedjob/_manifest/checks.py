@@ -1,7 +1,8 @@
 """Check whether a job can run on this machine."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from importlib.metadata import entry_points
+from importlib.util import find_spec
 from pathlib import Path
 
 from pydantic.alias_generators import to_camel
@@ -88,11 +89,17 @@ def _missing_files(job: FederatedJob, folder: Path) -> list[Problem]:
         )
     if spec.data and spec.data.path is None and spec.data.name in DATA_SETS_WITH_PATH and needs_path:
         problems.append(Problem("spec.data.path", f"missing; {spec.data.name} needs the path of a file or folder"))
-    base = str(spec.model.parameters.get("base")) if job_traits(job).data_set else ""
-    is_read_here = any(group.external is None for group in spec.client_groups)
-    if is_read_here and base.startswith((".", "/")) and not (folder / base).is_dir():
-        problems.append(Problem("spec.model.parameters.base", f"there is no folder {folder / base}"))
-    return problems
+    return [*problems, *_missing_for_base(job, folder)]
+
+
+def _missing_for_base(job: FederatedJob, folder: Path) -> Iterator[Problem]:
+    model = job.spec.model
+    if not job_traits(job).data_set or all(group.external for group in job.spec.client_groups):
+        return
+    if (base := str(model.parameters.get("base"))).startswith((".", "/")) and not (folder / base).is_dir():
+        yield Problem("spec.model.parameters.base", f"there is no folder {folder / base}")
+    if find_spec("transformers") is None:
+        yield Problem("spec.model.name", f"{model.name} needs transformers; install fedjob with the extra `pretrained`")
 
 
 def flower_notes(job: FederatedJob) -> list[Problem]:

@@ -112,7 +112,7 @@ def pinned_spec(model: str, base: str, folder: Path, *, lora: bool) -> tuple[dic
         choices.append(f"LoRA adapters are trained; the base's {found['weights']:,} weights stay as they are")
     else:
         choices.append(
-            f"all {found['weights']:,} weights are trained, so each update has about {size / 1e6:,.1f} MB; "
+            f"all {found['weights']:,} weights are trained, so each update has {math.ceil(size / 1e6):,} MB; "
             f"{option('--lora', 'True')} sends only small adapters"
         )
     if 2 * size > DEFAULT_MAX_MODEL_BYTES:

@@ -114,7 +114,9 @@ def _warnings(study: Study) -> Iterator[str]:
     final, best = study.final, study.job.status.best
     if final.fit and final.fit.state is not FitState.CONVERGED:
         yield "the job stopped before the fit had converged, so there are no coefficients"
-    if final.fit is None and best and best.round != final.round:
+    objective = study.job.spec.objective
+    is_tied = study.has_examples and best and objective and (final.metrics or {}).get(objective.metric) == best.value
+    if final.fit is None and best and best.round != final.round and not is_tied:
         yield f"this report describes the model of round {final.round}; the objective was best in round {best.round}"
     yield from (message for record in study.records for _, message in regression_warnings(record))
     if final.evaluation_problem:

@@ -239,13 +239,17 @@ def _evaluation(study: Study, metrics: Mapping[str, float]) -> Iterator[str]:
         yield f"The overall metrics are combined from those of the sites, not computed over all {study.unit}."
     if not study.is_built_in:
         return
+    if study.model.generates_text:
+        yield "Loss and accuracy are those of the next token."
+    if "truncated" in metrics and study.has_examples:
+        yield "The metric truncated is the share of texts that were cut to the model's length."
     if "sensitivity" in metrics and study.is_binary:
         yield "Accuracy, sensitivity and specificity use a threshold of 0.5."
     elif "auc" in metrics and study.preparation and len(study.preparation.classes) > 2:
         means = ", and overall are means over the sites" * bool(study.is_combined and study.final.sums)
         yield f"AUC, sensitivity and specificity are means over each class against the rest{means}."
     if "auc" in metrics and study.is_binary and study.is_combined and study.final.sums:
-        yield "The overall AUC compares rows of different sites by grouped predictions, so it is approximate."
+        yield f"The overall AUC compares {study.unit} of different sites by grouped predictions, so it is approximate."
     if auc_interval(metrics.get("auc"), overall_figures(study)[1]):
         yield "The 95 % interval of the AUC is DeLong's, from grouped predictions."
     if "concordance" in metrics and study.preparation and study.preparation.design.outcome is Outcome.SURVIVAL:

@@ -13,7 +13,7 @@ from fedjob_protocol._study.distributions import critical_value
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from fedjob_protocol.scores import Bin, bins
 from fedjob_protocol.sums import from_fixed
-from fedjob_protocol.tables.summary import SurveyedSite
+from fedjob_protocol.tables.summary import Outcome, SurveyedSite
 
 RISK_GROUPS: Final = 10
 _RATES: Final = frozenset({"sensitivity", "specificity"})
@@ -66,7 +66,7 @@ def site_metrics(
 
 def _hidden_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
     """Return the sites whose outcome Table 1 hides."""
-    if not sites:
+    if not sites or (sites[0].summary.design.data_set and sites[0].summary.design.outcome is Outcome.NONE):
         return set()
     outcome = outcome_of(sites, is_evaluated=True)
     cells = (pair for row in filter(None, (outcome.numbers, *outcome.levels)) for pair in row.sites.items())

@@ -1,10 +1,14 @@
-"""``fedjob init --images`` and ``--texts``: wrong usage."""
+"""``fedjob init --images`` and ``--texts``: wrong usage, and drafts for a federation."""
 
 from importlib.util import find_spec
+from types import SimpleNamespace
 
 import pytest
 
 from fedjob import Job, UsageError
+from fedjob._cli import init_examples
+from fedjob._federation import examples
+from fedjob_protocol._federation.catalogue import SiteOffer
 from tests.integration.steering import invoke
 
 
@@ -24,6 +28,8 @@ def folder(tmp_path):
         ("--images north --model mlp --base a/b", "--model is not for pictures and texts"),
         ("--texts a.jsonl --time-grid 0 --base a/b", "--time-grid is not for pictures and texts"),
         ("--table a.jsonl --label y --group id", "--group is for fine-tuning"),
+        ("--federation heart --images north --base a/b", "--images is not for fine-tuning in a federation"),
+        ("--federation heart --lora", "name the model to fine-tune with --base"),
         ("--lora", "--lora is for fine-tuning"),
         ("--images north --text note --base a/b", "--text names a column of --texts"),
         ("--images north", "as in --base timm/"),
@@ -31,6 +37,7 @@ def folder(tmp_path):
         ("other.yaml --images north south --base a/b", "put --images before each path"),
         ("--texts a.jsonl a.jsonl --base a/b", "if it has texts, put --texts before it"),
         ("--images north --images ./north/ --base a/b", "its examples would count twice"),
+        ("--images s3://b/north/ --images s3://b/north --base a/b", "its examples would count twice"),
         ("--images north --images south --clients 2 --base a/b", "divides the examples of one path, but there are 2"),
         ("--images north --flower south --base a/b", "--flower cannot be combined"),
     ],
@@ -41,6 +48,24 @@ def test_contradictory_options_are_refused(folder, arguments, message):
     assert [*folder.glob("*.yaml")] == []
 
 
+def test_a_federation_gets_a_job_for_the_examples_that_its_sites_offer(folder, monkeypatch):
+    def pinned_spec(model, base, _folder, *, lora):
+        parameters = {"base": base, "revision": "c" * 40} | ({"lora": {}} if lora else {})
+        return {"rounds": 2, "model": {"name": model, "parameters": parameters}}, []
+
+    data = {"scans": {"format": "images", "classes": ["cat", "dog"]}}
+    offer = SiteOffer(data=data, bases=["a/b"], trainers=["builtin:image-classifier"], algorithms=["FedAvg"])
+    hub = SimpleNamespace(offers=lambda: {"north": offer, "south": offer})
+    monkeypatch.setattr(examples, "pinned_spec", pinned_spec)
+    monkeypatch.setattr(init_examples, "running_hub", lambda *_: hub)
+    done = invoke("init", "pets.yaml", "--federation", "heart", "--base", "a/b", "--lora", cwd=folder)
+    assert done.exit_code == 0, done.output
+    job = Job.from_yaml(folder / "pets.yaml")
+    assert (job.name, job.spec.model.name, job.spec.data.name) == ("pets", "image-classifier", "scans")
+    assert "lora" in job.spec.model.parameters
+
+
+@pytest.mark.slow
 @pytest.mark.skipif(find_spec("timm") is not None, reason="the extra is installed")
 def test_a_missing_extra_is_named(folder):
     done = invoke("init", "--images", "north", "--base", "./south", cwd=folder)

@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 from fedjob import FedjobError, UsageError
+from fedjob._cluster import submission
+from fedjob._manifest import checks
 from fedjob._manifest.reading import check_document, with_layout
 from fedjob._results import pretrained
 from fedjob._results.inputs import Inputs, picture_files
@@ -22,6 +24,25 @@ def a_job(model="image-classifier", data="images", trainer=None, **fields):
 
 def inputs(**given):
     return Inputs(**{"inputs": None, "images": (), "image_size": None, "is_inverted": False, "samples": 8, **given})
+
+
+def test_a_job_whose_base_or_libraries_are_absent_cannot_run_here(tmp_path, monkeypatch):
+    monkeypatch.setattr(checks, "find_spec", lambda _name: None)
+    (tmp_path / "north").mkdir()
+    base, extra = checks.missing_paths(a_job(parameters={"base": "./base"}), tmp_path)
+    assert str(base) == f"spec.model.parameters.base: there is no folder {tmp_path / 'base'}"
+    assert str(extra).endswith("install fedjob with the extra `pretrained`")
+    assert checks.missing_paths(a_job(trainer="own:Trainer", parameters={"base": "./base"}), tmp_path) == []
+
+
+def test_a_local_base_is_said_to_stay_behind(tmp_path, monkeypatch):
+    warnings = []
+    monkeypatch.setattr(submission, "warn", warnings.append)
+    for base in ("a/b", "./base"):
+        submission._warn_of_local_base(a_job(parameters={"base": base}), tmp_path)
+    assert [line.partition(";")[0] for line in warnings] == [
+        "warning: the base ./base is a folder, which is not sent to the cluster"
+    ]
 
 
 def test_a_folder_gives_its_visible_pictures_in_order(tmp_path):

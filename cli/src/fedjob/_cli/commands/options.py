@@ -12,23 +12,27 @@ from typing_extensions import override
 from fedjob._cli.commands.root import PLUGIN
 from fedjob._engine.security import INSECURE_VARIABLE, Security, parse_address
 from fedjob._errors import FedjobError, UsageError
-from fedjob._local.locations import local_path, location
+from fedjob._local.locations import local_path, location, without_slash
 
 if TYPE_CHECKING:
     pass
 
 
 class PathType(click.Path):
-    """A path, or with ``objects`` also the URL of an object. Other URLs are refused before `Path` drops a slash."""
+    """A path, or with ``objects`` also the URL of an object. Other URLs are refused before `Path` drops a slash.
 
-    def __init__(self, *, objects: bool = False, **checks: Any) -> None:
+    With ``prefixes``, the URL may also be that of a folder.
+    """
+
+    def __init__(self, *, objects: bool = False, prefixes: bool = False, **checks: Any) -> None:
         super().__init__(path_type=Path, **checks)
         self._parse = location if objects else local_path
+        self._takes_prefixes = prefixes
 
     @override
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         try:
-            found = self._parse(value)
+            found = self._parse(without_slash(value) if self._takes_prefixes else value)
         except UsageError as error:
             self.fail(error.message, param, ctx)
         return found if isinstance(found, str) else super().convert(value, param, ctx)

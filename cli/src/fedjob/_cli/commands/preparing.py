@@ -116,7 +116,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
 @click.option(
     "--images",
     multiple=True,
-    type=PathType(exists=True, objects=True),
+    type=PathType(exists=True, objects=True, prefixes=True),
     help="Pictures of one site: a folder with a folder for each class, or a table of files. Can be repeated.",
 )
 @click.option(
