@@ -18,7 +18,12 @@ GPU_DEVICES: Final = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 def libraries_of(job: FederatedJob, import_path: str) -> list[str]:
     """Return the large libraries of the trainers in some folders, which are given as in ``PYTHONPATH``."""
     found = {name for folder in import_path.split(os.pathsep) for name in trainer_libraries(job, Path(folder))}
-    return sorted(found | ({"torch"} if built_in_model(job.spec).data_set else set()))
+    return sorted({*found, *built_in_libraries(job)})
+
+
+def built_in_libraries(job: FederatedJob) -> list[str]:
+    """Return the large libraries of the job's built-in model."""
+    return ["torch"] if built_in_model(job.spec).data_set else []
 
 
 def preload(forks: ForkServer, job: FederatedJob, import_path: str) -> None:

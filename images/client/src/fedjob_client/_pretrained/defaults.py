@@ -21,7 +21,7 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     parameters: dict[str, Any] = {"base": pinned.base, "revision": pinned.revision, "digest": pinned.digest}
     parameters["lora"] = LoraParameters().model_dump(exclude_none=True) if lora else None
     return {
-        "rounds": 5 if traits.data_set == "texts" else 10,
+        "rounds": 5 if traits.data_set == "texts" else 8,
         "model": {"name": model, "parameters": {name: value for name, value in parameters.items() if value}},
         "training": {
             "epochs": 1,
@@ -39,7 +39,7 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
 def _learning_rate(pinned: PinnedBase, *, lora: bool) -> float:
     architecture = str(pinned.config.get("architecture" if pinned.is_timm else "model_type"))
     if any(name in architecture for name in CONVOLUTIONAL):
-        return 0.002 if lora else 0.001
+        return 0.002
     if lora:
         return 0.0005
     # BERT's usual rate at its width of 768. Narrow models need larger steps, and wide ones do not survive them.

@@ -2,10 +2,12 @@
 
 from functools import partial
 from pkgutil import resolve_name
+from typing import cast
 
 from fedjob_client._pretrained import bases, libraries
 from fedjob_client.data.parameters import read_parameters
 from fedjob_client.errors import SettingsError
+from fedjob_client.models._pretrained import PretrainedParameters
 from fedjob_client.trainer import TrainerFactory
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.builtin import MODELS, implementation
@@ -26,7 +28,8 @@ def pretrained_factory(config: ClientConfig) -> TrainerFactory:
         raise SettingsError(f"model {name}: {config.site_algorithm.name} does not train it; use FedAvg")
     if differential(config.privacy, PrivacyUnit.RECORD):
         raise SettingsError(f"model {name}: has no differential privacy for records; use unit Client, or secure sums")
-    settings = read_parameters(MODELS[name], config.model.parameters, where="model.parameters", error=SettingsError)
+    kind = cast("type[PretrainedParameters]", MODELS[name])
+    settings = read_parameters(kind, config.model.parameters, where="model.parameters", error=SettingsError)
     libraries.require(libraries.TRAINING, f"model {name}")
     base = bases.verified(settings)
     bases.check_fit(name, data_set, base)

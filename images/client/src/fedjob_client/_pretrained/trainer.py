@@ -17,7 +17,7 @@ from fedjob_client._pretrained.lora import with_adapters
 from fedjob_client.errors import ClientError, SettingsError, one_line
 from fedjob_client.models._pretrained import PretrainedParameters
 from fedjob_client.torch.trainer import TorchTrainer
-from fedjob_client.trainer import ClientContext, Params
+from fedjob_client.trainer import ClientContext, Params, TrainConfig
 from fedjob_protocol.errors import shortened
 
 SplitName = Literal["train", "test"]
@@ -128,6 +128,14 @@ class PretrainedTrainer(TorchTrainer, ABC):
             self._rows(split), size, shuffle=is_training, generator=generator, collate_fn=collate
         )
         return loader
+
+    @override
+    def make_optimizer(self, parameters: Iterable[Any], config: TrainConfig) -> Any:
+        optimizer = super().make_optimizer(parameters, config)
+        if config.optimizer.name != "SGD":
+            for group in optimizer.param_groups:
+                group["fused"] = True  # on the CPU, a plain step of Adam takes nearly as long as a small batch
+        return optimizer
 
     def save_pretrained(self, params: Params, folder: Path, class_names: Sequence[str] | None = None) -> None:
         """Write a folder that ``transformers.pipeline`` loads: weights with merged adapters, labels and processor."""

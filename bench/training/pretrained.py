@@ -1,0 +1,107 @@
+"""Fine-tune real bases with the drafted settings: federated, each site alone, and pooled.
+
+The federated model comes from ``fedjob init``, ``run`` and ``model pull``; the others from a plain loop with the same
+settings. All are tested on one set. The pooled loop takes as many steps as the job, so it is the baseline of its time.
+It needs the extra ``pretrained``, and downloads the bases.
+"""
+
+import argparse
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+import yaml
+
+from bench.harness.report import Check
+from bench.training import pretrained_data
+from bench.training.pretrained_data import SITES, Problem
+
+BASES: Final = {"images": "timm/resnet18.a1_in1k", "texts": "sentence-transformers/all-MiniLM-L6-v2"}
+PARTS: Final = ("federated", "pooled", "alone")
+PACKAGES: Final = {"images": "dataset-fashion-mnist", "texts": "fortunes"}
+
+
+def fedjob(folder: Path, *arguments: str) -> float:
+    """Run a command in a folder, and return its seconds."""
+    began, command = time.perf_counter(), [sys.executable, "-m", "fedjob", *arguments]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    if done.returncode:
+        sys.exit(f"bench: fedjob {arguments[0]} failed:\n{done.stdout}{done.stderr}")
+    return time.perf_counter() - began
+
+
+def results(kind: str, problem: Problem, folder: Path, parts: Sequence[str]) -> Iterator[tuple[str, float, float]]:
+    """Yield name, accuracy and seconds of each model."""
+    fedjob(folder, "init", *problem.options, "--base", BASES[kind])
+    began = time.perf_counter()
+    from bench.training.pretrained_loop import PlainModel  # noqa: PLC0415 - counts for its time, as for the job's
+
+    imports, has_pictures = time.perf_counter() - began, kind == "images"
+    if "federated" in parts:
+        seconds = fedjob(folder, "run", "job.yaml")
+        fedjob(folder, "model", "pull", "runs/job", "--format", "pretrained", "--file", "tuned")
+        tuned = PlainModel(folder / "tuned", has_pictures=has_pictures)
+        yield "federated", tuned.accuracy(problem.test, problem.classes), seconds
+    spec = yaml.safe_load((folder / "job.yaml").read_text(encoding="utf-8"))["spec"]
+    options = {
+        "size": spec["model"]["parameters"].get("imageSize"),
+        "revision": spec["model"]["parameters"]["revision"],
+    }
+    pooled = {"pooled": SITES} if "pooled" in parts else {}
+    for name, members in {**pooled, **{site: (site,) for site in SITES if "alone" in parts}}.items():
+        began = time.perf_counter()
+        model = PlainModel(BASES[kind], has_pictures=has_pictures, num_labels=len(problem.classes), **options)
+        train, held_out = ([each for at in members for each in part[at]] for part in (problem.train, problem.held_out))
+        model.fit(train, held_out, spec)
+        seconds = time.perf_counter() - began + imports
+        yield name, model.accuracy(problem.test), seconds
+
+
+def measure(kind: str, problem: Problem, folder: Path, parts: Sequence[str]) -> None:
+    """Print the accuracies, and the targets if all parts run."""
+    sizes = ", ".join(str(len(own)) for own in problem.train.values())
+    print(f"{BASES[kind]}: {sizes} training examples, {len(problem.test)} to test", flush=True)
+    found, times = {}, {}
+    for name, accuracy, seconds in results(kind, problem, folder, parts):
+        found[name], times[name] = 100 * accuracy, seconds
+        print(f"  {name:<12} {accuracy:.1%} in {seconds:.0f} s", flush=True)
+    if set(parts) != set(PARTS):
+        return
+    gain, ratio = found["federated"] - max(found[site] for site in SITES), times["federated"] / times["pooled"]
+    for check in (
+        Check(name="federated above the best site alone", value=gain, unit="pts", goal=0, at_most=False),
+        Check(name="federated below pooled", value=found["pooled"] - found["federated"], unit="pts", goal=3),
+        Check(name="time of the job against the pooled loop", value=ratio, unit="x", goal=1.1),
+    ):
+        print(check.line(), flush=True)
+
+
+def main() -> None:
+    """Run the benchmark."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--images", type=Path, metavar="DIR", help="the gzipped IDX files of Fashion-MNIST")
+    parser.add_argument("--texts", type=Path, metavar="DIR", help="the files of Debian's package fortunes")
+    parser.add_argument("--pictures", type=int, default=2000, help="at all sites together [default: %(default)s]")
+    parser.add_argument("--image-size", type=int, default=32, help="in pixels [default: %(default)s]")
+    parser.add_argument("--fortunes", type=int, default=480, help="at all sites together [default: %(default)s]")
+    parser.add_argument("--only", choices=PARTS, action="append", help="train only these models")
+    given = parser.parse_args()
+    if not (given.images or given.texts):
+        parser.error("give --images, --texts, or both")
+    for kind, source in (("images", given.images), ("texts", given.texts)):
+        if source is None:
+            continue
+        with tempfile.TemporaryDirectory() as name:
+            try:
+                problem = (
+                    pretrained_data.pictures(source, Path(name), given.pictures, given.image_size)
+                    if kind == "images"
+                    else pretrained_data.texts(source, Path(name), given.fortunes)
+                )
+            except FileNotFoundError as error:
+                sys.exit(f"bench: there is no {error.filename}; Debian has it in the package {PACKAGES[kind]}")
+            measure(kind, problem, Path(name), given.only or PARTS)
