@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from fedjob._engine.preloading import libraries_of
+from fedjob._engine.preloading import built_in_libraries, libraries_of
 from fedjob._local.machine import Machine, this_machine
 from fedjob._observer import inform, observer, warn
 from fedjob_operator.api.privacy_rules import largest_sum, party_sizes
@@ -174,7 +174,9 @@ def packed(wanted: FederatedJob, stored: FederatedJob | None, import_path: str) 
     spec = with_packing(wanted.spec, {name: own or before.get(name) for name, own in packing_of(wanted.spec).items()})
     libraries = libraries_of(wanted, import_path)
     machine, is_command = this_machine(), observer().has_terminal
-    chosen = choose_packing(spec, machine, own_bytes=process_bytes(libraries), built_in_bytes=process_bytes(()))
+    chosen = choose_packing(
+        spec, machine, own_bytes=process_bytes(libraries), built_in_bytes=process_bytes(built_in_libraries(wanted))
+    )
     if stored and is_sealed(stored):
         chosen = {}
     if chosen and risk_of_few_parties(with_packing(spec, chosen)) > NEGLIGIBLE:
