@@ -1,9 +1,11 @@
 """Drafting and checking a job on the pictures or texts of a federation."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from fedjob._api import federation
 from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation import examples
 from fedjob._federation.checks import Fit
@@ -106,6 +108,14 @@ def test_other_kinds_of_data_are_refused():
         drafted(dict.fromkeys(OFFERS, offer(format="table")))
     with pytest.raises(UsageError, match="to fine-tune a model on them"):
         draft_for("heart", OFFERS, Request(tables=(), parameters={"label": "y"}, folder=Path()), data=None, secure=None)
+
+
+def test_python_drafts_the_same_job(monkeypatch):
+    monkeypatch.setattr(federation, "running_hub", lambda *_: SimpleNamespace(offers=lambda: OFFERS))
+    heart = federation.Federation("heart")
+    assert heart.job(base=BASE, lora=True)._job.spec == check_document(drafted(lora=True).document).spec
+    with pytest.raises(UsageError, match="label cannot be used with base"):
+        heart.job(base=BASE, label="animal")
 
 
 def test_the_catalogue_tells_classes_and_bases():

@@ -104,6 +104,7 @@ def _tuning(site: Site, config: ClientConfig, state: Callable[[], Path]) -> Iter
         given = given | {"base": own.name, "revision": own.revision}
     yield from tuning_in_words(ModelConfig(name=config.model.name, parameters=given))
     yield f"The folder {own.folder} has that digest." if own else "The base was not downloaded, so it is not verified."
+    yield "sent of the base model: a hash of its digest"
     yield "sent by one site before round 1, without a mask: the initial model, which follows from the base alone"
     if config.privacy is not None:
         yield from _private(site, config, config.privacy, trainer)

@@ -16,7 +16,7 @@ from fedjob_client.site._job_columns import column_filter, named_columns
 from fedjob_client.site._mandate import Mandate, differences
 from fedjob_client.site._studies import allows_site_estimates, in_words, received_study
 from fedjob_client.site._tuning import tuning_in_words
-from fedjob_client.site.offers import OUTCOME, format_for
+from fedjob_client.site.offers import EXAMPLES, OUTCOME, declared_format, format_for, is_built_in
 from fedjob_client.site.policy import Allowance
 from fedjob_protocol._federation.analysis import Analysis
 from fedjob_protocol._formula.tree import SITE, Node
@@ -187,7 +187,7 @@ def _sent(analysis: Analysis, policy: Site) -> Iterator[str]:
     else:
         yield "The rows stay here. These figures are computed from them, and go to the coordinator:"
     yield "- the number of rows, the time of the work, the type of the processor and the software's version"
-    if tuned_data_set(config):
+    if _has_examples(policy, config.data.name):
         yield from (f"- {line}" for line in _of_examples(config, limits))
     elif not privacy.differential:
         has_survey = format_for(policy, config) == TABLE
@@ -206,11 +206,17 @@ def _sent(analysis: Analysis, policy: Site) -> Iterator[str]:
         yield f"The policy allows groups of fewer than {limits.min_cell} rows, whose figures can show single patients."
 
 
+def _has_examples(policy: Site, name: str) -> bool:
+    return name in policy.data and declared_format(policy, name) in EXAMPLES and is_built_in(policy, name)
+
+
 def _of_examples(config: ClientConfig, limits: Disclosure) -> Iterator[str]:
-    if not model_traits(config.model.name).generates_text and not (config.privacy or Privacy()).differential:
+    is_language_model = config.trainer is None and model_traits(config.model.name).generates_text
+    if not is_language_model and not (config.privacy or Privacy()).differential:
         yield f"the number of examples in each class that has at least {limits.min_cell}, with its name"
     yield "the numbers of files or rows that cannot be used, but no name of a file"
-    yield "from one of the sites, without a mask: the initial model, which follows from the base alone"
+    if tuned_data_set(config):
+        yield "from one of the sites, without a mask: the initial model, which follows from the base alone"
 
 
 def _of_study(study: StudyParameters, policy: Site) -> Iterator[str]:
