@@ -29,9 +29,13 @@ def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
     A loop may create its loader anywhere, and asking the trainer for another one could change its results.
     """
     datasets: list[Any] = []
+    last: Any = None
 
     def note(loader: Any) -> None:
-        dataset = getattr(loader, "dataset", None)
+        nonlocal last
+        if (dataset := getattr(loader, "dataset", None)) is last:  # a loop may begin its loader anew for each batch
+            return
+        last = dataset
         if len(datasets) < MAX_DATASETS and all(dataset is not other for other in datasets) and _numbered(dataset):
             datasets.append(dataset)
 
@@ -84,7 +88,7 @@ def _observe(loader_class: Any) -> None:
 
 def _numbered(dataset: Any) -> list[Any]:
     """Return the outermost data sets with a numbering, below wrappers such as ``Subset`` and ``ConcatDataset``."""
-    found, seen, level = [], set(), [dataset]
+    found, seen, level = [], set[int](), [dataset]
     for _ in range(MAX_DEPTH):
         fresh = {id(item): item for item in level if id(item) not in seen}
         seen.update(fresh)
@@ -115,7 +119,7 @@ def _wrapped(item: Any) -> Iterator[Any]:
 def _is_dataset(value: Any) -> bool:
     kind = type(value)
     is_iterable = hasattr(kind, "__getitem__") or hasattr(kind, "__iter__")
-    return is_iterable and hasattr(value, "__dict__") and not hasattr(kind, "shape")
+    return is_iterable and hasattr(value, "__dict__") and not hasattr(kind, "shape") and not isinstance(value, Mapping)
 
 
 def _transformed(dataset: Any) -> Classes | None:
