@@ -56,7 +56,8 @@ def draft_examples(federation: str, offers: Offers, request: TuningRequest) -> F
     if len(classes := _united_classes(sets)) > 1:
         spec["data"]["parameters"] = {"classes": classes}
         choices.append(f"the classes are those that the sites list: {shortened(classes, 20)}")
-    document = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": request.name}, "spec": spec}
+    head = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": request.name}}
+    document: dict[str, Any] = {**head, "spec": spec}
     document = apply_overrides(document, request.overrides)
     fit = Fit(check_document(document), offers)
     if problems := [*builtin_problems(fit.job.spec)]:

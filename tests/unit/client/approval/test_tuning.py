@@ -53,5 +53,6 @@ def test_show_tells_that_the_folder_of_a_base_has_another_digest(site, announce)
     (copy / "config.json").write_text("{}")
     announce(tuning(settings={"digest": DIGEST}), {BASE: "copy"})
     assert f"but model.parameters.digest is {DIGEST}" in site.show()
-    announce(tuning(settings={"digest": bases.pin(str(copy)).digest}), {BASE: "copy"})
+    announce(tuning(settings={"digest": bases.pin(str(copy)).digest, "revision": COMMIT}), {BASE: "copy"})
+    assert site.show().count(f"Base: {BASE}@{COMMIT}") == 2
     assert f"The folder {copy} has that digest" in site.show()

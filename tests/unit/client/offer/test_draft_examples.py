@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_client._agent.offer.catalogue import site_offer
-from fedjob_client._agent.offer.draft import with_data
+from fedjob_client._agent.offer.draft import consent_lines, with_data
 from fedjob_client._agent.options import DraftOptions
 from fedjob_client._agent.policy_options import check_options, drafted
 from fedjob_client.errors import SettingsError
@@ -39,6 +39,14 @@ def test_a_folder_is_offered_with_its_common_classes(folder):
     for line in ("classes: green, red", f"bases: {BASE}", "every job is refused, since some class has fewer than 5"):
         assert line in consent
     assert not any(word in offer.model_dump_json() for word in ("blue", MARKER, folder.name))
+
+
+def test_the_owner_learns_of_a_class_that_the_policy_lacks(folder):
+    site, _, consent = joined(folder, "scans=scans")
+    assert "every job is refused" not in consent
+    write_pictures(folder / "scans", {"blue": 12})
+    assert "set 'data.scans.classes=[blue, green, red]'" in consent_lines(site)[-1]
+    assert site_offer(site, folder / "state").data["scans"].classes == ("green", "red")
 
 
 def test_texts_are_offered_only_if_the_site_names_their_column(folder):

@@ -50,7 +50,8 @@ def test_a_listed_revision_is_the_only_one(tmp_path):
 @pytest.mark.parametrize("bases", [{BASE: "copy"}, ["lab/other", {f"{BASE}@{COMMIT}": "copy"}]])
 def test_a_folder_replaces_the_download_and_keeps_the_digest(tmp_path, bases):
     (tmp_path / "copy").mkdir()
-    assert loaded(tmp_path, bases, revision=COMMIT, digest=DIGEST) == {"base": str(tmp_path / "copy"), "digest": DIGEST}
+    pinned = {"revision": COMMIT, "digest": DIGEST}
+    assert loaded(tmp_path, bases, **pinned) == {"base": str(tmp_path / "copy"), **pinned}
     with pytest.raises(RefusedError, match=r"set model\.parameters\.digest") as refusal:
         loaded(tmp_path, bases)
     assert str(tmp_path) not in str(refusal.value)

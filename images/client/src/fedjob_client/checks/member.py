@@ -101,7 +101,7 @@ def _tuning(site: Site, config: ClientConfig, state: Callable[[], Path]) -> Iter
     given = config.model.parameters
     if own := next((each for each in site.bases if each.folder == given["base"]), None):
         verified(cast("PretrainedParameters", MODELS[config.model.name].model_validate(given)))
-        given = given | {"base": own.name, "revision": own.revision}
+        given = {**given, "base": own.name}
     yield from tuning_in_words(ModelConfig(name=config.model.name, parameters=given))
     yield f"The folder {own.folder} has that digest." if own else "The base was not downloaded, so it is not verified."
     yield "sent of the base model: a hash of its digest"

@@ -43,9 +43,10 @@ def permitted_model(site: Site, model: ModelConfig) -> ModelConfig:
     settings = read_parameters(MODELS[model.name], model.parameters, where="model.parameters", error=SettingsError)
     _check_sizes(site, settings.model_dump(by_alias=True))
     given = dict(model.parameters)
-    revision = given.pop("revision", None) or entry.revision
+    if entry.revision is not None:
+        given["revision"] = entry.revision
     if entry.folder is None:
-        return model.model_copy(update={"parameters": given | ({"revision": revision} if revision else {})})
+        return model.model_copy(update={"parameters": given})
     if given.get("digest") is None:
         found = f"the site has its own copy of {entry.name}, which only a digest can verify"
         raise RefusedError(f"bases: {found}; set model.parameters.digest, as fedjob init does")

@@ -8,11 +8,11 @@ from typing import Any
 from fedjob_client._agent.offer.changes import Change
 from fedjob_client._agent.offer.profiles import ColumnProfile, FileProfile, min_cell
 from fedjob_client._agent.offer.yaml_text import flow
-from fedjob_client.data.reading.keys import name_key
+from fedjob_client.data.reading.keys import name_key, value_key
 from fedjob_client.site import Site
 from fedjob_client.site._column_offer import ColumnOffer
 from fedjob_client.site._columns import offered_columns
-from fedjob_client.site._examples import TEXT_COLUMNS, set_parameters
+from fedjob_client.site._examples import TEXT_COLUMNS, class_names, set_parameters
 from fedjob_client.site._tuning import REPEATS_TEXTS
 from fedjob_client.site.offers import CSV, EXAMPLES, declared_format, is_built_in
 from fedjob_protocol.errors import shortened
@@ -67,7 +67,7 @@ class Doubts:
         yield from self._small_groups(profile.rows or 0, found)
 
     def _examples(self, reader: str, profile: FileProfile | None) -> Iterator[str]:
-        own, limits = set_parameters(self.policy.data[self.name].model_extra), self.policy.statistics
+        own = set_parameters(self.policy.data[self.name].model_extra)
         if not self.policy.bases:
             yield f"no pretrained model may be loaded; list those that you agreed on: {self._set(['NAME'], 'bases')}"
         if columns := [repr(own[key]) for key in TEXT_COLUMNS if key in own]:
@@ -80,11 +80,20 @@ class Doubts:
             is_folder = reader == IMAGES and "label" not in own
             remedy = self._own("PATTERN", "groupPattern") if is_folder else self._own("COLUMN", "group")
             yield f"if a patient has several examples, keep them together when some are held out: {remedy}"
-        if limits and profile and profile.label and profile.label.has_small_group and not limits.allow_small_groups:
+        if profile and profile.rows is not None:
+            yield from self._classes(profile.rows, profile.label, class_names(own.get("classes")))
+
+    def _classes(self, rows: int, label: ColumnProfile | None, listed: tuple[str, ...] | None) -> Iterator[str]:
+        if (limits := self.policy.statistics) is None:
+            return
+        if label and listed and {*map(value_key, label.common)} - {*map(value_key, listed)}:
+            remedy = self._own([*label.common], "classes")
+            yield f"every job is refused, since the data have a class that the policy lacks; to offer it: {remedy}"
+        if label and label.has_small_group and not limits.allow_small_groups:
             yield f"every job is refused, since some class has fewer than {limits.min_cell} examples to train on"
             exception = self._set(True, "statistics", "allowSmallGroups")
             yield f"remove that class; or add it to classes, and accept that a job may show its examples: {exception}"
-        if limits and profile and profile.rows is not None and profile.rows < limits.min_rows:
+        if rows < limits.min_rows:
             yield f"every job is refused, since there are fewer than {limits.min_rows} examples (statistics.minRows)"
 
     def _column(self, name: str, offer: ColumnOffer, column: ColumnProfile | None) -> Iterator[str]:

@@ -128,6 +128,8 @@ def _check_fit(policy: Site, name: str, profile: FileProfile | None) -> None:
         return
     if profile.problem:
         raise DataError(f"nothing was changed: {in_policy_terms(profile.problem, name)}")
+    if not profile.columns:  # only tables list theirs
+        return
     named = [*offered_columns(policy.data[name]), *(policy.data[name].model_extra or {}).get("ignore", ())]
     if lacking := sorted({*map(name_key, named)} - profile.columns.keys()):
         remedy = "correct the name, or in the same command set its `from` or --unset it"
