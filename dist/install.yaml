@@ -3609,6 +3609,13 @@ spec:
               survey:
                 description: The survey of tables; unset for other data.
                 properties:
+                  classNames:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: 'For pictures and texts: the sites'' spelling of
+                      each class that differs from its key, for the model servers.'
+                    type: object
                   clients:
                     description: Indices of the clients that are asked, ascending.
                     items:
@@ -3618,6 +3625,10 @@ spec:
                     maxItems: 10000
                     type: array
                     x-kubernetes-list-type: atomic
+                  dataSet:
+                    description: '`images` or `texts`; unset for tables.'
+                    maxLength: 1024
+                    type: string
                   digest:
                     description: Digest of the result; unset until all have answered.
                     maxLength: 71
@@ -3743,8 +3754,9 @@ spec:
                         StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
                         DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
                         ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers,
-                        NegativeVariance, UpdateNotDelivered, EvaluationNotDelivered,
-                        SiteMissing or Study.
+                        NegativeVariance, TextsTruncated, VolumeTooSmall, ClassesDiffer,
+                        UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or
+                        Study.
                       maxLength: 1024
                       type: string
                     round:

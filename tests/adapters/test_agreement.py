@@ -16,8 +16,9 @@ from fedjob_client.program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
-from fedjob_protocol._meaning import disagreement
+from fedjob_protocol._meaning import disagreement, doubt
 from tests.support.repository import ROOT, blocks
+from tests.support.runs import Folder, fedjob, manifest, write_manifest
 from tests.unit.client.builders import a_config, a_context
 
 PLANTS = {"fern": 0, "moss": 1, "reed": 2}
@@ -78,7 +79,43 @@ def compared(*meanings):
 )
 def test_a_folder_that_lacks_a_class_is_found_through_wrappers(root, wrap):
     full, lacking = (trained(Plants, examples=lambda *_, at=at: wrap(folder(root / at))) for at in ("full", "lacking"))
-    assert "disagree about the number 0" in compared(full, lacking)
+    assert "disagree about the number 0" in (compared(full, lacking) or doubt(enumerate([full, lacking]), str))
+
+
+class Renumbered(ImageFolder):
+    def __getitem__(self, row):
+        picture, label = super().__getitem__(row)
+        return picture, PLANTS[self.classes[label]]
+
+
+def collated(self, split, batch_size, generator=None):
+    def collate(rows):
+        return torch.utils.data.default_collate(rows)
+
+    return DataLoader(self.examples(split), batch_size, collate_fn=collate)
+
+
+@pytest.mark.parametrize(
+    ("read", "methods", "fails"),
+    [
+        (folder, {}, True),
+        (lambda path: ConcatDataset([Subset(folder(path), [0])]), {}, True),
+        (lambda path: Augmented(folder(path)), {}, False),
+        (lambda path: Renumbered(path, ToTensor()), {}, False),
+        (folder, {"make_loader": collated}, False),
+        (folder, {"loss": lambda _, outputs, __: outputs.square().mean()}, False),
+    ],
+    ids=["plain", "subset", "wrapper", "subclass", "collate", "no labels"],
+)
+def test_a_job_only_warns_if_the_users_code_may_renumber_or_ignore_the_labels(root, read, methods, fails):
+    told = [trained(Plants, examples=lambda *_, at=at: read(root / at), **methods) for at in ("full", "lacking")]
+    assert bool(compared(*told)) == fails
+    assert "disagree about the number 0" in doubt(enumerate(told), str)
+
+
+def test_folders_that_disagree_below_an_own_wrapper_are_a_doubt(root):
+    told = trained(Plants, examples=lambda *_: Augmented(folder(root / "full") + folder(root / "lacking")))
+    assert "the data sets at 0 number their classes differently" in doubt([(0, told)], str)
 
 
 def test_clients_and_the_evaluator_tell_their_classes_before_any_step(root):
@@ -94,7 +131,7 @@ def test_the_loaders_of_an_own_loop_count_except_one_of_unrelated_data(root):
     def fit(self, config):
         return sum(len(list(DataLoader(folder(root / site)))) for site in ("other", "lacking")), {}
 
-    assert trained(Plants, fit=fit) == trained(Plants, examples=lambda *_: folder(root / "lacking"))
+    assert trained(Plants, fit=fit).classes == trained(Plants, examples=lambda *_: folder(root / "lacking")).classes
 
 
 def test_concatenated_folders_have_to_agree_and_the_error_has_no_names(root, caplog):
@@ -197,3 +234,23 @@ def test_types_last_bits_and_the_constants_of_a_site_may_differ():
 def test_a_declared_digest_replaces_the_parameters():
     assert compared(base(base_digest="one"), base(lambda net: net[0][1].weight.normal_(), base_digest="one")) is None
     assert compared(base(base_digest="one"), base(base_digest="another"))
+
+
+@pytest.mark.slow
+def test_an_own_loop_on_shifted_folders_completes_with_a_warning(root, tmp_path):
+    (tmp_path / "own.py").write_text(
+        "from tests.adapters.test_agreement import Plants\n"
+        "class Own(Plants):\n"
+        "    def fit(self, config):\n"
+        "        return super().fit(config)\n"
+    )
+    groups = [
+        {"name": name, "replicas": 1, "trainer": "own:Own", "data": {"name": "own", "path": str(root / name)}}
+        for name in ("full", "lacking")
+    ]
+    job = manifest("own", rounds=2, model={"name": "own"}, clientGroups=groups, evaluation={"modes": []})
+    done = fedjob("run", write_manifest(tmp_path, job), "--dir", "run", cwd=tmp_path, PYTHONPATH=str(ROOT))
+    assert done.returncode == 0, done.stdout + done.stderr
+    (warning,) = Folder(tmp_path / "run").document()["status"]["warnings"]
+    assert warning["reason"] == "ClassesDiffer"
+    assert "numbered differently at lacking and at full" in warning["message"]

@@ -64,6 +64,10 @@ class Meaning(Answer):
     """The assumptions of one client, as far as it knows them."""
 
     classes: Numbering | None = Field(default=None, exclude_if=is_absent)
+    is_inferred: bool = Field(default=False, exclude_if=is_absent)
+    """True if the user's code may renumber or ignore these classes. A difference is then a doubt, not an error."""
+    has_conflict: bool = Field(default=False, exclude_if=is_absent)
+    """True if the inferred classes of its own data sets contradict each other."""
     base: Hash | None = Field(default=None, exclude_if=is_absent)
     """Of the trainer's ``base_digest``."""
     frozen: FrozenSketch | None = Field(default=None, exclude_if=is_absent)
@@ -121,6 +125,16 @@ def disagreement(told: Iterable[tuple[int, Meaning]], name: Callable[[int], str]
     return None
 
 
+def doubt(told: Iterable[tuple[int, Meaning]], name: Callable[[int], str]) -> str | None:
+    """Return the warning about inferred classes that differ, given clients without a `disagreement`."""
+    told = list(told)
+    found = disagreement(((client, Meaning(classes=meaning.classes)) for client, meaning in told), name)
+    if not found and (torn := dict.fromkeys(name(client) for client, meaning in told if meaning.has_conflict)):
+        sites = shortened([*torn], MAX_NAMED)
+        found = f"the data sets at {sites} number their classes differently, as its log shows; {CLASSES_REMEDY}"
+    return found and f"unless the trainer renumbers or ignores the labels, the result is wrong: {found}"[:MAX_MESSAGE]
+
+
 def witnesses(told: Iterable[tuple[int, Meaning]]) -> tuple[Witness, ...]:
     """Return the first clients with each meaning, against which later ones are compared."""
     first: dict[Meaning, int] = {}
@@ -135,7 +149,8 @@ def _plain(meaning: Meaning) -> Meaning:
 
 def _difference(first: Meaning, second: Meaning) -> tuple[str, str] | None:
     """Return the parts of a message before and after the sites."""
-    if first.classes and second.classes and (how := _other_classes(first.classes, second.classes)):
+    is_certain = not (first.is_inferred or second.is_inferred)
+    if is_certain and first.classes and second.classes and (how := _other_classes(first.classes, second.classes)):
         return "the classes are numbered differently", f": {how}, and each client's log lists its own; {CLASSES_REMEDY}"
     if first.base and second.base and first.base != second.base:
         return "the base model differs", f": their trainers have another base_digest; {BASE_REMEDY}"

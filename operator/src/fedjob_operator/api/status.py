@@ -158,7 +158,7 @@ class JobWarning(Answer):
     StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
     DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
     ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-    TextsTruncated, VolumeTooSmall,
+    TextsTruncated, VolumeTooSmall, ClassesDiffer,
     UpdateNotDelivered, EvaluationNotDelivered, SiteMissing or Study."""
     round: RoundNumber
     """The first round with it."""

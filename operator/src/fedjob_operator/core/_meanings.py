@@ -8,17 +8,20 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final
 
+from fedjob_operator.api.status import MAX_WARNINGS, FederatedJobStatus, JobWarning
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core.clients import client_indices, site_name
 from fedjob_operator.core.conditions import failed
 from fedjob_operator.core.context import Context, Step
 from fedjob_operator.core.observed import MAX_MESSAGE, PodRole
-from fedjob_protocol._meaning import Meaning, disagreement
+from fedjob_protocol._meaning import Meaning, disagreement, doubt
+from fedjob_protocol._step_api import ClientAnswer
 from fedjob_protocol._study.result import with_site_names
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 from fedjob_protocol.privacy.secure_api import Purpose
 from fedjob_protocol.reasons import Reason
 
+CLASSES_DIFFER: Final = "ClassesDiffer"
 EVALUATOR: Final = -1
 """Its place among the clients in a comparison."""
 
@@ -32,18 +35,37 @@ def compare_announced(context: Context) -> Step | None:
 
 def compare_evaluations(context: Context, record: RoundRecord) -> Step | None:
     """Fail a job in which an evaluation of a round, or a program that has started since, contradicts the trainings."""
-    told: list[tuple[int, Meaning]] = [(each.client, each) for each in record.meanings or ()]
+    for client, answer in _evaluations(context, record):
+        if answer.reason == Reason.CLIENTS_DISAGREE:
+            return _failure(context, f"{_name(context.job, client)}: {answer.message}")
+    return _failure(context, disagreement(_told(context, record), partial(_name, context.job)))
+
+
+def with_class_warning(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
+    """Warn once of classes that differ in the data sets of trainers whose own code may make up for that."""
+    known = status.warnings or ()
+    if any(each.reason == CLASSES_DIFFER for each in known):
+        return status
+    if (message := doubt(_told(context, record), partial(_name, context.job))) is None:
+        return status
+    warning = JobWarning(reason=CLASSES_DIFFER, round=record.round, message=message)
+    return status.model_copy(update={"warnings": (warning, *known)[:MAX_WARNINGS]})
+
+
+def _evaluations(context: Context, record: RoundRecord) -> Iterator[tuple[int, ClientAnswer]]:
     for exchange, replies in context.seen.replies.items():
-        if exchange.purpose is not Purpose.EVALUATION or exchange.round != record.round:
-            continue
-        for (role, index), reply in sorted(replies.items()):
-            client, answer = index if role is PodRole.CLIENT else EVALUATOR, reply.answer
-            if answer and answer.reason == Reason.CLIENTS_DISAGREE:
-                return _failure(context, f"{_name(context.job, client)}: {answer.message}")
-            if answer and (meaning := getattr(answer.value, "meaning", None)):
-                told.append((client, meaning))
-    told += _announced(context) if told else ()
-    return _failure(context, disagreement(told, partial(_name, context.job)))
+        if exchange.purpose is Purpose.EVALUATION and exchange.round == record.round:
+            for (role, index), reply in sorted(replies.items()):
+                if reply.answer:
+                    yield index if role is PodRole.CLIENT else EVALUATOR, reply.answer
+
+
+def _told(context: Context, record: RoundRecord) -> list[tuple[int, Meaning]]:
+    told: list[tuple[int, Meaning]] = [(each.client, each) for each in record.meanings or ()]
+    for client, answer in _evaluations(context, record):
+        if meaning := getattr(answer.value, "meaning", None):
+            told.append((client, meaning))
+    return [*told, *_announced(context)] if told else []
 
 
 def reported_disagreement(context: Context, failures: Iterable[FailedClient]) -> Step | None:

@@ -30,7 +30,7 @@ from fedjob_operator.api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator.api.types import ConditionType, IntentState, LateJoiners, OnQuorumLoss
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_operator.core import budget
-from fedjob_operator.core._meanings import compare_evaluations, reported_disagreement
+from fedjob_operator.core._meanings import compare_evaluations, reported_disagreement, with_class_warning
 from fedjob_operator.core._study import study_failure
 from fedjob_operator.core._transfers import given_up
 from fedjob_operator.core.actions import OpenRound, ReportFailure, SendSeeds, StartTask, WatchRound, task_key
@@ -499,6 +499,7 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
     if record.expects_evaluation and view.state is not RoundState.EVALUATED:
         return evaluate(context, record)
     status = with_overdue(context, adopted(context, record), current, record.failed)
+    status = with_class_warning(context, status, record)
     if status.best is None and (problem := missing_objective(context.spec, record)):
         return failed(context, status, Reason.INVALID_SPEC, problem)
     return Step(status=concluded(context, status, record))

@@ -22,6 +22,17 @@ MAX_DATASETS: Final = 16
 _WATCHER: Final = ContextVar[tuple[Moment, Callable[[Any], None]] | None]("watcher of loaders", default=None)
 
 
+class _Collated:
+    """Wraps the data set of a loader whose own ``collate_fn`` may change the labels."""
+
+    def __init__(self, dataset: Any) -> None:
+        self.dataset = dataset
+
+
+def _collates_plainly(loader: Any) -> bool:
+    return getattr(getattr(loader, "collate_fn", None), "__module__", "").startswith("torch.utils.data")
+
+
 @contextmanager
 def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
     """Collect the data sets of the loaders that this thread creates, or iterates over.
@@ -29,6 +40,7 @@ def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
     A loop may create its loader anywhere, and asking the trainer for another one could change its results.
     """
     datasets: list[Any] = []
+    noted: set[int] = set()
     last: Any = None
 
     def note(loader: Any) -> None:
@@ -36,8 +48,9 @@ def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
         if (dataset := getattr(loader, "dataset", None)) is last:  # a loop may begin its loader anew for each batch
             return
         last = dataset
-        if len(datasets) < MAX_DATASETS and all(dataset is not other for other in datasets) and _numbered(dataset):
-            datasets.append(dataset)
+        if len(datasets) < MAX_DATASETS and id(dataset) not in noted and _numbered(dataset):
+            noted.add(id(dataset))
+            datasets.append(dataset if _collates_plainly(loader) else _Collated(dataset))
 
     if loader_class := getattr(sys.modules.get("torch.utils.data"), "DataLoader", None):
         _observe(loader_class)
@@ -62,6 +75,16 @@ def classes_in(dataset: Any) -> list[tuple[Any, Classes]]:
     """Return the ``class_to_idx`` of each part of a data set, and the numbers that its labels really have."""
     found = ((part.class_to_idx, _transformed(part)) for part in _numbered(dataset))
     return [(declared, classes) for declared, classes in found if classes]
+
+
+def keeps_labels(dataset: Any) -> bool:
+    """Return whether only PyTorch's own wrappers lie above the numbered parts of a data set."""
+    if type(dataset).__module__ == "torch.utils.data.dataset":
+        return all(keeps_labels(part) for part in _wrapped(dataset) if _numbered(part))
+    reader = getattr(type(dataset), "__getitem__", None)
+    is_torchvision = [kind.__module__.startswith("torchvision.") for kind in type(dataset).__mro__]
+    is_overridden = any(is_torchvision) and not getattr(reader, "__module__", "").startswith("torchvision.")
+    return _has_numbering(dataset) and not is_overridden and not any(map(_numbered, _wrapped(dataset)))
 
 
 def is_of_a_dataset(declared: Any, trainer: Any) -> bool:

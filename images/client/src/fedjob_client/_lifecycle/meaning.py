@@ -7,7 +7,14 @@ from contextlib import contextmanager, suppress
 from importlib import import_module
 from typing import Any, Final, TypeVar
 
-from fedjob_client._lifecycle._class_numbers import Classes, as_classes, classes_in, is_of_a_dataset, watching_loaders
+from fedjob_client._lifecycle._class_numbers import (
+    Classes,
+    as_classes,
+    classes_in,
+    is_of_a_dataset,
+    keeps_labels,
+    watching_loaders,
+)
 from fedjob_client._lifecycle.attributes import unwrapped
 from fedjob_client._lifecycle.generators import current_states, set_states
 from fedjob_client.errors import ClientError
@@ -38,6 +45,8 @@ class MeaningTracker:
         """All classes that its data sets have shown."""
         self._is_taken_over = False
         """True if the trainer's ``class_to_idx`` is only that of one of its data sets."""
+        self._is_inferred = self._has_conflict = False
+        """As in `Meaning`."""
         self._announced: Classes | None = None
         self._conflict: ClassesError | None = None
 
@@ -74,7 +83,9 @@ class MeaningTracker:
     def _told(self, trainer: Any, classes: Classes | None) -> Meaning | None:
         meaning = self._read_base(trainer) or Meaning()
         if classes and not _has_personal_classes(trainer):
-            meaning = meaning.model_copy(update={"classes": numbering_of(classes, hides_names=self._hides_names)})
+            numbering = numbering_of(classes, hides_names=self._hides_names)
+            flags = {"is_inferred": self._is_inferred, "has_conflict": self._has_conflict}
+            meaning = meaning.model_copy(update={"classes": numbering, **flags})
         return meaning if meaning.classes or meaning.base or meaning.frozen else None
 
     def _read_base(self, trainer: Any) -> Meaning | None:
@@ -97,6 +108,8 @@ class MeaningTracker:
             is_loaded = any(declared is own for found in loaders for own, _ in found)
             self._is_taken_over = self._is_taken_over or is_loaded or is_of_a_dataset(declared, inner)
             parts = parts if self._is_taken_over and parts else [classes]
+        if parts and (classes is None or self._is_taken_over):
+            self._is_inferred |= not (_uses_labels(inner) and all(map(keeps_labels, datasets)))
         for part in parts:
             self._add(part)
         return {name: number for part in parts for name, number in part.items()}
@@ -105,7 +118,11 @@ class MeaningTracker:
         if classes.items() <= self._known.items():
             return
         if (number := clash(_pairs(self._known), _pairs(classes))) is not None:
-            _log.error("one data set has the classes %s, another %s", _listed(self._known), _listed(classes))
+            if not self._has_conflict:
+                _log.warning("one data set has the classes %s, another %s", _listed(self._known), _listed(classes))
+            if self._is_inferred:
+                self._has_conflict = True
+                return
             raise ClassesError(  # without names, which may not leave a site
                 "its data sets for training or evaluation number their classes differently: they disagree about the "
                 f"number {number}, and its log lists them; {CLASSES_REMEDY}"
@@ -129,6 +146,15 @@ def _labelled(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
     names = [{name for part in parts for name in part} for parts in loaders]
     main = max(names, key=len, default=set())
     return [part for own, parts in zip(names, loaders, strict=True) if own & main for part in parts]
+
+
+def _uses_labels(trainer: Any) -> bool:
+    """Return whether a batch's labels surely reach the loss as they are."""
+    if not _is_torch(trainer):
+        return False
+    base = sys.modules["fedjob_client.torch.trainer"].TorchTrainer
+    methods = ("train", "fit", "evaluate", "forward", "loss")
+    return all(getattr(getattr(trainer, name), "__func__", None) is getattr(base, name) for name in methods)
 
 
 def _ask_for_held_out(trainer: Any) -> None:
