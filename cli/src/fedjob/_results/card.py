@@ -6,12 +6,11 @@ from typing import Any
 from fedjob._cluster.kept import UNKNOWN
 from fedjob_operator._report.privacy import privacy_document
 from fedjob_operator._report.study import named_survey
-from fedjob_operator.api._examples import class_names, examples_kind
+from fedjob_operator.api._examples import examples_kind, spelt_classes
 from fedjob_operator.api.types import dump
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.csv_columns import hashed
-from fedjob_protocol.tables._keys import value_key
 from fedjob_protocol.tables.preparation import preparation_of
 from fedjob_protocol.tensors import Header
 
@@ -71,9 +70,7 @@ def card_inputs(job: FederatedJob, header: Header, records: Sequence[RoundRecord
         return {"columns": list(columns)} if any(hashed(name) != name for name in columns) else {}
     survey = named_survey(job, records[0].survey) if records and records[0].survey else None
     if examples_kind(job):
-        listed = (job.spec.data.parameters.get("classes") if job.spec.data else None) or ()
-        spelt = {value_key(name): name for name in listed if isinstance(name, str)}
-        spelt |= class_names(survey.sites) if survey else {}
+        spelt = spelt_classes(job, survey.sites if survey else ())
         return {"classes": [spelt.get(key, key) for key in preparation.classes]} if preparation.classes else {}
     names = {column.key: column.name for column in survey.sites[0].summary.columns} if survey else {}
     return {

@@ -7,7 +7,7 @@ from fedjob_operator._report.characteristics import min_cell
 from fedjob_operator._report.document import FineTuning, RoundMetrics, Row, Variable
 from fedjob_operator._report.performance import overall_metrics, rounded
 from fedjob_operator._report.study import Study
-from fedjob_operator.api._examples import pretrained_settings
+from fedjob_operator.api._examples import pretrained_settings, spelt_classes
 from fedjob_operator.api.types import dump
 
 MAX_ROUNDS: Final = 50
@@ -51,7 +51,11 @@ def example_tables(
     counts = [training.model_copy(update={"name": "Used for training"}), held_out]
     if any(site.summary.without_label for site in study.survey.sites):
         counts.append(left_out.model_copy(update={"name": "Left out: no class"}))
-    return tuple(counts), tuple(each.model_copy(update={"name": "Class"}) for each in table1 if has_classes)
+    if not has_classes:
+        return tuple(counts), ()
+    names, classes = spelt_classes(study.job, study.survey.sites), table1[-1]
+    levels = tuple(row.model_copy(update={"name": names.get(row.name, row.name)}) for row in classes.levels)
+    return tuple(counts), (classes.model_copy(update={"name": "Class", "levels": levels}),)
 
 
 def history(study: Study, shown: Mapping[str, float]) -> tuple[RoundMetrics, ...]:

@@ -8,6 +8,7 @@ from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol._models import model_traits
 from fedjob_protocol.builtin import MODELS, PretrainedParameters
 from fedjob_protocol.declaration import ModelTraits
+from fedjob_protocol.tables._keys import value_key
 from fedjob_protocol.tables.summary import SurveyedSite
 
 MAX_NAMES_BYTES: Final = 64 << 10
@@ -36,6 +37,13 @@ def examples_kind(job: FederatedJob) -> str | None:
 def class_names(sites: Sequence[SurveyedSite]) -> dict[str, str]:
     """Return the name of each class by its key, as the first site that has it spells it."""
     return {level.key: level.name for site in reversed(sites) for level in site.summary.outcome.levels}
+
+
+def spelt_classes(job: FederatedJob, sites: Sequence[SurveyedSite]) -> dict[str, str]:
+    """Return the names of classes by their keys. A private survey has only keys, but then the manifest lists them."""
+    listed = job.spec.data.parameters.get("classes") if job.spec.data else None
+    declared = {value_key(name): name for name in listed if isinstance(name, str)} if isinstance(listed, list) else {}
+    return declared | {key: name for key, name in class_names(sites).items() if name != key}
 
 
 def survey_facts(sites: Sequence[SurveyedSite]) -> dict[str, Any]:

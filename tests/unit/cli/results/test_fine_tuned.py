@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +13,8 @@ from fedjob._manifest.reading import check_document, with_layout
 from fedjob._results import pretrained
 from fedjob._results.inputs import Inputs, picture_files
 from fedjob._results.requests import example_requests, picture_requests
+from fedjob_operator.api._examples import spelt_classes
+from fedjob_protocol.tables.summary import Level
 from tests.support.runs import manifest
 
 
@@ -43,6 +46,15 @@ def test_a_local_base_is_said_to_stay_behind(tmp_path, monkeypatch):
     assert [line.partition(";")[0] for line in warnings] == [
         "warning: the base ./base is a folder, which is not sent to the cluster"
     ]
+
+
+def test_classes_that_a_private_survey_has_as_keys_are_spelt_as_in_the_manifest():
+    job = a_job()
+    data = job.spec.data.model_copy(update={"parameters": {"classes": ["Circle", "yes", "SQUARE"]}})
+    levels = [Level(key="circle", name="circle", rows=9), Level(key="square", name="Square", rows=9)]
+    site = SimpleNamespace(summary=SimpleNamespace(outcome=SimpleNamespace(levels=levels)))
+    names = spelt_classes(job.model_copy(update={"spec": job.spec.model_copy(update={"data": data})}), [site])
+    assert names == {"circle": "Circle", "1": "yes", "square": "Square"}
 
 
 def test_a_folder_gives_its_visible_pictures_in_order(tmp_path):
