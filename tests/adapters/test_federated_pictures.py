@@ -46,6 +46,7 @@ def test_three_sites_fine_tune_a_base_under_secure_sums(tmp_path, monkeypatch):
         heart.complete(run)
         assert (east.results("study") / "model.safetensors").is_file()
         east.wait_until((east.results("study") / "report.html").is_file, "the report")
+        assert "There were 3 classes" in (east.results("study") / "report.html").read_text(encoding="utf-8")
 
         new = write_pictures(tmp_path / "new", {"red": 3, "green": 3, "blue": 3}, seed=9)
         rows = [*csv.DictReader(east.command("predict", "study", new).stdout.splitlines())]

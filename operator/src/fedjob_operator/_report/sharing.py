@@ -5,6 +5,7 @@ import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from fedjob_operator.api._examples import examples_kind
 from fedjob_operator.api.v1alpha1 import FederatedJob
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol.aggregator_api import RoundLog, RoundRecord
@@ -27,7 +28,8 @@ async def result_files(job: FederatedJob, get: Callable[[str], Awaitable[bytes]]
     records = await _records(get, final.round)
     if not records or records[-1].digest != final.digest:
         raise ValueError("the round log lacks the final model")
-    model = await get(model_path(final.round)) if records[0].survey else None
+    # A fine-tuned model may have gigabytes, and its report needs none of them.
+    model = await get(model_path(final.round)) if records[0].survey and not examples_kind(job) else None
     if model is not None and f"sha256:{hashlib.sha256(model).hexdigest()}" != final.digest:
         raise ValueError("the final model does not have its digest")
     return await asyncio.to_thread(_formatted, job, records, model)

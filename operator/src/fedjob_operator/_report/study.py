@@ -14,6 +14,7 @@ from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.builtin import STRATEGIES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.privacy.settings import DeclaredColumn
+from fedjob_protocol.tables.pooling import pool
 from fedjob_protocol.tables.preparation import Preparation, preparation_of
 from fedjob_protocol.tables.summary import IMAGES, Basis, ColumnSummary, Kind, Level, TableSurvey
 from fedjob_protocol.tensors import decode
@@ -55,7 +56,8 @@ class Study:
     def of(cls, job: FederatedJob, records: Sequence[RoundRecord], model: bytes | None) -> Self:
         """Return the facts; ``model`` is the file of the final model, if the job has tables."""
         if model is None:
-            return cls(job=job, records=records, preparation=None, tensors={})
+            survey = records[0].survey if examples_kind(job) else None  # it has all their preparation: the classes
+            return cls(job=job, records=records, preparation=survey and pool(survey.sites, None)[1], tensors={})
         tensors, metadata = decode(model)
         return cls(job=job, records=records, preparation=preparation_of(metadata), tensors=tensors)
 
