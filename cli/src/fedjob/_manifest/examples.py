@@ -21,6 +21,7 @@ from fedjob._manifest.tables import Draft, check_privacy, data_and_groups, witho
 from fedjob._observer import option
 from fedjob_operator.api.resolve import client_privacy
 from fedjob_operator.api.rules import builtin_problems
+from fedjob_operator.api.types import as_object
 from fedjob_operator.api.v1alpha1 import API_VERSION, KIND
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.privacy.settings import Privacy
@@ -69,14 +70,19 @@ def draft_examples(request: ExamplesRequest) -> Draft:
     spec |= {"clientGroups": groups, "evaluation": {"modes": ["Clients"]}}
     if request.privacy is not None:
         spec["privacy"] = merged({}, request.privacy, Privacy)
-    document = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": request.name}, "spec": spec}
+    document: dict[str, Any] = {
+        "apiVersion": API_VERSION,
+        "kind": KIND,
+        "metadata": {"name": request.name},
+        "spec": spec,
+    }
     document = apply_overrides(document, request.overrides)
     job = check_document(document)
     if problems := list(builtin_problems(job.spec)):
         raise ManifestError(problems)
     found, privacy = rehearse(without_privacy(job), request.folder), client_privacy(job.spec)
     if privacy and not found.survey.errors:
-        choices += declare_classes(document["spec"], found)
+        choices += declare_classes(as_object(document["spec"]), found)
         check_privacy(document)
     return Draft(document, found, (f"the model is {model}, as {reason}", *choices), is_private=privacy is not None)
 
