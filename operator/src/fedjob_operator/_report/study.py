@@ -57,7 +57,8 @@ class Study:
         """Return the facts; ``model`` is the file of the final model, if the job has tables."""
         if model is None:
             survey = records[0].survey if examples_kind(job) else None  # it has all their preparation: the classes
-            return cls(job=job, records=records, preparation=survey and pool(survey.sites, None)[1], tensors={})
+            preparation = pool(survey.sites, None)[1] if survey else None
+            return cls(job=job, records=records, preparation=preparation, tensors={})
         tensors, metadata = decode(model)
         return cls(job=job, records=records, preparation=preparation_of(metadata), tensors=tensors)
 
