@@ -49,4 +49,4 @@ def test_neither_a_host_nor_a_kill_changes_the_results(tmp_path, write, warnings
     assert losses == [each["metrics"]["loss"] for each in results(run.folder)[1:]]
     assert losses[-1] < 0.9 * losses[0]
     assert "the trainer keeps" not in hosted.log("client-0")
-    assert [each.reason for each in hosted.status().warnings] == warnings
+    assert [each.reason for each in hosted.status().warnings or ()] == warnings
