@@ -57,8 +57,8 @@ def draft_examples(federation: str, offers: Offers, request: TuningRequest) -> F
         spec["data"]["parameters"] = {"classes": classes}
         choices.append(f"the classes are those that the sites list: {shortened(classes, 20)}")
     head = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": request.name}}
-    document: dict[str, Any] = {**head, "spec": spec}
-    document = apply_overrides(document, request.overrides)
+    drafted: dict[str, Any] = {**head, "spec": spec}
+    document: dict[str, Any] = apply_overrides(drafted, request.overrides)
     fit = Fit(check_document(document), offers)
     if problems := [*builtin_problems(fit.job.spec)]:
         raise ManifestError(problems)

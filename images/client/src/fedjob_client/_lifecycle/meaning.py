@@ -174,7 +174,8 @@ def _has_personal_classes(trainer: Any) -> bool:
 
 def _inner(trainer: Any) -> Any:
     """Return the user's trainer; ``None`` before the survey."""
-    return unwrapped(trainer._trainer if isinstance(trainer, TableTrainer) else trainer)  # noqa: SLF001 - our own
+    inner: Any = trainer._trainer if isinstance(trainer, TableTrainer) else trainer  # noqa: SLF001 - our own
+    return unwrapped(inner)
 
 
 def _is_torch(trainer: Any) -> bool:

@@ -59,7 +59,7 @@ def has_personal_output(model: Any, entries: Sequence[Entry]) -> bool:
 
 
 def _is_matrix(value: Any) -> bool:
-    return sum(size > 1 for size in value.shape) > 1
+    return len([size for size in value.shape if size > 1]) > 1
 
 
 def _belongs_to_layer(model: Any, key: str) -> bool:

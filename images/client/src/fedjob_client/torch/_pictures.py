@@ -11,7 +11,7 @@ from fedjob_client.errors import TrainerError
 _OWN_LOADER = "write make_loader, and read each example of self.data.train.x and self.data.test.x there"
 
 
-class Pictures(torch.utils.data.Dataset[tuple[Any, Any]]):
+class Pictures(torch.utils.data.Dataset[tuple[Any, Any]]):  # type: ignore[misc,unused-ignore]
     """Channels first and from 0 to 1, as torchvision's ``ToTensor`` gives them. Each is read when it is used."""
 
     def __init__(self, examples: LazyExamples, y: Any) -> None:
