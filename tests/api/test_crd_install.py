@@ -158,6 +158,8 @@ def sample(schema):
     """Build a fully populated value for a schema."""
     if "enum" in schema:
         return schema["enum"][-1]
+    if "additionalProperties" in schema:
+        return {"some key": sample(schema["additionalProperties"])}
     if schema["type"] == "object":
         return {name: sample(field) for name, field in schema["properties"].items()}
     if schema["type"] == "array":
