@@ -1,4 +1,4 @@
-"""What a PyTorch trainer tells of its classes and its frozen base, and which differences between clients count."""
+"""The comparison of classes and frozen bases between PyTorch trainers."""
 
 import numpy as np
 import pytest

@@ -1,4 +1,4 @@
-"""What a client takes the shared tensors to mean: the numbers of its classes, and the base that they belong to.
+"""A client's assumptions about the shared tensors: the numbers of its classes, and the base that they belong to.
 
 Updates of clients that disagree about either can be averaged, but the mean is wrong for all of them.
 """
@@ -14,7 +14,7 @@ from fedjob_protocol.errors import shortened
 from fedjob_protocol.wire import MAX_MESSAGE, Answer, ClientIndex, Name, is_absent
 
 MAX_TAGS: Final = 128
-"""Classes that are told one by one. They have to fit into the header of an upload."""
+"""Most classes that a client lists one by one. They have to fit into the header of an upload."""
 MAX_PREFIXES: Final = 4
 MAX_CLASS_NUMBER: Final = 2**31 - 1
 SKETCH_SIZE: Final = 16

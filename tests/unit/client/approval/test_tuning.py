@@ -1,4 +1,4 @@
-"""What a person reads about a job that fine-tunes a base. Nothing is downloaded for it."""
+"""The description of a job that fine-tunes a base. Nothing is downloaded for it."""
 
 import pytest
 

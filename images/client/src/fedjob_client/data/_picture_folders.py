@@ -24,7 +24,7 @@ _COMPANIONS: Final = frozenset(
     {".txt", ".csv", ".tsv", ".json", ".jsonl", ".xml", ".xmp", ".aae", ".md", ".yaml", ".yml", ".xlsx", ".xls"}
     | {".parquet", ".html", ".log", ".py", ".ipynb", ".db", ".ini", ".cache"}
 )
-"""Files that nobody takes for pictures. All others are tried, so that a format we lack is counted."""
+"""Files that are clearly not pictures. All others are tried, so that a format we lack is counted."""
 _TRAINING: Final = ("train", "training")
 _HELD_OUT: Final = ("val", "valid", "validation", "dev", "eval", "test", "testing")
 """In the order of preference: a job looks at its held-out examples in every round."""

@@ -41,7 +41,7 @@ class Approval(Scope):
 
 
 class Reading(Scope):
-    """That which a person has seen of a job. Name and time are kept here, since the hub can change its own."""
+    """The version of a job that a person has seen. Name and time are kept here, since the hub can change its own."""
 
     name: str
     at: AwareDatetime
