@@ -2109,6 +2109,10 @@ spec:
                       message: cannot be changed
                       reason: FieldValueForbidden
                       rule: self.parameters == oldSelf.parameters
+                  localBaseline:
+                    description: Each client also trains a model alone, which stays
+                      with it; the report compares the two. Default false.
+                    type: boolean
                   mixedPrecision:
                     description: 'With PyTorch: compute the forward passes of a training
                       in BFloat16 or Float16. Default: in the model''s type.'
@@ -2154,6 +2158,13 @@ spec:
                     description: 'Parameters of your own trainer. Default: none.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  updateType:
+                    description: 'Send updates with 16 bits (Float16) or 8 bits (Int8)
+                      for each value. Default: 32 bits.'
+                    enum:
+                    - Float16
+                    - Int8
+                    type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .epochs
@@ -2183,6 +2194,16 @@ spec:
                   rule: has(self.gradientAccumulation) == has(oldSelf.gradientAccumulation)
                     && (!has(self.gradientAccumulation) || self.gradientAccumulation
                     == oldSelf.gradientAccumulation)
+                - fieldPath: .updateType
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.updateType) == has(oldSelf.updateType) && (!has(self.updateType)
+                    || self.updateType == oldSelf.updateType)
+                - fieldPath: .localBaseline
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  rule: has(self.localBaseline) == has(oldSelf.localBaseline) && (!has(self.localBaseline)
+                    || self.localBaseline == oldSelf.localBaseline)
                 - fieldPath: .learningRateSchedule
                   message: cannot be changed
                   reason: FieldValueForbidden

@@ -401,6 +401,16 @@ spec:
                     type: integer
                     minimum: 1
                     maximum: 100000
+                  updateType:
+                    description: 'Send updates with 16 bits (Float16) or 8 bits (Int8) for each value. Default: 32 bits.'
+                    type: string
+                    enum:
+                    - Float16
+                    - Int8
+                  localBaseline:
+                    description: Each client also trains a model alone, which stays with it; the report compares the two.
+                      Default false.
+                    type: boolean
                   learningRateSchedule:
                     description: 'Schedule of the learning rate over the rounds. Default: constant.'
                     type: object
@@ -456,6 +466,15 @@ spec:
                   message: cannot be changed
                   reason: FieldValueForbidden
                   fieldPath: .gradientAccumulation
+                - rule: has(self.updateType) == has(oldSelf.updateType) && (!has(self.updateType) || self.updateType == oldSelf.updateType)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .updateType
+                - rule: has(self.localBaseline) == has(oldSelf.localBaseline) && (!has(self.localBaseline) || self.localBaseline
+                    == oldSelf.localBaseline)
+                  message: cannot be changed
+                  reason: FieldValueForbidden
+                  fieldPath: .localBaseline
                 - rule: has(self.learningRateSchedule) == has(oldSelf.learningRateSchedule)
                   message: cannot be changed
                   reason: FieldValueForbidden

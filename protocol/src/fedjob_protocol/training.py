@@ -5,7 +5,7 @@ from enum import StrEnum
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from pydantic import Field
+from pydantic import Field, StrictBool
 
 from fedjob_protocol.wire import FreeForm, Identifier, Message, Number, Whole, is_absent
 
@@ -27,6 +27,13 @@ class Precision(StrEnum):
     FLOAT16 = "Float16"
 
 
+class UpdateType(StrEnum):
+    """Type to which an update is rounded before it is sent. The model keeps its own."""
+
+    FLOAT16 = "Float16"
+    INT8 = "Int8"
+
+
 class TrainingSettings(Message):
     """Settings of the local training that are the same in a manifest and in a client."""
 
@@ -45,6 +52,10 @@ class TrainingSettings(Message):
     """With PyTorch: compute the forward passes of a training in BFloat16 or Float16. Default: in the model's type."""
     gradient_accumulation: Annotated[int, Whole(1, 100_000)] | None = Field(default=None, exclude_if=is_absent)
     """With PyTorch: batches whose gradients make one step. Default 1."""
+    update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
+    """Send updates with 16 bits (Float16) or 8 bits (Int8) for each value. Default: 32 bits."""
+    local_baseline: StrictBool | None = Field(default=None, exclude_if=is_absent)
+    """Each client also trains a model alone, which stays with it; the report compares the two. Default false."""
 
 
 class TrainingConfig(TrainingSettings):

@@ -27,6 +27,8 @@ spec:
     parameters: {labelSmoothing: 0.1}
     mixedPrecision: BFloat16
     gradientAccumulation: 2
+    updateType: Float16
+    localBaseline: false
   strategy: {name: FedAvg, weighting: Uniform, maxWeightRatio: 2.5, maxExamples: 5000, parameters: {}}
   roundPolicy:
     clientsPerRound: 50%

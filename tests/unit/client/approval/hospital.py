@@ -53,6 +53,8 @@ OTHER_VALUES = {
     **dict.fromkeys(["path", "trainer_path", "model_file"], "elsewhere"),
     **dict.fromkeys(["max_train_samples", "max_test_samples", "epochs", "hosts", "gradient_accumulation"], 2),
     "mixed_precision": "BFloat16",
+    "update_type": "Int8",
+    "local_baseline": True,
     "class_names": {"1": "yes"},
     "trainer": "own:Trainer",
     "model_url": "http://127.0.0.1/model",
