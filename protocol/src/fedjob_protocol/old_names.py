@@ -72,7 +72,7 @@ MOVED: Final = {
     "fedjob_client.host.outbox": ".tasks._delivery.outbox",
     "fedjob_client.host.partial_sum": ".tasks._delivery.partial_sum",
     "fedjob_client.host.pickling": "._lifecycle.pickling",
-    "fedjob_client.host.routes": "._released.host_routes .program.routes",
+    "fedjob_client.host.routes": "._released.host_routes .program.routes .program._probe_routes",
     "fedjob_client.host.runner": "._released.runners .tasks._runner .tasks._delivery.uploads",
     "fedjob_client.host.service": "._released.runners",
     "fedjob_client.host.spare": "._lifecycle._released",
@@ -84,7 +84,9 @@ MOVED: Final = {
     "fedjob_client.personal": ".local.personal",
     "fedjob_client.pictures": ".data.pictures",
     "fedjob_client.program.command": ".command",
-    "fedjob_client.program.routes": ".program._released_routes",
+    "fedjob_client.program.routes": (
+        ".program._released_routes .program._probe_routes .program._simple_routes .program._predictions"
+    ),
     "fedjob_client.program.service": "._released.runners",
     "fedjob_client.registration": ".program.registration",
     "fedjob_client.routes": ".program.routes",

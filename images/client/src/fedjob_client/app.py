@@ -13,9 +13,11 @@ from starlette.datastructures import Headers
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.program._hosted import LoadedHost
+from fedjob_client.program._probe_routes import probe_router
+from fedjob_client.program._simple_routes import simple_router
 from fedjob_client.program.lab import Lab
 from fedjob_client.program.registration import Membership
-from fedjob_client.program.routes import job_router, probe_router, simple_router
+from fedjob_client.program.routes import job_router
 from fedjob_client.program.service import Service
 from fedjob_client.settings import Settings
 from fedjob_client.tasks.metrics import MetricsRecorder

@@ -3,7 +3,8 @@
 from fastapi import APIRouter
 
 from fedjob_client.program import _released_routes as released
-from fedjob_client.program.routes import job_router, probe_router
+from fedjob_client.program._probe_routes import probe_router
+from fedjob_client.program.routes import job_router
 
 init, train, evaluate, survey = released.init, released.train_hosted, released.evaluate_hosted, released.survey_hosted
 host_router = APIRouter(routes=[*job_router.routes, *probe_router.routes])
