@@ -7,7 +7,7 @@ from pathlib import Path
 from fedjob_protocol.system import IS_UNIX, retry_while_busy
 
 
-def write_durably(file: Path, parts: Iterable[bytes]) -> None:
+def write_durably(file: Path, parts: Iterable[bytes | memoryview]) -> None:
     """Replace a file durably, readable by the owner only. Several writers of one file need a lock."""
     created = [folder for folder in file.parents if not folder.exists()]
     file.parent.mkdir(parents=True, exist_ok=True)
