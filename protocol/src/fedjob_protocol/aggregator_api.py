@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field, model_validator
 
+from fedjob_protocol._baseline import Baseline
 from fedjob_protocol._meaning import Meaning, Witness
 from fedjob_protocol._provenance import Provenance, SurveyedProvenance
 from fedjob_protocol.algorithms import Result, Traits
@@ -428,6 +429,8 @@ class ClientEvaluation(Answer):
     """Number of examples that the metrics count with, if lower than `examples`."""
     metrics: Metrics = Field(default_factory=dict)
     problem: ShortText | None = None
+    baseline: Baseline | None = Field(default=None, exclude_if=is_absent)
+    """With ``training.localBaseline``: the comparison with the model that the client has trained alone."""
 
 
 class Spread(Answer):
