@@ -86,24 +86,30 @@ class LoneModels:
         return sorted((int(match[1]), file) for match, file in matches if match)
 
 
-def read_alone(folder: Path, index: int) -> Params | None:
+def read_alone(folder: Path, index: int, last_round: int | None = None) -> Params | None:
     """Return the last whole model that a client has trained alone, in the form that its trainer takes.
 
     Args:
         folder: The job's state folder, which has the folders ``client-INDEX``.
         index: The client.
+        last_round: Leave out the trainings of later rounds.
 
     Returns:
         ``None`` if it has not trained alone.
 
     Raises:
-        DataError: A file cannot be read, or that training has given no model.
+        DataError: A file cannot be read, that training has given no model, or only later ones are kept.
     """
     models = LoneModels(folder / f"client-{index}")
-    if (model := models.latest()) is None:
+    before = None if last_round is None else last_round + 1
+    if (model := models.latest(before)) is None:
+        if models.latest() is not None:
+            found = f"the models in {models.folder} are of a later round than the job's model of round {last_round}"
+            raise DataError(f"{found}; a client keeps only those of its last two trainings, so use the final model")
         return None
     if model.problem is not None:
         raise DataError(f"client {index} has no model of its own: {model.problem}")
     layers = Folder(models.folder)
-    whole = model.params | (layers[max(layers)] if layers else {})
+    rounds = [number for number in layers if before is None or number < before]
+    whole = model.params | (layers[max(rounds)] if rounds else {})
     return {name: array.copy() for name, array in whole.items()}
