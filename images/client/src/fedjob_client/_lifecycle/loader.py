@@ -1,5 +1,6 @@
 """Import a job's trainer, and create it for a client: in a process of its own, on a host, at a member or in a trial."""
 
+import copy
 import hashlib
 import os
 import sys
@@ -9,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from types import ModuleType
-from typing import Final, TypeAlias
+from typing import Final, Self, TypeAlias
 
 from fedjob_client._lifecycle.base_cache import BaseCache
 from fedjob_client._lifecycle.generators import AfterImport, FirstStates
@@ -88,6 +89,13 @@ class TrainerLoader:
         import_algorithm(config, is_member=bool(settings.server_urls))  # last: it may be in the trainer's module
         self._model = None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
         self._declares_state = config.role is Role.TRAINER and bool(config.model.exclude or config.traits.keeps_memory)
+
+    def for_data_of(self, config: ClientConfig) -> Self:
+        """Return a loader with the same trainer and base, for a client of the job that has other data."""
+        other = copy.copy(self)
+        other._data = data = _data_of(config, is_member=bool(self._settings.server_urls))  # noqa: SLF001 - our own
+        other._provenance = ProvenanceTracker(config, data, self._settings)  # noqa: SLF001
+        return other
 
     def state_folder(self, config: ClientConfig) -> Path | None:
         """Return the folder of a client, if this process has a state directory."""
