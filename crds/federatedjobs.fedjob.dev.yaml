@@ -402,7 +402,7 @@ spec:
                     minimum: 1
                     maximum: 100000
                   updateType:
-                    description: 'Send updates with 16 bits (Float16) or 8 bits (Int8) for each value. Default: 32 bits.'
+                    description: 'Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits.'
                     type: string
                     enum:
                     - Float16

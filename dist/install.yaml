@@ -2160,7 +2160,7 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                   updateType:
                     description: 'Send updates with 16 bits (Float16) or 8 bits (Int8)
-                      for each value. Default: 32 bits.'
+                      for each weight. Default: 32 bits.'
                     enum:
                     - Float16
                     - Int8

@@ -105,6 +105,7 @@ def _job(subject, cell):
             "name": "patients" if cell.place == "member" else "table",
             "parameters": {} if subject.has_formula else outcome,
         },
+        training=subject.training,
         clientGroups=[*map(group, SITES)],
         evaluation={"modes": ["Clients"] if has_model else []},
         **({"privacy": {"secureAggregation": {}, "columns": columns}} if cell.sums == "masked" else {}),

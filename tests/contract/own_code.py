@@ -27,6 +27,21 @@ class Momentum:
         return {"loss": float(np.mean((self.data.test.x @ params["w"] - self.data.test.y) ** 2))}
 
 
+class Wide(Momentum):
+    """Has a matrix that is large enough to be rounded, whose column means are the weights."""
+
+    def init(self, seed):
+        return {"w": np.zeros((300, self.data.train.x.shape[1]), np.float32)}
+
+    def train(self, params, config):
+        step = super().train({"w": params["w"].mean(axis=0)}, config).delta["w"]
+        shares = np.random.default_rng(config.seed).uniform(0, 2, (300, 1))
+        return Update(delta={"w": shares * step}, num_examples=self.num_examples)
+
+    def evaluate(self, params, config):
+        return super().evaluate({"w": params["w"].mean(axis=0)}, config)
+
+
 class Cooling(Algorithm):
     """Asks for a mean and a sum at once, and sends the sites a state that grows."""
 

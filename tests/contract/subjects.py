@@ -20,6 +20,7 @@ class Subject:
     """The model whose outcome its tables have."""
     columns: tuple = ()
     """For ``privacy.columns``, besides or instead of the inputs of a cohort."""
+    training: dict = field(default_factory=dict)
 
     @property
     def has_formula(self):
@@ -54,6 +55,8 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     "Study with random intercepts": _study("ill ~ smoker + weight + (1 | .site)", {"name": "ill"}),
     "Study of an order": _study("ordered(ward, levels = c('main', 'east', 'west')) ~ smoker + weight", model="ordinal"),
     "trainer with state": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1}, "own_code:Momentum", {"SettingIgnored"}),
+    "8 bits": Subject("FedAvg", TRAITS["FedAvg"], {"clipNorm": 1}, "own_code:Wide", training={"updateType": "Int8"}),
+    "16 bits": Subject("Median", TRAITS["Median"], {}, "own_code:Wide", training={"updateType": "Float16"}),
     "own algorithm": Subject("own_code:Cooling", Traits()),
     "own analysis": Subject(
         "own_analysis:Quantiles",

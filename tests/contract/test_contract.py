@@ -56,5 +56,9 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
     else:
         if cell.sums == "masked":  # Newton's check needs the sites' own means, as docs/prediction.md says
             expected = expected | {"warnings": expected["warnings"] - {("SiteConfounds", 1)}}
+            expected["warnings"] |= {("UpdatesNotSmaller", 1)} if "updateType" in subject.training else set()
         assert promised(outcome) == expected | {"loss": pytest.approx(expected["loss"], abs=1e-9)}
         assert outcome.kills == (2 if cell.fate == "killed" else 0)
+        if "updateType" in subject.training and cell.sums == "plain":
+            last = outcome.folder.rounds()[-1]
+            assert max(item.bytes for item in last.contributors) < 0.55 * last.model_bytes

@@ -17,6 +17,7 @@ from fedjob_protocol.round import RoundState
 from fedjob_protocol.sums import NamedSums
 from fedjob_protocol.tables.fit import Fit
 from fedjob_protocol.tables.summary import TableSurvey
+from fedjob_protocol.training import UpdateType
 from fedjob_protocol.wire import (
     MAX_METRIC_NAME,
     MAX_METRICS,
@@ -268,6 +269,8 @@ class RoundSpec(Message):
     """True if participants share a program, which may upload their partial sum."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
     """Secure sums and differential privacy. An older aggregator refuses the field, and so the job."""
+    update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
+    """The type that tensors of an update may have instead of float32. An older aggregator refuses the field."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "RoundSpec":

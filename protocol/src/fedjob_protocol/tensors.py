@@ -16,7 +16,7 @@ The safetensors library is not used: it writes metadata in random order, which w
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property, lru_cache
@@ -49,27 +49,37 @@ OTHER_DTYPES: Final = frozenset(
     {"BOOL", "U8", "I8", "U16", "I16", "U32", "I32", "U64", "I64", "F16", "BF16", "C64", "F4"}
     | {"F6_E2M3", "F6_E3M2", "F8_E4M3", "F8_E5M2", "F8_E8M0", "F8_E4M3FNUZ", "F8_E5M2FNUZ"}
 )
-"""Valid dtypes beyond `DType`; refused as `ErrorCode.WRONG_DTYPE` instead of malformed."""
+"""Valid dtypes that no model has; refused as `ErrorCode.WRONG_DTYPE` instead of malformed."""
 
 Array: TypeAlias = npt.NDArray[np.float32] | npt.NDArray[np.float64]
 Block: TypeAlias = bytes | bytearray | memoryview
 
 
 class DType(StrEnum):
-    """Types of tensors that can be averaged."""
+    """Types of tensors that can be averaged. Only an update has the narrow ones, see `fedjob_protocol._narrow`."""
 
     F32 = "F32"
     F64 = "F64"
+    F16 = "F16"
+    I8 = "I8"
 
     @property
     def numpy(self) -> np.dtype[Any]:
         """The little-endian NumPy type."""
-        return np.dtype("<f4") if self is DType.F32 else np.dtype("<f8")
+        return _NUMPY_TYPES[self]
 
     @property
     def bytes(self) -> int:
         """Size of one element."""
-        return 4 if self is DType.F32 else 8
+        return _NUMPY_TYPES[self].itemsize
+
+
+_NUMPY_TYPES: Final[Mapping[DType, np.dtype[Any]]] = {
+    DType.F32: np.dtype("<f4"),
+    DType.F64: np.dtype("<f8"),
+    DType.F16: np.dtype("<f2"),
+    DType.I8: np.dtype("i1"),
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -221,8 +231,8 @@ def header_end(prefix: Block, total_bytes: int, *, max_header_bytes: int = MAX_H
     return LENGTH_BYTES + length
 
 
-def parse_header(header: Block, total_bytes: int) -> Header:
-    """Validate a file's first bytes, exactly up to `header_end`, against its length.
+def parse_header(header: Block, total_bytes: int, *, narrow: Collection[DType] = ()) -> Header:
+    """Validate a file's first bytes, exactly up to `header_end`, against its length. ``narrow`` allows further types.
 
     Raises:
         Refusal: ``malformed-weights``, ``wrong-dtype`` or ``too-large``.
@@ -232,7 +242,7 @@ def parse_header(header: Block, total_bytes: int) -> Header:
     if len(entries) > MAX_TENSORS:
         raise Refusal(ErrorCode.TOO_LARGE, f"the file has {len(entries)} tensors, the limit is {MAX_TENSORS}")
     placements = sorted(
-        (_placement(name, entry) for name, entry in entries.items()), key=lambda item: (item.begin, item.end)
+        (_placement(name, entry, narrow) for name, entry in entries.items()), key=lambda item: (item.begin, item.end)
     )
     _check_tiling(placements, total_bytes - len(header))
     return Header(
@@ -295,11 +305,11 @@ def _metadata(value: Any) -> Mapping[str, str]:
     return value
 
 
-def _placement(name: str, entry: Any) -> Placement:
+def _placement(name: str, entry: Any, narrow: Collection[DType]) -> Placement:
     _check_name(name)
     if not isinstance(entry, dict) or entry.keys() != {"dtype", "shape", "data_offsets"}:
         raise _malformed(f"tensor {quote(name)} must have exactly dtype, shape and data_offsets")
-    spec = TensorSpec(name=name, dtype=_dtype(name, entry["dtype"]), shape=_shape(name, entry["shape"]))
+    spec = TensorSpec(name=name, dtype=_dtype(name, entry["dtype"], narrow), shape=_shape(name, entry["shape"]))
     offsets = entry["data_offsets"]
     if not _are_counts(offsets) or len(offsets) != 2 or offsets[1] - offsets[0] != spec.nbytes:
         raise _malformed(
@@ -309,8 +319,8 @@ def _placement(name: str, entry: Any) -> Placement:
     return Placement(spec=spec, begin=offsets[0], end=offsets[1])
 
 
-def _dtype(name: str, value: Any) -> DType:
-    if value in (DType.F32, DType.F64):
+def _dtype(name: str, value: Any, narrow: Collection[DType]) -> DType:
+    if value in (DType.F32, DType.F64, *narrow):
         return DType(value)
     if isinstance(value, str) and value in OTHER_DTYPES:
         raise _wrong_dtype(name, value)

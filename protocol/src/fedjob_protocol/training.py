@@ -53,7 +53,7 @@ class TrainingSettings(Message):
     gradient_accumulation: Annotated[int, Whole(1, 100_000)] | None = Field(default=None, exclude_if=is_absent)
     """With PyTorch: batches whose gradients make one step. Default 1."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
-    """Send updates with 16 bits (Float16) or 8 bits (Int8) for each value. Default: 32 bits."""
+    """Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits."""
     local_baseline: StrictBool | None = Field(default=None, exclude_if=is_absent)
     """Each client also trains a model alone, which stays with it; the report compares the two. Default false."""
 

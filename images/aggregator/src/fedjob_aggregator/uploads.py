@@ -8,7 +8,7 @@ import asyncio
 import math
 import os
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -19,6 +19,7 @@ import numpy as np
 import numpy.typing as npt
 from pydantic import BaseModel, ConfigDict, Field, Json
 
+from fedjob_aggregator._narrow_uploads import NarrowCheck
 from fedjob_aggregator.aggregation._totals import masked_bytes
 from fedjob_aggregator.aggregation.accumulator import KernelChoice
 from fedjob_aggregator.aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
@@ -26,6 +27,7 @@ from fedjob_aggregator.rounds.machine import Attempt, TaskReference, weight
 from fedjob_aggregator.storage.disk import Sink, StagingArea
 from fedjob_aggregator.sum_uploads import MaskedVerifier, SumVerifier, check_digest
 from fedjob_protocol import sums
+from fedjob_protocol._narrow import DTYPES
 from fedjob_protocol.accumulator import Kernels, largest_value
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
 from fedjob_protocol.algorithms._layout import Layout
@@ -257,11 +259,12 @@ class Verifier:
     """Verifies one body while it arrives.
 
     Errors in the content are reported only at the end, and only if the digest is right: otherwise a bit that flipped in
-    transit could look like a NaN, and the client would count as failed.
+    transit could look like a NaN, and the client would count as failed. ``narrow`` has the types that a tensor may
+    have instead of float32.
     """
 
-    def __init__(self, check: Check, total_bytes: int) -> None:
-        self._check = check
+    def __init__(self, check: Check, total_bytes: int, narrow: Collection[DType] = ()) -> None:
+        self._check, self._narrow = NarrowCheck(check) if narrow else check, narrow
         self._total_bytes = total_bytes
         self._digest = Digest("xxh3-128")
         self._head = bytearray()
@@ -313,7 +316,7 @@ class Verifier:
             )
         if len(self._head) < end:
             return block[:0]
-        header = parse_header(memoryview(self._head)[:end], self._total_bytes)
+        header = parse_header(memoryview(self._head)[:end], self._total_bytes, narrow=self._narrow)
         self._check.header(header)
         self._header = header
         self._head = bytearray()
@@ -492,7 +495,9 @@ class UploadReceiver:
         async with self._turn(client, incoming):
             started = time.monotonic()
             check = self._check(attempt.spec, examples)
-            header, staged = await self._verified(headers.digest, Verifier(check, length), length, body, incoming)
+            kind = attempt.spec.update_type
+            verifier = Verifier(check, length, [DTYPES[kind]] if kind and attempt.round else [])
+            header, staged = await self._verified(headers.digest, verifier, length, body, incoming)
         participant = attempt.participants[client]
         update = Contribution(
             client=client,

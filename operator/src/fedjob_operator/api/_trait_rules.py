@@ -131,6 +131,16 @@ TRAINING_RULES: Final = (
     ),
     Rule(lambda traits: not traits.trains, _weights, "counts all rows alike; remove it"),
     Rule(
+        lambda traits: not traits.trains,
+        _field("training.updateType", lambda spec: spec.training.update_type),
+        "sends exact sums, which are never rounded; remove it",
+    ),
+    Rule(
+        lambda traits: traits.trains and traits.keeps_memory,
+        _field("training.updateType", lambda spec: spec.training.update_type),
+        "keeps arrays at the clients, which would drift from the rounded ones that they send; remove it, or use FedAvg",
+    ),
+    Rule(
         lambda traits: traits.stops_itself,
         _field("evaluation.periodRounds", lambda spec: spec.evaluation.period_rounds > 1),
         "stops by itself, so its last round could go unevaluated; remove it",

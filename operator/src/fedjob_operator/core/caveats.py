@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob_operator.api.resolve import has_formula, takes_mean, traits
+from fedjob_operator.api.resolve import has_formula, is_secure, takes_mean, traits
 from fedjob_operator.api.spec import FederatedJobSpec
 from fedjob_operator.api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator.api.types import ObjectiveMode
@@ -68,6 +68,9 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
         yield "UpdateNotDelivered", f"round {record.round} lacks the update of {transfers}"
     if f": {Reason.TRANSFER_FAILED}: " in (problem := record.evaluation_problem or ""):
         yield "EvaluationNotDelivered", with_remedy(f"the evaluation of round {record.round} is incomplete: {problem}")
+    if record.round and job.spec.training.update_type and is_secure(job.spec):
+        found = "spec.training.updateType rounds the updates, but a secure sum has 8 bytes for each value of any type"
+        yield "UpdatesNotSmaller", f"{found}; remove it, unless you compare this job with one without secure sums"
     yield from doubts(job, record)
     yield from fine_tuning_warnings(job, record)
     yield from site_warnings(job, record)

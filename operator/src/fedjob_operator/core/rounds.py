@@ -627,6 +627,7 @@ def _open_action(context: Context, current: CurrentRound) -> OpenRound:
         survey=pooled(context)[0] if is_init else None,
         has_hosts=has_hosts(spec),
         privacy=client_privacy(spec),
+        update_type=spec.training.update_type,
     )
     return OpenRound(pod=context.leader, round=current.number, spec=body)
 

@@ -9,6 +9,7 @@ from typing import TypeAlias
 import numpy as np
 
 from fedjob_aggregator.storage.disk import Sink
+from fedjob_protocol._narrow import is_narrow, weighted_pieces
 from fedjob_protocol.accumulator import Values
 from fedjob_protocol.partial_sums import SumEntry
 from fedjob_protocol.strategies.strategy import Floats
@@ -47,12 +48,15 @@ def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[
     """Yield the float32 values of an update piece by piece, each with the index of its first element.
 
     Args:
-        upload: An update with exactly the tensors of the model, in float32 and in any order.
+        upload: An update with exactly the tensors of the model, in float32 and in any order, or a narrow one.
         begins: `flat_begins` of the model.
 
     Raises:
         OSError: The upload cannot be read again.
     """
+    if any(map(is_narrow, upload.header.schema.tensors)):
+        yield from weighted_pieces(upload.header, upload.staged.blocks)
+        return
     data_begin = upload.header.data_begin
     # Tensors that follow one another in the file as well as in the model are read as one.
     weighted = (item for item in upload.header.placements if item.spec.dtype is DType.F32)

@@ -10,7 +10,9 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_client.local._description import described
+from fedjob_client.local._narrowing import narrow_tensors, narrowed
 from fedjob_client.local._site import ClientSite
+from fedjob_client.local.encoding import EncodedUpdate, arrays_of
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, _train_once, checked_params
 from fedjob_client.trainer import Array, Params, Trainer
@@ -30,7 +32,7 @@ from fedjob_protocol.seeds import init_seed, training_seed
 from fedjob_protocol.strategies.strategy import Finding
 from fedjob_protocol.tables.fit import FitState
 from fedjob_protocol.tables.preparation import Preparation
-from fedjob_protocol.tensors import decode
+from fedjob_protocol.tensors import DType
 from fedjob_protocol.training import TrainingConfig
 
 _DEFAULT_TRAINING: Final = TrainingConfig()
@@ -71,11 +73,9 @@ def run_rounds(
             state, counted = restored(traits, number, model, arrays, base.metadata, preparation)
             step, answers, weights = RoundStep(algorithm, state.replace(statistics=statistics), counted), {}, {}
             for index in sorted(participants(number)) if participants else range(len(trainers)):
-                upload = _site(trainers[index], base, number, index, training, Path(folder)).answer(
-                    algorithm, number, ""
-                )
+                upload = _answer(algorithm, trainers[index], base, number, index, training, Path(folder))
                 if upload.examples or not step.layout.keeps_updates:
-                    answers[index] = dict(decode(b"".join(upload.blocks))[0])
+                    answers[index] = arrays_of(upload, DType.F64) | arrays_of(upload, DType.F32)
                     weights[index] = upload.examples if weighting is Weighting.EXAMPLES else min(upload.examples, 1)
             after = step.finish(Totals(_totals(step.layout, answers, weights, clip_norm), weights, len(trainers)))
             metadata = {**after.metadata, ROUND_KEY: str(number)}
@@ -91,13 +91,21 @@ def has_ended(state: State) -> bool:
     return state.conclusion is not None or (state.fit is not None and state.fit.state is not FitState.MOVING)
 
 
-def _site(
-    trainer: Trainer, base: LoadedModel, number: int, index: int, training: TrainingConfig, folder: Path
-) -> ClientSite:
+def _answer(
+    algorithm: Algorithm,
+    trainer: Trainer,
+    base: LoadedModel,
+    number: int,
+    index: int,
+    training: TrainingConfig,
+    folder: Path,
+) -> EncodedUpdate:
     config = training.model_copy(update={"seed": training_seed(seed=training.seed, round_number=number, index=index)})
     task = TrainTask.model_construct(config=config)  # type: ignore[call-arg]  # nothing is fetched or sent
     train = partial(_train_once, trainer, base, number, task, TrainingProgress())
-    return ClientSite(trainer, base, train, index=index, folder=folder / str(index))
+    names = narrow_tensors(trainer, base.params, config, algorithm.traits)
+    site = ClientSite(trainer, base, train, index=index, folder=folder / str(index))
+    return narrowed(site.answer(algorithm, number, ""), base.params, names, config)
 
 
 def _read(tensors: Tensors) -> Params:

@@ -1,21 +1,19 @@
 """Add the updates of a party's clients to its input, with the aggregator's own arithmetic."""
 
-from functools import partial
-
 import numpy as np
 
-from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.local._folding import clipping_of, fold_update, largest_of
+from fedjob_client.local.encoding import EncodedUpdate, arrays_of, schema_of
 from fedjob_client.secure.inputs import Input
 from fedjob_client.trainer import Params
-from fedjob_protocol.accumulator import Accumulator, NumpyKernels, Values, largest_value
+from fedjob_protocol.accumulator import Accumulator
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, SumRule
-from fedjob_protocol.clipping import clipping, fold_scaled
 from fedjob_protocol.fixed_point import SUM_LIMIT, fitting
 from fedjob_protocol.partial_sums import ROUNDING, SUM_TYPE
 from fedjob_protocol.privacy.masks import wide_bytes, wide_sum
 from fedjob_protocol.privacy.settings import most_spent
 from fedjob_protocol.sums import LARGEST, to_fixed
-from fedjob_protocol.tensors import TensorSchema, decode
+from fedjob_protocol.tensors import DType, TensorSchema
 
 
 class TooLargeError(Exception):
@@ -51,13 +49,9 @@ class UpdateSum:
         """
         if update.examples > MAX_EXAMPLES:
             raise TooLargeError(f"it claims more than {MAX_EXAMPLES} examples")
-        file = b"".join(update.blocks)
-        arrays = decode(file)[0]
-        exact = {name: array for name, array in arrays.items() if array.itemsize == 8}
-        wide = self._with_exact(exact)
-        if weighted := {name: array for name, array in arrays.items() if name not in exact}:
-            begin = len(update.blocks[0]) + sum(array.nbytes for array in exact.values())
-            self._add_weighted(weighted, np.frombuffer(file, dtype="<f4", offset=begin), update.examples)
+        wide = self._with_exact(arrays_of(update, DType.F64))
+        if weighted := [spec for spec in schema_of(update).tensors if spec.dtype is DType.F32]:
+            self._add_weighted(update, TensorSchema.of(weighted))
         self._wide = wide
         self._examples[client], self._reports[client], self._terms = update.examples, update.report, terms
         self._spending = most_spent([self._spending, update.report.spending])
@@ -86,20 +80,17 @@ class UpdateSum:
         data = wide_bytes(to_fixed(value) for array in arrays.values() for value in array.ravel().tolist())
         return wide_sum(self._wide, data) if self._wide else data
 
-    def _add_weighted(self, arrays: Params, values: Values, examples: int) -> None:
-        rule, kernels, weight = self._rule, NumpyKernels(), self._rule.weight(examples)
-        factor, _ = clipping([values], rule.clip_norm)
+    def _add_weighted(self, update: EncodedUpdate, schema: TensorSchema) -> None:
+        rule, weight = self._rule, self._rule.weight(update.examples)
+        factor, _ = clipping_of(update, rule)
         most, growth = fitting(weight, rule.participants, rule.scale_bits), factor * ROUNDING if factor < 1 else 1
-        if largest_value(kernels, values) * growth > most:
+        if largest_of(update) * growth > most:
+            arrays = arrays_of(update, DType.F32)
             name = max(arrays, key=lambda name: float(np.abs(arrays[name]).max(initial=0)))
             found = f"tensor {name!r} changes by more than {most:.4g}, which a secure sum cannot hold"
             raise TooLargeError(f"{found}; lower the learning rate, scale the features, or use weighting Uniform")
         if self._accumulator is None:
-            self._accumulator = Accumulator(TensorSchema.of_arrays(arrays))
+            self._accumulator = Accumulator(schema)
             self._accumulator.add(0, np.frombuffer(self._data, dtype=SUM_TYPE))
             self._data = b""
-        fold = partial(self._accumulator.fold, kernels, scale_bits=rule.scale_bits, weight=weight)
-        if factor < 1.0:
-            fold_scaled(fold, 0, values, factor)
-        else:
-            fold(0, values)
+        fold_update(self._accumulator, update, rule, factor)

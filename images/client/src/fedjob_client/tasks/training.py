@@ -16,6 +16,7 @@ from fedjob_client.differential.records import NoisyTrainer, NoisyUpdate
 from fedjob_client.differential.support import check_settings, loop_for
 from fedjob_client.differential.tables import check_preparation
 from fedjob_client.errors import NonFiniteError
+from fedjob_client.local._narrowing import narrow_tensors, narrowed
 from fedjob_client.local.encoding import EncodedUpdate
 from fedjob_client.local.model_files import LoadedModel
 from fedjob_client.local.training import TrainingProgress, announced_examples, hardware, initial, train, trainer_backend
@@ -74,7 +75,10 @@ def train_for(
     job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
     """Train as `fedjob_client.local.training.train` does. In a private job, the report tells nothing about the data."""
+    names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
     update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
+    # After any noise or clipping. Whoever adds the update clips it again, so rounding cannot exceed the bound.
+    update = narrowed(update, base.params, names, task.config)
     report = with_state(update.report, job.keeper.summary())
     report = report.model_copy(update={"meaning": meaning}) if meaning else report
     report = job.provenance.added_to(report, round_number) if job.provenance else report

@@ -7,11 +7,11 @@ a budget. A client whose result is gone, or cannot be taken out of a sum, trains
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.local.encoding import EncodedUpdate, schema_of
 from fedjob_client.tasks._delivery.partial_sum import PartialSum
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_protocol.aggregator_api import SumRule
-from fedjob_protocol.tensors import TensorSchema, parse_header
+from fedjob_protocol.tensors import TensorSchema
 
 SINGLES_BYTES: Final = 128 << 20
 """Memory for single updates that wait, and as much for those that are delivered."""
@@ -60,7 +60,7 @@ class Outbox:
         if client not in self.missing:
             return
         if self._rule is not None and tensors is not None and isinstance(result, EncodedUpdate):
-            target = self.open or PartialSum(parse_header(result.blocks[0], result.size).schema, self._rule)
+            target = self.open or PartialSum(schema_of(result), self._rule)
             try:
                 is_added = target.add(client, result)
             except MemoryError:  # a part of the update may be in the sum

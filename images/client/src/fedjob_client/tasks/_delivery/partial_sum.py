@@ -1,14 +1,12 @@
 """Fold the updates of a host's clients as the aggregator would, and encode their sum."""
 
-from functools import partial
-
 import numpy as np
 
+from fedjob_client.local._folding import clipping_of, fold_update, largest_of
 from fedjob_client.local.encoding import EncodedUpdate, encoded_bytes
 from fedjob_client.tasks.transfer import training_header
-from fedjob_protocol.accumulator import Accumulator, NumpyKernels, largest_value
+from fedjob_protocol.accumulator import Accumulator
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, SumRule, TrainingReport
-from fedjob_protocol.clipping import clipping, fold_scaled
 from fedjob_protocol.fixed_point import LARGEST, fitting
 from fedjob_protocol.partial_sums import SUM_TYPE, SumEntries, SumEntry
 from fedjob_protocol.tensors import TensorSchema
@@ -24,17 +22,12 @@ class PartialSum:
 
     def add(self, client: int, update: EncodedUpdate) -> bool:
         """Add an update. Return ``False`` if it exceeds the sums, so that the aggregator has to judge it alone."""
-        rule, kernels = self.rule, NumpyKernels()
-        values, weight = np.frombuffer(b"".join(update.blocks[1:]), dtype="<f4"), rule.weight(update.examples)
-        most = min(fitting(weight, rule.participants, rule.scale_bits), LARGEST)
-        if update.examples > MAX_EXAMPLES or largest_value(kernels, values) > most:
+        rule = self.rule
+        most = min(fitting(rule.weight(update.examples), rule.participants, rule.scale_bits), LARGEST)
+        if update.examples > MAX_EXAMPLES or largest_of(update) > most:
             return False
-        factor, norm = clipping([values], rule.clip_norm)
-        fold = partial(self.accumulator.fold, kernels, scale_bits=rule.scale_bits, weight=weight)
-        if factor < 1.0:
-            fold_scaled(fold, 0, values, factor)
-        else:
-            fold(0, values)
+        factor, norm = clipping_of(update, rule)
+        fold_update(self.accumulator, update, rule, factor)
         self.entries[client] = SumEntry(
             client=client,
             examples=update.examples,

@@ -8,7 +8,7 @@ from typing import Final
 from typing_extensions import override
 
 from fedjob_client.differential.records import proof_of
-from fedjob_client.local.encoding import EncodedUpdate
+from fedjob_client.local.encoding import EncodedUpdate, schema_of
 from fedjob_client.site._outgoing import Outgoing
 from fedjob_client.tasks._delivery.interface import Delivery, now
 from fedjob_client.tasks._delivery.outbox import Outbox
@@ -16,10 +16,11 @@ from fedjob_client.tasks._giving_up import upload_failure
 from fedjob_client.tasks.machine import TrainerFailed
 from fedjob_client.tasks.metrics import MetricsRecorder
 from fedjob_client.tasks.transfer import Transfer, TransferError
+from fedjob_protocol._narrow import DTYPES
 from fedjob_protocol._step_api import EACH_CLIENT, StepTask
 from fedjob_protocol.client_api import Destination, TaskState
 from fedjob_protocol.errors import INVALID_CONTENT, ErrorCode
-from fedjob_protocol.tensors import TensorSchema, parse_header
+from fedjob_protocol.partial_sums import SUM_BYTES
 from fedjob_protocol.wire import MAX_MESSAGE
 
 SUM_SECONDS: Final = 2.0
@@ -128,7 +129,6 @@ class PartialSums(SingleUploads):
     ) -> None:
         super().__init__(task, transfer, recorder, about)
         self._pace, self._sent_at = pace, now()
-        self._tensors: TensorSchema | None = None
 
     @property
     @override
@@ -140,12 +140,13 @@ class PartialSums(SingleUploads):
 
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
-        self._outbox.direct(clients, task.sum_rule if task.sum_url else None)
+        kind = task.config.update_type if task.config else None
+        are_singles_smaller = kind is not None and len(clients) * DTYPES[kind].bytes <= SUM_BYTES
+        self._outbox.direct(clients, task.sum_rule if task.sum_url and not are_singles_smaller else None)
 
     @override
     async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
-        self._tensors = self._tensors or parse_header(result.blocks[0], result.size).schema
-        self._outbox.add(client, result, self._tensors)
+        self._outbox.add(client, result, schema_of(result))
 
     @override
     async def send(self, seconds: float) -> None:
