@@ -8,6 +8,7 @@ from PIL import Image
 from fedjob_client._lifecycle.data_files import DataFiles
 from fedjob_client.checks._rehearsal import survey_here
 from fedjob_client.checks.shares import survey as count_shares
+from fedjob_client.data import _picture_listing
 from fedjob_client.data._offer import Offer, OfferedData
 from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsError, public_message
 from fedjob_client.tables._example_table import ExampleTable
@@ -262,3 +263,37 @@ def test_differential_privacy_needs_classes_and_refuses_patients_and_metrics_of_
 def test_a_model_for_arrays_is_refused(tmp_path):
     with pytest.raises(SettingsError, match="model mlp: cannot read the data set images; use image-classifier"):
         client(DataConfig(name="images", path=str(folders(tmp_path))), trainer=None, model=ModelConfig(name="mlp"))
+
+
+def divided_sites(root, **parameters):
+    parts = (PartitionConfig(scheme="IID", index=index, count=3, seed=1) for index in range(3))
+    configs = (DataConfig(name="images", path=str(root), parameters=parameters, partition=part) for part in parts)
+    return {str(index): client(config) for index, config in enumerate(configs)}
+
+
+@pytest.mark.parametrize("has_test_path", [False, True])
+def test_the_clients_of_a_partition_decode_each_picture_once_and_count_the_unreadable(
+    tmp_path, monkeypatch, has_test_path
+):
+    root, opened, check = folders(tmp_path / "all", count=40), [], _picture_listing.check_picture
+    parameters = {"testPath": str(folders(tmp_path / "held"))} if has_test_path else {}
+    files = sorted(tmp_path.rglob("*.png"))
+    for file in files[::4]:
+        file.write_bytes(file.read_bytes()[:45])
+    monkeypatch.setattr(_picture_listing, "check_picture", lambda path, most: opened.append(path) or check(path, most))
+    sites = divided_sites(root, **parameters)
+    survey, _ = survey_here(sites)
+    assert sorted(opened) == files
+    assert sum(site.summary.unreadable or 0 for site in survey.sites) == len(files[::4])
+    read = [item for site in sites.values() for item in (*site.dataset.train.x, *site.dataset.test.x)]
+    assert len(read) == len(files) - len(files[::4])
+    # An evaluator has no partition, and must not score the model on pictures that a client trains on.
+    held_out = set().union(*(names(site.dataset.test) for site in sites.values()))
+    assert names(alone("images", root, **parameters).test) == held_out
+
+
+def test_a_partition_without_a_readable_picture_is_refused(tmp_path):
+    for file in folders(tmp_path).rglob("*.png"):
+        file.write_bytes(b"DICM")
+    with pytest.raises(DataError, match="no picture that can be read"):
+        divided_sites(tmp_path)

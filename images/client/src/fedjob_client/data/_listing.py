@@ -26,7 +26,7 @@ class Listing:
     has_patients: bool = False
     """False if `groups` only joins the rows of one picture."""
     is_usable: Array
-    """False for a picture that cannot be read, or an empty text."""
+    """False for a picture that was found unreadable, or an empty text."""
     is_held_out: Array | None = None
     """Set if folders say so."""
     files: tuple[str, ...] = ()

@@ -4,7 +4,7 @@ import logging
 import re
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -56,15 +56,15 @@ class _Pictures:
 
 
 def list_pictures(
-    path: Path, settings: ImagesParameters, offer: Offer | None, *, threads: int = 1, only_held_out: bool = False
+    path: Path, settings: ImagesParameters, offer: Offer | None, *, only_held_out: bool = False
 ) -> Listing:
-    """Decode every picture once, so that none fails in a round; raise `ClientError` if they cannot be used."""
+    """List pictures without opening them, which `checked` does; raise `ClientError` if they cannot be used."""
     if offer and "groupPattern" in offer.chosen:  # it could search the names, or never end
         raise RefusedError("data: only the site's policy may set groupPattern; remove it from the job")
     if not path.exists():
         raise DataError(f"{path}: there is no such folder or file; correct data.path")
     if path.is_dir() and not any(path.glob("*.parquet") if settings.file is not None else ()):
-        return _of_folder(path, settings, threads, only_held_out=only_held_out)
+        return _of_folder(path, settings, only_held_out=only_held_out)
     usual = [*FILE_NAMES, *LABEL_NAMES]
     records = Records(path, settings, offer, [settings.file, settings.label, settings.group, *usual])
     file, label, group = columns_of(records, settings)
@@ -75,7 +75,7 @@ def list_pictures(
     copy_folder_of(path)
     pictures = _Pictures(*locate(path.absolute(), names), settings.max_pixels)
     keys = keys_of(composed(name).replace("\\", "/") for name in names)
-    listing = Listing(
+    return Listing(
         table=table,
         label=column,
         read=pictures,
@@ -85,10 +85,9 @@ def list_pictures(
         is_usable=np.ones(table.rows, bool),
         files=tuple(f"{pictures.folder}/{name}" if name[:1] != "/" else name for name in pictures.paths if name),
     )
-    return _checked(listing, pictures, threads)
 
 
-def _of_folder(path: Path, settings: ImagesParameters, threads: int, *, only_held_out: bool) -> Listing:
+def _of_folder(path: Path, settings: ImagesParameters, *, only_held_out: bool) -> Listing:
     if settings.group is not None and settings.group_pattern is None:
         problem = "a folder has no column for data.parameters.group; find the patient in the paths with groupPattern"
         raise ColumnError(f"{path}: {problem}", problem)
@@ -103,7 +102,7 @@ def _of_folder(path: Path, settings: ImagesParameters, threads: int, *, only_hel
     with naming(str(path)):
         table = interpreted(str(path), grid, form, wanted, folder.notes)
     pictures = _Pictures(path.absolute(), paths, settings.max_pixels)
-    listing = Listing(
+    return Listing(
         table=table,
         label=table.columns[key],
         read=pictures,
@@ -113,7 +112,6 @@ def _of_folder(path: Path, settings: ImagesParameters, threads: int, *, only_hel
         is_usable=np.ones(table.rows, bool),
         is_held_out=np.array([file.is_held_out for file in folder.files]) if folder.is_split else None,
     )
-    return _checked(listing, pictures, threads)
 
 
 def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) -> Array | None:
@@ -133,25 +131,29 @@ def _patients(source: Path, paths: Sequence[str], settings: ImagesParameters) ->
     return keys_of(map(value_key, patients))
 
 
-def _checked(listing: Listing, pictures: _Pictures, threads: int) -> Listing:
-    """Return a listing in which only the readable pictures are usable."""
-    source, rows = listing.table.source, range(len(pictures.paths))
+def checked(listing: Listing, rows: Array, threads: int) -> tuple[Array, tuple[str, ...]]:
+    """Decode some pictures, so that none fails in a round. Return the rows that cannot be read, and notes.
+
+    Raises:
+        ClientError: A picture is too large, or Pillow is missing.
+    """
+    source, pictures = listing.table.source, listing.read
+    assert isinstance(pictures, _Pictures)
 
     def check_some(start: int) -> list[str | int | None]:
         return [_check(source, pictures, row) for row in rows[start : start + _CHUNK]]
 
     with ThreadPoolExecutor(threads) as pool:  # an error cancels the chunks that have not begun
-        found = [each for chunk in pool.map(check_some, rows[::_CHUNK]) for each in chunk]
-    is_readable = np.array([not isinstance(each, str) for each in found])
-    unreadable = np.flatnonzero(~is_readable)
-    for row in unreadable[:_MAX_NAMED]:
-        _log.warning("%s is left out: it %s", text_of(pictures.folder / pictures.paths[row]), found[row])
+        found = [each for chunk in pool.map(check_some, range(0, len(rows), _CHUNK)) for each in chunk]
+    unreadable = np.flatnonzero([isinstance(each, str) for each in found])
+    for at in unreadable[:_MAX_NAMED]:
+        _log.warning("%s is left out: it %s", text_of(pictures.folder / pictures.paths[rows[at]]), found[at])
     if len(unreadable) > _MAX_NAMED:
         _log.warning("%s: %d further files are left out", source, len(unreadable) - _MAX_NAMED)
-    notes = listing.table.notes
+    notes: tuple[str, ...] = ()
     if max((each for each in found if isinstance(each, int)), default=255) <= _WHITE_OF_12_BITS:
         notes += ("the pictures with 16 bits use at most 12 of them, so they are read as almost black; rescale them",)
-    return replace(listing, table=replace(listing.table, notes=notes), is_usable=is_readable)
+    return rows[unreadable], notes
 
 
 def _check(source: str, pictures: _Pictures, row: int) -> str | int | None:

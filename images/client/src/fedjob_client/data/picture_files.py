@@ -25,6 +25,8 @@ SUFFIXES: Final = frozenset(
 )
 _WHITE: Final = {"I": 65535, "F": 1}
 """By the first letter of a mode with more than 8 bits."""
+_ALWAYS_CONVERTED: Final = ("L", "RGB", "RGBA")
+"""Modes whose conversion cannot fail, so that a check can leave it out."""
 
 
 class UnreadablePictureError(DataError):
@@ -50,6 +52,10 @@ def check_picture(source: Path, max_pixels: int) -> int | None:
     """Raise what `read_picture` would, at a lower cost. Of a picture with 16 bits, return the lightest result."""
     with _opened(source, max_pixels) as picture:
         picture.draft(None, (1, 1))  # a JPEG is still read to its end
+        if picture.mode in _ALWAYS_CONVERTED and "transparency" not in picture.info:
+            picture.load()
+            _turn(picture)
+            return None
         plain = _plain(picture)
         return int(np.asarray(plain).max()) if picture.mode[0] == "I" else None
 

@@ -59,6 +59,8 @@ class ExampleRows(Rows):
 class ExampleTable(SiteTable):
     """Lists and checks a client's pictures or texts; with ``threads``, several pictures at a time.
 
+    With a partition, it decodes only the pictures of its own part.
+
     Raises:
         ClientError: They cannot be read, or do not fit the settings.
     """
@@ -74,6 +76,7 @@ class ExampleTable(SiteTable):
         self._own, self._threads = cast("ImagesParameters | TextsParameters", own), threads
         self.settings = TableParameters(classes=own.classes, held_out=own.held_out, test_path=own.test_path)
         self._offer, self._model, self._traits, self.features = offer_of(config), None, model_traits(None), []
+        self._checks_own_part = config.name == IMAGES and config.partition is not None and config.partition.count > 1
         self.train, self.test, self.without_label, self.unreadable = results.once("rows", self._listed)
         self._whole, self.design = (self.train, self.test), self._designed()
         if self._offer is None:
@@ -85,6 +88,8 @@ class ExampleTable(SiteTable):
             self.test = replace(self.test, numbers=self.test.numbers[test.of(scheme)])
             if scheme.index:
                 self.without_label = self.unreadable = 0  # the first client counts them
+            if self._checks_own_part:
+                self.train, self.test, self.unreadable = results.once(("readable", scheme.index), self._readable_part)
 
     @property
     @override
@@ -131,11 +136,14 @@ class ExampleTable(SiteTable):
 
     def _list(self, path: Path, *, only_held_out: bool = False) -> ExampleRows:
         # These import pyarrow, which has to wait until after a fork.
-        from fedjob_client.data._picture_listing import list_pictures  # noqa: PLC0415
+        from fedjob_client.data._picture_listing import checked, list_pictures  # noqa: PLC0415
         from fedjob_client.data.text_files import list_texts  # noqa: PLC0415
 
         if isinstance(self._own, ImagesParameters):
-            listing = list_pictures(path, self._own, self._offer, threads=self._threads, only_held_out=only_held_out)
+            listing = list_pictures(path, self._own, self._offer, only_held_out=only_held_out)
+            if not self._checks_own_part:
+                lost, notes = checked(listing, rows := np.arange(listing.table.rows), self._threads)
+                listing = replace(listing, table=_with_notes(listing.table, notes), is_usable=~np.isin(rows, lost))
         else:
             listing = list_texts(path, self._own, self._offer)
         table = _for_survey(listing)
@@ -148,7 +156,7 @@ class ExampleTable(SiteTable):
             raise ColumnError(f"{path}: {problem}", f"its data {problem.replace('has', 'have', 1)}")
         if label.key and len(np.unique(label.values[numbers])) < len(label.levels):
             note = "a class has no example that can be read, so this site does not name it"
-            table = replace(table, notes=(*table.notes, note))
+            table = _with_notes(table, (note,))
         groups = listing.groups
         if groups is None:
             names = np.array([*label.levels, ""], object)[label.values.astype(int)]
@@ -173,6 +181,24 @@ class ExampleTable(SiteTable):
         without_label = sum(each.table.rows - len(each.numbers) for each in files) - unreadable
         return train, test, without_label, unreadable
 
+    def _readable_part(self) -> tuple[ExampleRows, ExampleRows, int]:
+        """Return this client's training and held-out pictures that can be read, and the number of the others."""
+        from fedjob_client.data._picture_listing import checked  # noqa: PLC0415 - as in _list
+
+        train, test = self.train, self.test
+        if train.listing is test.listing:
+            found = [checked(train.listing, np.union1d(train.numbers, test.numbers), self._threads)]
+        else:
+            found = [checked(rows.listing, rows.numbers, self._threads) for rows in (train, test)]
+        train, test = (
+            replace(rows, numbers=rows.numbers[~np.isin(rows.numbers, lost)], table=_with_notes(rows.table, notes))
+            for rows, (lost, notes) in ((train, found[0]), (test, found[-1]))
+        )
+        if len(self.train.numbers) and not len(train.numbers):
+            problem = "a client's part has no picture that can be read to train on; the site's log says more"
+            raise ColumnError(f"{train.table.source}: {problem}", problem)
+        return train, test, sum(len(lost) for lost, _ in found)
+
     def _limited(self) -> tuple[ExampleRows, ExampleRows]:
         first = self.train.numbers[limited(len(self.train.numbers), self.config.max_train_samples)]
         second = self.test.numbers[limited(len(self.test.numbers), self.config.max_test_samples)]
@@ -185,7 +211,9 @@ class ExampleTable(SiteTable):
                 problem = "the folder train, or the one beside it, has no picture that can be read in a class"
                 raise ColumnError(f"{whole.table.source}: {problem}; the site's log says more", problem)
         else:
-            is_held_out = held_out(whole.groups[whole.numbers], self._own.held_out)
+            # Unreadable pictures take part, so that an evaluator holds out the same ones as the clients of a partition.
+            rows = np.flatnonzero(~gaps(whole.label)) if self.config.name == IMAGES else whole.numbers
+            is_held_out = held_out(whole.groups[rows], self._own.held_out)[np.searchsorted(rows, whole.numbers)]
             if whole.listing.has_patients and self._own.held_out and not is_held_out.any():
                 problem = "all examples have the same patient, so none can be held out; correct data.parameters.group "
                 problem += "or groupPattern, or set heldOut to 0"
@@ -199,6 +227,10 @@ class ExampleTable(SiteTable):
         train, test = ((at.groups[at.numbers], coded(at.label, levels, at.numbers)) for at in (self.train, self.test))
         first, second = group_owners(train, test, scheme)
         return Parts(first, scheme.count), Parts(second, scheme.count)
+
+
+def _with_notes(table: Table, notes: tuple[str, ...]) -> Table:
+    return replace(table, notes=(*table.notes, *notes))
 
 
 def _for_survey(listing: Listing) -> Table:
