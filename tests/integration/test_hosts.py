@@ -45,6 +45,20 @@ def test_a_built_in_model_and_its_evaluation_by_clients(tmp_path):
 
 
 @slow
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"training": {"updateType": "Int8"}, "strategy": {"parameters": {"clipNorm": 0.2}}},
+        {"training": {"updateType": "Float16"}, "strategy": {"name": "FedNova"}},
+    ],
+    ids=["Int8", "Float16"],
+)
+def test_rounded_updates_alone_and_in_a_partial_sum(tmp_path, spec):
+    last = assert_same_results(tmp_path, clients=9, packings=(3, 9), **spec).rounds()[-1]
+    assert all(item.bytes < 0.7 * last.model_bytes for item in last.contributors)
+
+
+@slow
 @pytest.mark.parametrize("parameters", [{"clipNorm": 2}, {}], ids=["clipped", "unclipped"])
 def test_a_trainer_with_state_whose_updates_are_clipped_and_limited(tmp_path, parameters):
     (tmp_path / "uneven.py").write_text(UNEVEN, encoding="utf-8")

@@ -1,8 +1,10 @@
 """Each promise of the runner holds for a client and a host, with and without masks."""
 
 import asyncio
+import gc
 import os
 import threading
+import weakref
 from collections import Counter, deque
 from unittest import mock
 
@@ -66,12 +68,12 @@ class Process:
     def hang(self):
         return float(self.go.wait(WAIT_SECONDS))
 
-    def task(self, attempt=1, term=1, seconds=600, clients=None):
+    def task(self, attempt=1, term=1, seconds=600, clients=None, number=1):
         url, clients = "http://127.0.0.1/{client}", clients or self.clients
         place = {"bootId": "b", "uploadUrl": url, "failureUrl": url, "deadlineSeconds": seconds}
         return StepTask(
-            job_uid="job-1", round=1, clients=clients, origin=ORIGIN, config={"epochs": 2}, sum_url=url,
-            seeds={index: training_seed(seed=0, round_number=1, index=index) for index in clients},
+            job_uid="job-1", round=number, clients=clients, origin=ORIGIN, config={"epochs": 2}, sum_url=url,
+            seeds={index: training_seed(seed=0, round_number=number, index=index) for index in clients},
             sum_rule={"scaleBits": 30, "weighting": "Uniform", "participants": 9},
             destination={"term": term, "attempt": attempt, **place}, masked_attempt=attempt if self.is_masked else None,
         )  # fmt: skip
@@ -208,6 +210,28 @@ async def test_an_evaluation_outlasts_its_poll_and_leaves_the_update_alone(proce
         assert values == process.clients[::2]
     await process.run(attempt=2)
     assert (process.delivered, set(process.calls.values())) == (process.clients, {2})
+
+
+@pytest.mark.parametrize("process", ["single", "host"], indirect=True)
+async def test_a_large_update_makes_room_once_its_round_is_committed(process, monkeypatch):
+    monkeypatch.setattr(outbox, "SINGLES_BYTES", 1)
+    await process.run()
+    for number, calls in ((0, 2), (1, 4)):  # an evaluation each time, and a second training the last time
+        asked = {"round": number, "origin": ORIGIN | {"round": number}, "clients": process.clients}
+        await process.steps.answer(StepTask(job_uid="job-1", purpose="Evaluation", **asked), WAIT_SECONDS)
+        await process.run(attempt=2 + number)
+        assert (process.delivered, set(process.calls.values())) == (process.clients, {calls})
+
+
+async def test_the_next_round_frees_the_answers_without_the_garbage_collector(process):
+    await process.run()
+    delivery = weakref.ref(process.steps.round.delivery)
+    gc.disable()
+    try:
+        await process.steps.answer(process.task(number=2), WAIT_SECONDS)
+        assert delivery() is None
+    finally:
+        gc.enable()
 
 
 @pytest.mark.parametrize("fields", [{"purpose": "Survey"}, {"purpose": "Evaluation", "origin": ORIGIN}])

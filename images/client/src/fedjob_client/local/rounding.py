@@ -16,6 +16,8 @@ NOISE: Final = 100
 CONVERGED: Final = 1e-6
 """After round 1, an error below this share of a tensor's values only shows that the training has converged."""
 GRID: Final = 2.0**-SCALE_BITS
+BLOCK: Final = 1 << 16
+"""Elements that are rounded at a time, which needs several copies of them."""
 
 
 def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
@@ -25,12 +27,20 @@ def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
     found = []
     for name in suspects:
         steps, values = delta[name], base[name]
-        moved = (values + np.rint(steps.astype(np.float64) / GRID) * GRID).astype(values.dtype)
-        error, step = _largest(moved - values - steps), _largest(steps)
+        error, step = max(map(_error, _blocks(steps), _blocks(values))), _largest(steps)
         is_real = step > NOISE * float(np.finfo(values.dtype).eps) * largest
         if is_real and error > TOLERANCE * step and (round_number == 1 or error > CONVERGED * _largest(values)):
             found.append(name)
     return found
+
+
+def _error(steps: Array, values: Array) -> float:
+    moved = (values + np.rint(steps.astype(np.float64) / GRID) * GRID).astype(values.dtype)
+    return _largest(moved - values - steps)
+
+
+def _blocks(array: Array) -> list[Array]:
+    return np.split(array.reshape(-1), range(BLOCK, array.size, BLOCK))
 
 
 def _may_lose(steps: Array, values: Array) -> bool:
@@ -42,4 +52,4 @@ def _sample(array: Array) -> Array:
 
 
 def _largest(array: Array) -> float:
-    return float(np.abs(array).max(initial=0))
+    return float(max(array.max(initial=0), -array.min(initial=0)))

@@ -29,6 +29,7 @@ from fedjob_client.errors import (
     one_line,
 )
 from fedjob_client.gpu import named
+from fedjob_client.local._copies import SMALL_ELEMENTS, is_unshared, lent, make_own
 from fedjob_client.local._description import described
 from fedjob_client.local._site import ClientSite
 from fedjob_client.local.encoding import EncodedUpdate, encode_update, evenly_spaced
@@ -189,8 +190,6 @@ def _train_once(
     proximal_mu: float,
 ) -> tuple[Training, TrainingReport]:
     began = time.perf_counter()
-    # Copies, because the delta is taken to the original arrays, and the trainer may change its arguments.
-    params = {name: np.array(array) for name, array in base.params.items()}
     config = task.config.model_copy(update={"proximal_mu": proximal_mu}) if proximal_mu else task.config
     progress.round, progress.epochs = round_number, config.epochs
     settings = f"{config.epochs} epochs, batches of {config.batch_size}, learning rate {config.learning_rate:g}"
@@ -202,10 +201,13 @@ def _train_once(
         check_cancelled=progress.check_cancelled,
         correction=correction,
     )
-    update, unread = _watched_training(trainer, params, given)
+    update, unread = _watched_training(trainer, lent(trainer, base.params, "train"), given)
     seconds = time.perf_counter() - began
     progress.check_cancelled()
-    delta = delta_of(update, base.params)
+    delta, is_whole = _returned(update, base.params)
+    # Without the trainer's dict, the arrays that it has not kept can take their own differences.
+    update = Update(delta={}, num_examples=update.num_examples, metrics=update.metrics, step_sizes=update.step_sizes)
+    _subtract(delta, base.params if is_whole else None)
     metrics, left_out = finite_metrics(update.metrics if update.num_examples else {})
     if left_out:
         _log.warning("round %d: ignoring metrics that are not finite: %s", round_number, left_out)
@@ -288,10 +290,10 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Enco
     began = time.perf_counter()
     preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
     prepare(trainer, preparation)
-    checked = checked_params(trainer.init(task.seed))
+    params = checked_params(trainer.init(task.seed))
     if given is not None:
-        checked = fitted(trainer, given.params, checked)
-    params = {name: np.array(array) for name, array in checked.items()}  # the trainer may reuse its arrays
+        params = fitted(trainer, given.params, params)
+    make_own(params)
     seconds = time.perf_counter() - began
     report = TrainingReport(train_seconds=round(seconds, 6), machine=hardware(trainer_backend(trainer)))
     description = described(trainer, params)
@@ -321,9 +323,8 @@ def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[
     if not callable(getattr(trainer, "evaluate", None)):
         raise TrainerError(f"trainer {type(trainer).__name__} has no method evaluate")
     prepare(trainer, model.preparation)
-    params = {name: np.array(array) for name, array in model.params.items()}
     config = EvalConfig(round=task.base.round, batch_size=task.batch_size, parameters=task.parameters)
-    return evaluated(trainer, params, config)
+    return evaluated(trainer, lent(trainer, model.params, "evaluate"), config)
 
 
 def evaluated(trainer: Trainer, params: Params, config: EvalConfig) -> tuple[Metrics, list[str]]:
@@ -395,14 +396,40 @@ def delta_of(update: Any, base: Params) -> Params:
         TrainerError: It is not an `Update`, has other arrays than ``base``, or no valid number of examples.
         NonFiniteError: A value is NaN or infinite, or its difference exceeds float32.
     """
+    arrays, is_whole = _returned(update, base)
+    _subtract(arrays, base if is_whole else None)
+    return arrays
+
+
+def _returned(update: Any, base: Params) -> tuple[Params, bool]:
+    """Return an update's arrays in a new dict, and whether they are a whole model instead of a difference."""
     if not isinstance(update, Update):
         raise TrainerError(f"train returned {_kind(update)}; it has to return an Update")
     check_examples(update.num_examples)
     if update.num_examples == 0:  # its arrays are often NaN
-        return {name: np.zeros(array.shape, np.float32) for name, array in base.items()}
+        return {name: np.zeros(array.shape, np.float32) for name, array in base.items()}, False
     arrays = _arrays(update.params if update.params is not None else update.delta, "train")
     check_shapes(arrays, base, "train returned other arrays than the model has")
-    return {name: _delta(array, base[name] if update.delta is None else None, name) for name, array in arrays.items()}
+    return arrays, update.delta is None
+
+
+def _subtract(arrays: Params, base: Params | None) -> None:
+    """Replace each array with its difference in float32; without a base, it is one already."""
+    for name in arrays:
+        start = None if base is None else base[name]
+        if is_unshared(arrays, name) and arrays[name].dtype == np.float32:
+            _subtract_in_place(arrays[name], start, name)
+        else:
+            arrays[name] = _delta(arrays[name], start, name)
+
+
+def _subtract_in_place(array: Array, base: Array | None, name: str) -> None:
+    if base is None:
+        _check_finite(array, name, "train")
+        return
+    values, start = array.reshape(-1), base.reshape(-1)
+    for block in (slice(at, at + SMALL_ELEMENTS) for at in range(0, values.size, SMALL_ELEMENTS)):
+        values[block] = _delta(values[block], start[block], name, whole=array)
 
 
 def check_examples(count: Any) -> None:
@@ -471,13 +498,13 @@ def _check_finite(array: Array, name: str, what: str) -> None:
     raise NonFiniteError(f"{what} returned {name!r} with {bad} of {array.size} values that are not finite; {remedy}")
 
 
-def _delta(array: Array, base: Array | None, name: str) -> Array:
-    """Return the difference as a new array, since the trainer may reuse its own."""
+def _delta(array: Array, base: Array | None, name: str, whole: Array | None = None) -> Array:
+    """Return the difference as a new array. ``array`` may be a part of ``whole``, which an error then describes."""
     with np.errstate(over="ignore", invalid="ignore"):  # checked below
         delta = array.astype(np.float32) if base is None else np.asarray(array - base, dtype=np.float32)
     if all_finite(delta):
         return delta
-    _check_finite(array, name, "train")
+    _check_finite(array if whole is None else whole, name, "train")
     raise NonFiniteError(f"train moved {name!r} by more than a float32 can hold; a lower learningRate often helps")
 
 

@@ -66,6 +66,8 @@ class Steps:
         if self.guard is not None:
             self.guard.check_task(posted)
         if posted.destination is None:
+            if self.round is not None and posted.base and posted.base.round >= self.round.task.round:
+                self.round.delivery.drop_delivered()  # the round is committed, and its model needs the memory
             self.statistic = self._run(self.statistic, posted)
             return self.statistic
         self._check_round(posted)

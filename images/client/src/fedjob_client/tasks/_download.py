@@ -6,6 +6,7 @@ from http import HTTPStatus
 import aiohttp
 import numpy as np
 
+from fedjob_client._heap import make_room
 from fedjob_client.tasks._responses import TransferError
 from fedjob_protocol.client_api import ModelOrigin
 from fedjob_protocol.errors import ErrorCode
@@ -56,6 +57,7 @@ class Download:
         has = f"{self.model.model_url} has {length} bytes"
         if length > self._most:
             raise TransferError(f"{has}, the limit is {self._most}", retryable=False, code=ErrorCode.TOO_LARGE)
+        make_room(length)
         try:
             self._data = np.empty(length, dtype=np.uint8).data  # only written pages use memory
         except MemoryError:

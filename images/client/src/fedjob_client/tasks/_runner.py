@@ -39,7 +39,7 @@ class Runner:
         self._attempt, self._is_directed, self._last_call = task.attempt, False, math.inf
         self._changed, self._storing = asyncio.Event(), asyncio.Lock()
         self._stepping: asyncio.Task[None] | None = None
-        self._computing = asyncio.create_task(self._compute_all())
+        self._computing: asyncio.Task[None] | None = asyncio.create_task(self._compute_all())
 
     @property
     def posted(self) -> StepTask:
@@ -101,7 +101,8 @@ class Runner:
         running = [each for each in (self._stepping, self._computing) if each]
         for each in running:
             each.cancel()
-        self.work.progress.is_cancelled, self._stepping = True, None
+        # A cancelled coroutine refers to this runner, so keeping it would leave the answers to the garbage collector.
+        self.work.progress.is_cancelled, self._stepping, self._computing = True, None, None
         self._changed.set()
         return running
 

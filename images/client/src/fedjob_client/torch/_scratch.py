@@ -56,7 +56,8 @@ class ScratchBuffers:
             raise lost_error(others)
         rehearsal = ScratchBuffers(self._keys.union(new), is_rehearsal=True)
         with isolated(trainer.context) as context:
-            rehearsal.rehearse(make_trainer(type(trainer), context), params, config)
+            copies = {name: np.array(array) for name, array in params.items()}  # its own evaluate may change them
+            rehearsal.rehearse(make_trainer(type(trainer), context), copies, config)
         self._keys.update(new)
         _log.info("the training changes %s, which the model neither reads nor keeps", shortened(new, 10))
 

@@ -3,6 +3,7 @@
 import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -73,6 +74,16 @@ def stored_view(value: Any) -> Any:
 def from_array(array: Array, like: Any) -> Any:
     """Undo `to_array`."""
     return torch.from_numpy(np.require(as_type(array, type_name(like)), requirements="W"))
+
+
+def _borrowed(array: Array, like: Any = None) -> Any:
+    """Do as `from_array` for a caller that only reads the tensor, which may then share a read-only array's memory."""
+    array = np.require(as_type(array, None if like is None else type_name(like)), requirements="A")
+    if not array.flags.writeable:  # PyTorch has no read-only tensors, and would warn
+        interface = array.__array_interface__
+        alias = SimpleNamespace(__array_interface__=interface | {"data": (interface["data"][0], False)}, owner=array)
+        array = np.asarray(alias)
+    return torch.from_numpy(array)
 
 
 class Fingerprint(NamedTuple):

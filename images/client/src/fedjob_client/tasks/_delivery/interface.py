@@ -59,6 +59,9 @@ class Delivery(ABC):
         self.unsettled.pop(client, None)
         self.unreported.pop(client, None)
 
+    def drop_delivered(self) -> None:  # noqa: B027 - most keep little
+        """Free large answers that are kept for another attempt, which would then compute them again."""
+
     def terms(self) -> str | None:
         """Return the digest of the terms under which an answer was just computed, in the trainers' thread."""
         return None

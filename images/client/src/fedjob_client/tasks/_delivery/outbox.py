@@ -103,6 +103,13 @@ class Outbox:
         if isinstance(result, EncodedUpdate) and (not kept or (kept + 1) * result.size <= SINGLES_BYTES):
             self._delivered[client] = result
 
+    def drop_delivered(self) -> None:
+        """Forget the results that are kept for another attempt, if they exceed the budget."""
+        if _bytes(self._delivered.values()) > SINGLES_BYTES:
+            self._delivered = {}
+        if self._delivered_sum and self._delivered_sum.accumulator.sums.nbytes > SINGLES_BYTES:
+            self._delivered_sum = None
+
 
 def _bytes(results: Iterable[EncodedUpdate | TrainerFailed]) -> int:
     return sum(result.size for result in results if isinstance(result, EncodedUpdate))

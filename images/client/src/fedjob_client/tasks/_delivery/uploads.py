@@ -84,6 +84,10 @@ class SingleUploads(ToAggregator):
         return 0.0 if self._outbox.singles else math.inf
 
     @override
+    def drop_delivered(self) -> None:
+        self._outbox.drop_delivered()
+
+    @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
         self._outbox.direct(clients, None)
 
