@@ -19,13 +19,14 @@ from fedjob_client.gpu import named
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch import _single_rows, fates, state_dict
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
+from fedjob_client.torch._difference import Start
 from fedjob_client.torch._pictures import Pictures
 from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch._stepper import Stepper
 from fedjob_client.torch.device import choose_device, devices_of_steps
 from fedjob_client.torch.proximal import check_term, each_step
 from fedjob_client.torch.shortcuts import PlainSgd, in_whole_batches
-from fedjob_client.torch.tensors import _set_modes, from_array, in_mode, stored_view, tensors_of, to_array
+from fedjob_client.torch.tensors import _borrowed, _set_modes, in_mode, stored_view, tensors_of, to_array
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
 from fedjob_protocol.description import ModelDescription
 from fedjob_protocol.errors import shortened
@@ -264,14 +265,19 @@ class TorchTrainer:
         self._ensure_constructed()
         if self._initial is not None:
             return {name: array.copy() for name, array in self._initial.items()}
-        params, constants = self._draw_weights(seed)
+        with self._drawn(seed):
+            params, constants = _arrays(self._tensors()), fates.constants_of(self.model, self._fates)
         own_seed = self.context.seed
-        if seed == own_seed or self._draw_weights(own_seed)[1] == constants:
+        if seed == own_seed or self._draw_constants(own_seed) == constants:
             return params
         with reproducible():  # fills torch.empty, whose values differ without being random
-            are_random = self._draw_weights(seed)[1] != self._draw_weights(own_seed)[1]
+            are_random = self._draw_constants(seed) != self._draw_constants(own_seed)
+        if not are_random:
+            return params
         # All clients need the same constants. If they are random, the weights that fit them are those of the same seed.
-        return self._draw_weights(own_seed)[0] if are_random else params
+        params.clear()
+        with self._drawn(own_seed):
+            return _arrays(self._tensors())
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Call `fit` and return the difference that it made, computed in the module's types."""
@@ -284,22 +290,19 @@ class TorchTrainer:
             drop_gradients(self)
             self.load(params)
             tensors = self._tensors()
-            before = _arrays(tensors)
+            start = Start(tensors, params)
             seed_training(config.seed)
             self.model.train()
             constants = fates.constants_of(self.model, self._fates)
             count, metrics, sizes = self._hooked_fit(self._scratch_buffers.watched(self, fit), config, tensors)
             changed = fates.changed_constants(self.model, self._fates, constants)
-            after = _arrays(self._tensors())
+            if self._only_reads_params("train"):  # no code of a subclass follows
+                torch.nn.Module.zero_grad(self.model)  # the difference takes their memory
+            delta, lost = start.changes(self._tensors())
             self._scratch_buffers.admit(self, changed, params, config)
-        check_shapes(after, before, "the training resized a tensor; give it its final shape in make_model")
-        if lost := [name for name in after if name not in params and (after[name] != before[name]).any()]:
+        if lost:
             self.lacks_tensors = True
             _log.info("the job's model lacks %s, which the training changes", shortened(lost, 10))
-        for name in params:
-            if not (tensors[name].is_floating_point() or tensors[name].is_complex()):
-                before[name] = params[name]  # not the rounded mean, so that the next model is a mean of integers
-        delta = {name: after[name] - before[name] for name in params}
         return Update(delta=delta, num_examples=count, metrics=metrics, step_sizes=sizes)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
@@ -418,7 +421,7 @@ class TorchTrainer:
             for item, value in self._buffers:
                 item.copy_(value)
             for name, value in state.items():
-                value.copy_(from_array(params[name], value))
+                value.copy_(_borrowed(params[name], value))
             if extra := {name: value for name, value in state.items() if name.endswith("_extra_state")}:
                 self.model.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
 
@@ -461,13 +464,23 @@ class TorchTrainer:
         if any(layer.training != mode for layer, mode in modes.items()):
             _set_modes(self.model, modes)
 
-    def _draw_weights(self, seed: int) -> tuple[Params, Mapping[str, object]]:
-        """Return the weights of a temporary module, and the fingerprints of its constants."""
+    def _only_reads_params(self, method: str) -> bool:
+        """Return whether `train` or `evaluate` passes its arrays to no code of the user, so that they need no copy."""
+        names = (method, "load", "train_with")
+        return all(getattr(getattr(self, name), "__func__", None) is getattr(TorchTrainer, name) for name in names)
+
+    def _draw_constants(self, seed: int) -> Mapping[str, object]:
+        with self._drawn(seed):
+            return fates.constants_of(self.model, self._fates)
+
+    @contextmanager
+    def _drawn(self, seed: int) -> Iterator[None]:
+        """Replace `model` with a new module for a while."""
         seed_everything(seed)
         with attributes_restored(self):
             self.model = self.make_model()
             vars(self).pop("_fates", None)
-            return _arrays(self._tensors()), fates.constants_of(self.model, self._fates)
+            yield
 
     def _hooked_fit(
         self, fit: Fit, config: TrainConfig, tensors: Mapping[str, Any]
